@@ -19,7 +19,7 @@ def main() -> int:
     early = EarlySignals()
     early.install()
     # Almost all objects that are created before the server is ready stay alive, so garbage
-    # collections would be useless. pubsub.process.outcome.settle enables them.
+    # collections would be useless. pubsub.process.collector.settle enables them.
     import gc
 
     gc.disable()

@@ -12,7 +12,8 @@ from pubsub.configured import make_notifier, make_server, read_again
 from pubsub.early import EarlySignals
 from pubsub.errors import PubSubError
 from pubsub.logs.server_log import LogSettings, ServerLog
-from pubsub.process.outcome import Outcome, settle
+from pubsub.process.collector import settle
+from pubsub.process.outcome import Outcome
 from pubsub.process.signals import Signals
 
 if TYPE_CHECKING:
@@ -102,7 +103,7 @@ def _run_until_stopped(
         _hold_signals(False)
         for number in early.pop_signals():
             signal.raise_signal(number)
-        server.open(settle).addErrback(outcome.fail)
+        server.open(lambda: settle(reactor)).addErrback(outcome.fail)
 
     reactor.callWhenRunning(begin)
     # Twisted installs its own handlers for some signals when the reactor starts.

@@ -101,8 +101,11 @@ def sort(
 
 def sort_sequences(seqs: Iterable[int]) -> Steps[Iterator[int]]:
     """Sort sequences in steps. The result takes no time of the garbage collector, which would look
-    at all items of a list at once."""
-    rest, parts = iter(array("Q", seqs)), []
+    at all items of a list at once.
+
+    :param seqs: read in steps, too.
+    """
+    rest, parts = iter(seqs), []
     while part := sorted(islice(rest, _MANY)):
         parts.append(array("Q", part))
         yield
@@ -111,7 +114,14 @@ def sort_sequences(seqs: Iterable[int]) -> Steps[Iterator[int]]:
 
 def current_items(items: Mapping[int, Item]) -> Iterator[tuple[int, Item]]:
     """The items of a dictionary that can change meanwhile: each as it is when it is read, without
-    those that are added or removed before. The keys are sequences."""
+    those that are removed before. Added ones may be missing. The keys are sequences.
+
+    A mapping with a method of this name does not have to list all its keys at once.
+    """
+    own = getattr(items, "current_items", None)
+    if own is not None:
+        yield from own()
+        return
     # The garbage collector would look at each item of a list or a copied dictionary, at once.
     for key in array("Q", items):
         if key in items:
@@ -150,12 +160,13 @@ def discard(value: object) -> Steps[None]:
             yield from discard(each)
 
 
-def empty(items: dict[Any, Any]) -> Steps[None]:
-    """Remove all items from a dictionary in steps, since freeing a million objects at once is
-    slow."""
+def empty(items: dict[Any, Any] | list[Any]) -> Steps[None]:
+    """Remove all items from a dictionary or a list in steps, since freeing a million objects at
+    once is slow."""
+    remove = items.pop if isinstance(items, list) else items.popitem
     while items:
         for _ in range(min(_ITEMS, len(items))):
-            items.popitem()
+            remove()
         yield
 
 
@@ -250,9 +261,9 @@ class Slices:
 
         self.begin(once())
 
-    def empty(self, items: dict[Any, Any]) -> None:
-        """Remove all items from a dictionary that is not needed any more, since freeing a million
-        objects at once is slow."""
+    def empty(self, items: dict[Any, Any] | list[Any]) -> None:
+        """Remove all items from a dictionary or a list that is not needed any more, since freeing a
+        million objects at once is slow."""
         if len(items) > _MANY:
             self.run(empty(items))
 

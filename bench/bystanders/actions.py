@@ -8,6 +8,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 
 from bench.bystanders.action import Action, Client, Prepare, Server
 from bench.bystanders.streams import STREAMS
@@ -51,6 +52,15 @@ def _leaving(line: bytes, count: int) -> Prepare:
         client = server.client()
         _subscribe(client, line, count // scale)
         return client.hang_up
+
+    return prepare
+
+
+def _subscribing(line: bytes, count: int) -> Prepare:
+    """Let the tables of subscriptions grow."""
+
+    def prepare(server: Server, scale: int) -> Callable[[], None]:
+        return partial(_subscribe, server.client(), line, count // scale)
 
     return prepare
 
@@ -237,6 +247,7 @@ def _listing(server: Server, scale: int) -> Callable[[], None]:
 NOTHING = Action("nothing", _nothing)
 
 ACTIONS = (
+    Action("a million subscriptions begin", _subscribing(b"SUB s.%d %d\r\n", 1_000_000)),
     Action("a million subscriptions end", _leaving(b"SUB s.%d %d\r\n", 1_000_000)),
     Action(
         "300,000 subscriptions end in a cluster", _leaving(b"SUB s.%d %d\r\n", 300_000), CLUSTER

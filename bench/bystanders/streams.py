@@ -67,6 +67,16 @@ def _publish(client: Client, count: int, subject: Callable[[int], bytes]) -> Non
         client.ping()
 
 
+def _publish_ids(client: Client, first: int, end: int) -> None:
+    """Store messages on the subject ``s``, whose ids are the numbers of a range."""
+    head = b"HPUB s %d %d\r\nNATS/1.0\r\nNats-Msg-Id: %07d\r\n\r\n\r\n"
+    size = len(b"NATS/1.0\r\nNats-Msg-Id: 1234567\r\n\r\n")
+    for start in range(first, end, 10_000):
+        numbers = range(start, min(start + 10_000, end))
+        client.send(b"".join(head % (size, size, number) for number in numbers))
+        client.ping()
+
+
 def _filled(server: Server, scale: int, **config: Any) -> Client:
     """Create the stream S with one half of the messages on ``s.*``, the other half on ``t.*``."""
     client, subjects = server.client(headers=True), SUBJECTS // scale
@@ -225,6 +235,21 @@ def _publishing_tiny_messages(**limits: Any) -> Prepare:
     return prepare
 
 
+def _pull(client: Client, count: int) -> bytes:
+    """Pull messages from the consumer c, and return the reply subject of the last one."""
+    body = b"%d" % count
+    request = b"PUB $JS.API.CONSUMER.MSG.NEXT.S.c pulled %d\r\n%b\r\n" % (len(body), body)
+    client.send(b"SUB pulled 3\r\n" + request)
+    data, last = b"", b""
+    while count:
+        data += client.sock.recv(1 << 20)
+        end = data.rfind(b"\r\n") + 2
+        for reply in re.findall(rb"MSG \S+ 3 (\$JS\.ACK\.\S+) ", data[:end]):
+            count, last = count - 1, reply
+        data = data[end:]
+    return last
+
+
 def _after_deliveries(act: Callable[[Client, bytes], None], **config: Any) -> Prepare:
     """Act on a consumer with 300,000 unacknowledged messages.
 
@@ -235,19 +260,53 @@ def _after_deliveries(act: Callable[[Client, bytes], None], **config: Any) -> Pr
         client, count = _filled(server, scale), 300_000 // scale
         subject, fields = _consumer("c", max_ack_pending=count, **config)
         _ask(client, subject, **fields)
-        body = b"%d" % count
-        request = b"PUB $JS.API.CONSUMER.MSG.NEXT.S.c pulled %d\r\n%b\r\n" % (len(body), body)
-        client.send(b"SUB pulled 3\r\n" + request)
-        data, last = b"", b""
-        while count:
-            data += client.sock.recv(1 << 20)
-            end = data.rfind(b"\r\n") + 2
-            for reply in re.findall(rb"MSG \S+ 3 (\$JS\.ACK\.\S+) ", data[:end]):
-                count, last = count - 1, reply
-            data = data[end:]
-        return partial(act, client, last)
+        return partial(act, client, _pull(client, count))
 
     return prepare
+
+
+def _delivering(count: int, times: int, **config: Any) -> Prepare:
+    """Pull messages without acknowledging them, and delete the consumer.
+
+    :param times: how often each message is delivered.
+    """
+
+    def prepare(server: Server, scale: int) -> Callable[[], None]:
+        client = _filled(server, scale)
+        subject, fields = _consumer("c", max_ack_pending=count // scale, **config)
+        _ask(client, subject, **fields)
+
+        def deliver() -> None:
+            for number in range(times):
+                if number:
+                    _wait_for_deadline(client, b"")
+                _pull(client, count // scale)
+            _ask(client, "CONSUMER.DELETE.S.c")
+
+        return deliver
+
+    return prepare
+
+
+def _storing_subjects(server: Server, scale: int) -> Callable[[], None]:
+    """Store messages on a million subjects, and delete the stream."""
+    client = server.client()
+    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
+
+    def store() -> None:
+        # each subject is used again after 5,000 messages
+        count = 2 * MESSAGES // scale
+        _publish(client, count, lambda number: b"s.%d.%d" % (number // 10_000, number % 5_000))
+        _ask(client, "STREAM.DELETE.S")
+
+    return store
+
+
+def _storing_ids(server: Server, scale: int) -> Callable[[], None]:
+    """Store a million messages with ids."""
+    client = server.client(headers=True)
+    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s"])
+    return partial(_publish_ids, client, 0, MESSAGES // scale)
 
 
 def _forgetting_ids(server: Server, scale: int) -> Callable[[], None]:
@@ -255,22 +314,14 @@ def _forgetting_ids(server: Server, scale: int) -> Callable[[], None]:
     client = server.client(headers=True)
     limits = {"name": "S", "subjects": ["s"]}
     _ask(client, "STREAM.CREATE.S", **limits)
-
-    def publish(start: int, end: int) -> None:
-        head = b"HPUB s %d %d\r\nNATS/1.0\r\nNats-Msg-Id: %07d\r\n\r\n\r\n"
-        size = len(b"NATS/1.0\r\nNats-Msg-Id: 1234567\r\n\r\n")
-        client.send(b"".join(head % (size, size, number) for number in range(start, end)))
-        client.ping()
-
     count = MESSAGES // scale
-    for start in range(0, count, 10_000):
-        publish(start, min(start + 10_000, count))
+    _publish_ids(client, 0, count)
 
     def forget() -> None:
         _ask(client, "STREAM.UPDATE.S", duplicate_window=100_000_000, **limits)
         time.sleep(0.2)
         for start in range(count, count + 100):
-            publish(start, start + 1)
+            _publish_ids(client, start, start + 1)
         _ask(client, "STREAM.DELETE.S")
 
     return forget
@@ -425,6 +476,14 @@ GETS: Requests = [
     (GET, {"next_by_subj": "s.*", "batch": 0.05}),
 ]
 STREAMS = (
+    Action("a million subjects are stored", _storing_subjects, CONFIG),
+    Action("a million ids are stored", _storing_ids, CONFIG),
+    Action("a million messages stay unacknowledged", _delivering(MESSAGES, 1), CONFIG),
+    Action(
+        "300,000 messages are delivered again",
+        _delivering(300_000, 2, ack_wait=_ACK_WAIT * 10**9),
+        CONFIG,
+    ),
     Action("purges of a million messages", _asking(PURGES), CONFIG),
     Action("purges of messages in memory", _asking(PURGES, storage="memory"), CONFIG),
     Action(

@@ -23,7 +23,7 @@ from pubsub.configured import make_notifier
 from pubsub.errors import PubSubError
 from pubsub.parts.part import ServerPart
 from pubsub.process import startup
-from pubsub.process.outcome import settle
+from pubsub.process.collector import settle
 from pubsub.process.signals import Signals
 from pubsub.server_interfaces import IWorker
 from pubsub.workers.accounts import AccountReports
@@ -205,7 +205,7 @@ class Worker:
     def run(self, server: PubSubServer, reactor: Any, outcome: Outcome) -> None:
         """Run the reactor until the server has stopped."""
         self.obey(server, reactor)
-        reactor.callWhenRunning(self._open, server, outcome)
+        reactor.callWhenRunning(self._open, server, reactor, outcome)
         # The supervisor receives the signals.
         reactor.run(installSignalHandlers=False)
 
@@ -231,8 +231,8 @@ class Worker:
             pulse.clock = reactor
             pulse.start(self._place.pulse)
 
-    def _open(self, server: PubSubServer, outcome: Outcome) -> None:
-        opened = server.open(settle)
+    def _open(self, server: PubSubServer, reactor: Any, outcome: Outcome) -> None:
+        opened = server.open(lambda: settle(reactor))
         # a first worker that was started again announces only later steps
         opened.addCallbacks(lambda _: startup.announce(self.first), outcome.fail)
 

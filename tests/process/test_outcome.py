@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-import platform
-import subprocess
-import sys
-
-import pytest
 from twisted.python.failure import Failure
 
 from pubsub.errors import ListenError
-from pubsub.process.outcome import YOUNG, Outcome
+from pubsub.process.outcome import Outcome
 from tests.conftest import LoggedFailures
 
 
@@ -49,16 +44,3 @@ def test_stop_and_failure_together_stop_the_reactor_once(
     outcome.fail(Failure(ValueError("late")))
     assert (outcome.code, reactor.stopped) == (1, 1)
     assert len(logged_failures.flush()) == 1
-
-
-@pytest.mark.skipif(
-    platform.python_implementation() != "CPython", reason="there is nothing to set elsewhere"
-)
-def test_settle_freezes_objects_and_raises_the_threshold() -> None:
-    """In a child process: the settings of this one belong to the tests."""
-    program = (
-        "import gc; from pubsub.process.outcome import settle; settle();"
-        "print(gc.get_threshold()[0], gc.get_freeze_count() > 1000)"
-    )
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert done.stdout.split() == [str(YOUNG), "True"]

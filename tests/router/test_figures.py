@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -165,6 +166,18 @@ def test_without_a_cache_every_match_is_counted_as_a_miss(world: World) -> None:
     assert stats["num_matches"] == 6
     assert stats["num_cache"] == 0
     assert round(stats["cache_hit_rate"] * 6) == round(hits)
+
+
+def test_a_full_cache_drops_few_results_at_once(world: World) -> None:
+    world.attach("a")
+    sizes = [0]
+    for start in range(0, 100_000, 2000):
+        # only subjects that are used repeatedly are cached
+        lines = b"".join(b"PUB s%d 0\r\n\r\n" % number for number in range(start, start + 2000))
+        world.feed("a", lines * 3)
+        sizes.append(world.router.stats()["num_cache"])
+    assert sizes[-1] < 70_000
+    assert min(after - before for before, after in pairwise(sizes)) > -1000
 
 
 def test_subjects_used_once_do_not_displace_cached_ones(world: World) -> None:

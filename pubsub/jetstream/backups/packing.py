@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pubsub.gojson import go_json
 from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entry, pack_head
-from pubsub.jetstream.backups.progress import progress_to_json
+from pubsub.jetstream.backups.progress import copy_progress, progress_to_json
 from pubsub.jetstream.streams.search import each_message
-from pubsub.steps import empty
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.json_pieces import go_json_pieces
 
@@ -68,10 +67,9 @@ def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
 
 def _describe(consumer: Consumer, last: int) -> Steps[list[bytes]]:
     """Encode the configuration and the state of a consumer."""
-    state = yield from progress_to_json(consumer.store, last)
-    pieces = yield from go_json_pieces({"config": consumer.config.to_json(), "state": state})
-    yield from empty(state.get("pending", {}))
-    return pieces
+    state = yield from progress_to_json((yield from copy_progress(consumer.store, last)))
+    config = yield from go_json_pieces(consumer.config.to_json())
+    return [b'{"config":', *config, b',"state":', *state, b"}"]
 
 
 def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:

@@ -8,19 +8,21 @@ from __future__ import annotations
 import re
 from array import array
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import InvalidJson
+from pubsub.jetstream.large_dicts import SequenceDict
 from pubsub.jetstream.limits import MAX_SEQ
-from pubsub.steps import current_items, empty, for_each
+from pubsub.steps import current_items, for_each
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore
 
-__all__ = ["progress_to_json", "read_pending", "store_progress"]
+__all__ = ["ProgressCopy", "copy_progress", "progress_to_json", "read_pending", "store_progress"]
 
+_PAIR = b'{"consumer_seq":%d,"stream_seq":%d}'
 _PENDING = b'"pending":{'
 #: one of them: the stream sequence, the consumer sequence, and the time of the delivery
 _ACK = re.compile(rb'"(\d{1,18})":\{"Sequence":(\d{1,18}),"Timestamp":(-?\d{1,19})\}(,?)')
@@ -28,10 +30,8 @@ _ACK = re.compile(rb'"(\d{1,18})":\{"Sequence":(\d{1,18}),"Timestamp":(-?\d{1,19
 _NUMBER = "q"
 #: The numbers to process in one step, and before a commit.
 _STEP, _COMMIT = 3 * 64, 3 * 4096
-
-
-def _pair(numbers: tuple[int, int]) -> dict[str, int]:
-    return {"consumer_seq": numbers[0], "stream_seq": numbers[1]}
+#: The number of messages in one piece of the text.
+_MEMBERS = 256
 
 
 def _seq(value: Any) -> int:
@@ -45,50 +45,73 @@ def _seq(value: Any) -> int:
     return number
 
 
-def progress_to_json(kept: IConsumerStore, last: int) -> Steps[dict[str, Any]]:
-    """Encode the state, without messages after the sequence ``last``. The consumer may go on
+class ProgressCopy(NamedTuple):
+    """The progress of a consumer at one time. Arrays grow without delay, and are freed at once."""
+
+    #: both with a consumer sequence and a stream sequence
+    delivered: tuple[int, int]
+    ack_floor: tuple[int, int]
+    #: for each pending message: stream sequence, consumer sequence, time of the delivery
+    pending: array[int]
+    #: for each redelivered message: stream sequence, number of deliveries after the first one
+    redelivered: array[int]
+
+
+def copy_progress(kept: IConsumerStore, last: int) -> Steps[ProgressCopy]:
+    """Copy the state, without messages after the sequence ``last``. The consumer may go on
     meanwhile."""
     while True:
         progress = kept.progress()
-        state = yield from _encode(progress, last)
+        copy = yield from _copy(progress, last)
         current = kept.progress().pending
-        # a store may return a copy each time
+        # A store may return a copy each time. Otherwise, the progress was replaced, and the old one
+        # may have been freed in part.
         if current is progress.pending or current is not kept.progress().pending:
-            return state
-        # the progress was replaced, and the old one may have been freed in part
-        yield from empty(state.get("pending", {}))
+            return copy
 
 
-def _encode(progress: ConsumerProgress, last: int) -> Steps[dict[str, Any]]:
+def _copy(progress: ConsumerProgress, last: int) -> Steps[ProgressCopy]:
     # later deliveries may be added meanwhile
     last = min(last, progress.delivered[1])
     delivered, floor = (
-        _pair((pair[0], min(pair[1], last))) for pair in (progress.delivered, progress.ack_floor)
+        (pair[0], min(pair[1], last)) for pair in (progress.delivered, progress.ack_floor)
     )
-    pending: dict[str, dict[str, int]] = {}
-    again: dict[str, int] = {}
+    copy = ProgressCopy(delivered, floor, array("Q"), array("Q"))
 
     def add_pending(item: tuple[int, PendingAck]) -> None:
         seq, ack = item
         if seq <= last:
             # a message may have been delivered again meanwhile
-            number = min(ack.consumer_seq, progress.delivered[0])
-            pending[str(seq)] = {"Sequence": number, "Timestamp": ack.time}
+            copy.pending.extend((seq, min(ack.consumer_seq, delivered[0]), ack.time))
 
     def add_again(item: tuple[int, int]) -> None:
         seq, count = item
         if seq <= last and count > 1:
-            # nats-server does not count the first delivery in this field
-            again[str(seq)] = count - 1
+            copy.redelivered.extend((seq, count - 1))
 
     yield from for_each(current_items(progress.pending), add_pending)
     yield from for_each(current_items(progress.redelivered), add_again)
-    return {
-        "delivered": delivered,
-        "ack_floor": floor,
-        **({"pending": pending} if pending else {}),
-        **({"redelivered": again} if again else {}),
-    }
+    return copy
+
+
+def progress_to_json(progress: ProgressCopy) -> Steps[list[bytes]]:
+    """Encode the state, and return the pieces of the text."""
+    pieces = [
+        b'{"delivered":%b,"ack_floor":%b' % (_PAIR % progress.delivered, _PAIR % progress.ack_floor)
+    ]
+    for name, member, numbers in (
+        (b"pending", b'"%d":{"Sequence":%d,"Timestamp":%d}', progress.pending),
+        (b"redelivered", b'"%d":%d', progress.redelivered),
+    ):
+        width = member.count(b"%d")
+        for at in range(0, len(numbers), _MEMBERS * width):
+            part = tuple(numbers[at : at + _MEMBERS * width])
+            start = b"," if at else b',"%b":{' % name
+            pieces.append(start + b",".join([member] * (len(part) // width)) % part)
+            yield
+        if numbers:
+            pieces.append(b"}")
+    return [*pieces, b"}"]
 
 
 def read_pending(text: bytes) -> Steps[tuple[bytes, array[int]]]:
@@ -127,7 +150,7 @@ def store_progress(
     :param commit: called several times, since a large commit would take long.
     :raises InvalidJson: the state is not valid.
     """
-    again: dict[int, int] = {}
+    again: SequenceDict[int] = SequenceDict()
 
     def add_pending(item: tuple[str, Mapping[str, int]]) -> None:
         seq, ack = item

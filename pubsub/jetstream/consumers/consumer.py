@@ -45,13 +45,14 @@ from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject, read_last
 from pubsub.jetstream.consumers.removed import RemovedMessages
 from pubsub.jetstream.consumers.rules import check_reset
-from pubsub.jetstream.consumers.run import LONGEST, Runs
+from pubsub.jetstream.consumers.run import UNLIMITED, Runs
 from pubsub.jetstream.consumers.subjects import AnswerSubjects
 from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.headers import add_headers
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -67,7 +68,7 @@ if TYPE_CHECKING:
 __all__ = ["Consumer"]
 
 _SECOND = 1_000_000_000
-#: The number of messages to deliver, or overdue ones to handle, before the reactor runs other work.
+#: The most messages to deliver, or overdue ones to handle, before the reactor runs other work.
 _AT_ONCE = 256
 #: Seconds until a subscriber with much pending output is checked again.
 _HELD = 0.002
@@ -163,8 +164,8 @@ class Consumer:
         """Deliver some messages; return whether more messages may be ready."""
         if self.is_paused:
             return False
-        left = _AT_ONCE
-        while left > 0:
+        left, end = _AT_ONCE, self._seconds() + TURN / 2
+        while left == _AT_ONCE or (left > 0 and self._seconds() < end):
             if not (self.push.active if self.push is not None else self.pulls):
                 return False
             seq, again = self._next()
@@ -185,13 +186,12 @@ class Consumer:
 
     def _run(self, seq: int) -> int:
         """Deliver a batch of new messages; return their number."""
-        progress, most = self._progress, self.config.max_ack_pending
-        acks = self.config.ack_policy != ACK_NONE
         if self._pace.until:
             return 0
-        most = most - len(progress.pending) if acks and most > 0 else LONGEST
-        target = self.push or self.pulls
-        run = target.next_run()
+        progress, most = self._progress, self.config.max_ack_pending
+        acks = self.config.ack_policy != ACK_NONE
+        most = most - len(progress.pending) if acks and most > 0 else UNLIMITED
+        run = (target := self.push or self.pulls).next_run()
         seqs, size = self._runs.deliver(run, self._cursor, seq, progress.consumer_seq, most)
         if seqs:
             self._last_delivered = now = self._stream.now()
@@ -466,7 +466,7 @@ class Consumer:
         if seq:
             check_reset(self.config, seq, self._stream.store.seq_at)
         yield from self._move(Cursor.begin(self.config, self._stream, start))
-        self._stream.account.slices.empty(self._progress.pending)
+        self._progress.free(self._stream.account.slices)
         self._progress.start(start)
         self._last_delivered = self._last_acked = 0
         self._stream.commits.changed()
@@ -582,7 +582,7 @@ class Consumer:
     def destroy(self, *, with_stream: bool = False) -> None:
         """Delete the consumer; ``with_stream`` if the store will delete both at once."""
         self._close()
-        self._stream.account.slices.empty(self._progress.pending)
+        self._progress.free(self._stream.account.slices)
         self.pulls.end_all(409, "Consumer Deleted")
         if not with_stream:
             self.store.destroy()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections import deque
 from typing import TYPE_CHECKING
 
 from zope.interface import implementer
@@ -19,8 +18,9 @@ from pubsub.jetstream.consumers.config import (
 )
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.interfaces import IStreamObserver
+from pubsub.jetstream.large_dicts import BytesDict, SequenceDict
 from pubsub.jetstream.streams.search import each_subject, last_message
-from pubsub.steps import Collected, discard, sort
+from pubsub.steps import Collected, discard, empty, sort
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -73,9 +73,7 @@ class Cursor:
         self._store = stream.store
         stream.observers[self] = None
         #: messages to deliver before ``seq``, for ``deliver_policy: last_per_subject``
-        self._only: dict[int, None] = {}
-        #: the same and removed ones, in order
-        self._order: deque[int] = deque()
+        self._only: SequenceDict[None] = SequenceDict()
         #: the removed ones, which a failed commit can bring back
         self._removed: list[int] = []
         self.selected: SubjectFilter | None = make_filter(config.filters)
@@ -90,7 +88,7 @@ class Cursor:
         #: it has counted
         self._counting = self._purged = False
         self._last = 0
-        self._subjects: set[bytes] = set()
+        self._subjects: BytesDict[bytes, None] = BytesDict()
 
     @classmethod
     def begin(cls, config: ConsumerConfig, stream: StreamContext, start: int = 0) -> Steps[Cursor]:
@@ -160,7 +158,6 @@ class Cursor:
         for number, seq in enumerate(ordered, 1):
             if seq >= start and store.subject_of(seq):
                 self._only[seq] = None
-                self._order.append(seq)
                 self.left += 1
             if number % _TOGETHER == 0:
                 yield
@@ -177,10 +174,7 @@ class Cursor:
             self.counted = self._last = store.last_seq
             yield from each_subject(store, selected, self._count_subject)
             self._last = 0
-            while self._subjects:
-                for _ in range(min(_TOGETHER, len(self._subjects))):
-                    self._subjects.pop()
-                yield
+            yield from empty(self._subjects)
         else:
             seq = self.seq
             while seq:
@@ -194,7 +188,7 @@ class Cursor:
             self.recount()
 
     def _count_subject(self, subject: bytes, state: SubjectState) -> None:
-        self._subjects.add(subject)
+        self._subjects[subject] = None
         self.left += state.messages
         if state.last > self._last:
             # later messages are counted by ``advance``
@@ -249,7 +243,7 @@ class Cursor:
     ) -> None:
         """Several messages will be removed from the stream now."""
         if self._only:
-            for seq in self._only.keys() & seqs:
+            for seq in filter(self._only.__contains__, seqs):
                 self._remove(seq)
         if self.selected is None:
             self.left -= max(bisect_right(seqs, self.counted) - bisect_left(seqs, self.seq), 0)
@@ -270,8 +264,7 @@ class Cursor:
         self._searched = 0
         if back := [seq for seq in self._removed if self._store.subject_of(seq)]:
             self._removed.clear()
-            self._only = dict.fromkeys(sorted([*self._only, *back]))
-            self._order = deque(self._only)
+            self._only = SequenceDict(dict.fromkeys(sorted([*self._only, *back])))
         self._purged = self._counting
         if self.selected is None or self._only:
             self.recount()
@@ -304,9 +297,7 @@ class Cursor:
     def peek(self, visible: int) -> int:
         """The next message to deliver; 0 if there is none up to the sequence ``visible``."""
         if self._only:
-            while self._order[0] not in self._only:
-                self._order.popleft()
-            return self._order[0]
+            return self._only.first()
         seq, store = max(self.seq, self._searched), self._store
         visible = min(visible, self.counted)
         self.is_searching = False

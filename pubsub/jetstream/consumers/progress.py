@@ -7,23 +7,20 @@ deliveries, including redeliveries. All messages up to the *floor* are acknowled
 from __future__ import annotations
 
 import heapq
-from collections import OrderedDict
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each, sort_sequences
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 
 if TYPE_CHECKING:
-    from pubsub.steps import Steps
+    from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IConsumerStore
 
 __all__ = ["Dropped", "Progress"]
-
-#: The number of pending messages that are read at once to find the lowest ones.
-_FRONT = 256
 
 
 class _Pending:
@@ -70,6 +67,40 @@ class Dropped(NamedTuple):
     deliveries: int
 
 
+class _Redeliveries:
+    """The messages to deliver again, in the order in which they were added."""
+
+    __slots__ = ("_last", "numbers", "seqs")
+
+    def __init__(self) -> None:
+        #: the place in the order of each message, and the reverse
+        self.numbers: SequenceDict[int] = SequenceDict()
+        self.seqs: SequenceDict[int] = SequenceDict()
+        self._last = 0
+
+    def __len__(self) -> int:
+        return len(self.numbers)
+
+    def __contains__(self, seq: object) -> bool:
+        return seq in self.numbers
+
+    def add(self, seq: int) -> None:
+        """Add a message at the end, unless it is waiting already."""
+        if seq not in self.numbers:
+            self._last = self.numbers[seq] = self._last + 1
+            self.seqs[self._last] = seq
+
+    def discard(self, seq: int) -> None:
+        """Remove a message if it is waiting."""
+        number = self.numbers.pop(seq, 0)
+        if number:
+            del self.seqs[number]
+
+    def first(self) -> int:
+        """The next message; 0 if there is none."""
+        return self.seqs.get(self.seqs.first(), 0)
+
+
 class Progress:
     """The progress of one consumer, which is also written to its store.
 
@@ -85,15 +116,12 @@ class Progress:
         self.next_seq = 0
         self.consumer_seq = 0
         self.floor = (0, 0)
-        self.pending: dict[int, _Pending] = {}
-        #: the first of them, the lowest last; some may not be pending any more
-        self._front: list[int] = []
-        self.counts: dict[int, int] = {}
+        #: in the order of the stream, as new messages are delivered in order
+        self.pending: SequenceDict[_Pending] = SequenceDict()
+        self.counts: SequenceDict[int] = SequenceDict()
         #: whether the store may have lost pending messages
         self.damaged = False
-        #: messages to deliver again, in this order. In a dictionary, it would take long to find the
-        #: first one after many were removed.
-        self._again: OrderedDict[int, None] = OrderedDict()
+        self._again = _Redeliveries()
         #: A heap of deadlines, each with a stream sequence and the messages that have the deadline,
         #: the first message last. Entries that no longer agree with ``pending`` are ignored.
         self._deadlines: list[tuple[float, int, list[int]]] = []
@@ -116,12 +144,15 @@ class Progress:
         }
 
     def _clear(self) -> None:
-        self.counts.clear()
-        self._again.clear()
-        self._deadlines.clear()
-        # it can be large, see ``Consumer.reset``
-        self.pending = {}
-        self._front = []
+        self.pending, self.counts, self._again = SequenceDict(), SequenceDict(), _Redeliveries()
+        self._deadlines = []
+
+    def free(self, slices: Slices) -> None:
+        """Free the state in steps, before the consumer starts again or is deleted."""
+        for items in (self.pending, self.counts, self._again.numbers, self._again.seqs):
+            slices.empty(items)
+        slices.empty(self._deadlines)
+        self._clear()
 
     def recall(
         self, seconds: Callable[[], float], wait_after: Callable[[int], float]
@@ -148,7 +179,8 @@ class Progress:
                 self.pending[seq] = _Pending(known.consumer_seq, known.time, 0.0)
                 self.wait(seq, seconds() + wait_after(self.counts.get(seq, 1)))
 
-        yield from for_each((yield from sort_sequences(kept.pending)), recall_one)
+        ordered = yield from sort_sequences(seq for seq, _ in current_items(kept.pending))
+        yield from for_each(ordered, recall_one)
 
     # deliveries
 
@@ -169,7 +201,7 @@ class Progress:
         else:
             known.time = now
             times = self.counts[seq] = self.counts.get(seq, 1) + 1
-        self._again.pop(seq, None)
+        self._again.discard(seq)
         self.wait(seq, deadline)
         self._store.delivered(self.consumer_seq, seq, now, times)
 
@@ -190,7 +222,7 @@ class Progress:
     def wait(self, seq: int, deadline: float) -> None:
         """Set another deadline for a pending message."""
         self.pending[seq].deadline = deadline
-        self._again.pop(seq, None)
+        self._again.discard(seq)
         heapq.heappush(self._deadlines, (deadline, seq, [seq]))
 
     def needs(self, seq: int, explicit: bool) -> bool:
@@ -207,11 +239,11 @@ class Progress:
 
     def repeat(self, seq: int) -> None:
         """Mark a pending message for redelivery."""
-        self._again[seq] = None
+        self._again.add(seq)
 
     def next_again(self) -> int:
         """The next message to deliver again; 0 if there is none."""
-        return next(iter(self._again), 0)
+        return self._again.first()
 
     @property
     def waiting_again(self) -> int:
@@ -283,15 +315,18 @@ class Progress:
     def stop_redelivery(self, seq: int) -> None:
         """Stop redelivering a message that reached ``max_deliver``; it is not acknowledged."""
         known = self.pending.pop(seq, None)
-        self._again.pop(seq, None)
+        self._again.discard(seq)
         if known is not None:
             count = self.counts.setdefault(seq, 1)
             self._move_floor(known.consumer_seq, seq)
             self._store.given_up(seq, count, self.floor)
 
-    def known(self) -> list[int]:
-        """The messages that are pending, or were delivered more than once."""
-        return [*self.pending, *(seq for seq in self.counts if seq not in self.pending)]
+    def known(self) -> Iterator[int]:
+        """The messages that are pending, then those that were delivered more than once. The
+        progress may change while they are read."""
+        for items in (self.pending, self.counts):
+            for seq, _ in current_items(items):
+                yield seq
 
     def drop(self, seqs: Iterable[int]) -> list[Dropped]:
         """Forget messages that were removed from the stream; return what was known of them."""
@@ -303,7 +338,7 @@ class Progress:
         dropped = [Dropped(seq, self.pending.get(seq), self.counts.get(seq, 0)) for seq in gone]
         self._drop(gone)
         if self.pending:
-            lowest = self._lowest()
+            lowest = self.pending.first()
             floor = (self.pending[lowest].consumer_seq - 1, lowest - 1)
             self.floor = max(self.floor, floor)
         else:
@@ -328,10 +363,8 @@ class Progress:
                 self.pending[seq] = known
                 self.wait(seq, known.deadline)
         if self.pending:
-            self._front = []
             ordered = sorted(self.pending.items())
-            self.pending.clear()
-            self.pending.update(ordered)
+            self.pending = SequenceDict(dict(ordered))
             lowest, first = ordered[0]
             if lowest <= self.floor[1]:
                 self.floor = (first.consumer_seq - 1, lowest - 1)
@@ -344,27 +377,14 @@ class Progress:
 
     def _forget(self, seq: int) -> None:
         self.counts.pop(seq, None)
-        self._again.pop(seq, None)
-
-    def _lowest(self) -> int:
-        """The lowest pending message: the first one, as new messages are delivered in order.
-
-        Several ones are read together, since it takes long to find the first one in a dictionary
-        after many were removed.
-        """
-        while True:
-            while self._front:
-                if self._front[-1] in self.pending:
-                    return self._front[-1]
-                self._front.pop()
-            self._front = [*islice(self.pending, _FRONT)][::-1]
+        self._again.discard(seq)
 
     def _move_floor(self, consumer_seq: int, seq: int) -> None:
         """After an acknowledgement, raise the floor to just before the first pending message."""
         if not self.pending:
             self.floor = (self.consumer_seq, self.next_seq - 1)
         elif consumer_seq == self.floor[0] + 1:
-            lowest = self._lowest()
+            lowest = self.pending.first()
             if lowest > seq:
                 self.floor = (self.pending[lowest].consumer_seq - 1, lowest - 1)
             else:

@@ -11,6 +11,7 @@ delivers all messages again that it may have to.
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from pubsub.steps import Collected
@@ -92,8 +93,9 @@ class RemovedMessages:
     def drop_missing(self) -> Steps[None]:
         """Forget messages that are not in the stream any more, in steps."""
         subject_of, known = self._stream.store.subject_of, self._progress.known()
-        for start in range(0, len(known), _TOGETHER):
-            self.drop([seq for seq in known[start : start + _TOGETHER] if not subject_of(seq)])
+        while part := [*islice(known, _TOGETHER)]:
+            # a message can be both pending and redelivered
+            self.drop([seq for seq in sorted({*part}) if not subject_of(seq)])
             # this removes their deadlines
             self._progress.next_deadline()
             yield

@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.subjects import AnswerSubjects
     from pubsub.jetstream.streams.context import StreamContext
 
-__all__ = ["Run", "Runs"]
+__all__ = ["UNLIMITED", "Run", "Runs"]
 
 #: The maximum number of messages in one batch: less than a millisecond of work.
-LONGEST = 2048
+_LONGEST = 2048
 #: the maximum number of bytes in one batch
 _LARGEST = 1024 * 1024
 UNLIMITED = 2**62
@@ -28,7 +28,7 @@ class Run(NamedTuple):
     #: the subjects that get the messages, in rotation
     targets: Sequence[bytes]
     #: the maximum number of messages
-    most: int = LONGEST
+    most: int = UNLIMITED
     #: the maximum number of bytes; the message that exceeds it is still delivered
     credit: int = UNLIMITED
 
@@ -63,7 +63,7 @@ class Runs:
         self.is_held = False
         if self._compiled is None or run is None or not cursor.in_order:
             return [], 0
-        most, credit = min(most, run.most), min(run.credit, _LARGEST)
+        most, credit = min(most, run.most, _LONGEST), min(run.credit, _LARGEST)
         visible = min(self._stream.visible, cursor.counted)
         found: tuple[Sequence[int], int] = self._compiled.run(
             cursor, seq, visible, consumer_seq, run.targets, most, credit, self._answers.ack

@@ -2,12 +2,13 @@
 from libc.stdint cimport uint32_t, uint64_t
 
 from pubsub.jetstream.native.index_parts cimport BlockFields, IndexedSubject
+from pubsub.jetstream.native.large_dicts cimport HashParts
 from pubsub.jetstream.native.subject_cache cimport SubjectCache
 
 
 cdef class IndexTail:
     cdef object index
-    cdef dict subjects
+    cdef HashParts subjects
     # for a stream with many subjects, else None
     cdef SubjectCache cache
     cdef BlockFields block

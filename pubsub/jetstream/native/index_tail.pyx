@@ -30,13 +30,14 @@ cdef class IndexTail:
         """
         self.index = index
         self.length = length
-        if self.subjects is not index._subjects:
-            self.cache = None
         self.subjects = index._subjects
-        if len(self.subjects) >= MANY:
-            if self.cache is None:
-                self.cache = SubjectCache()
-            self.cache.make_room(len(self.subjects))
+        self.cache = index._cache
+        if self.subjects.size >= MANY and (
+            self.cache is None or not self.cache.fits(self.subjects.size)
+        ):
+            if self.cache is not None:
+                index.discard(self.cache)
+            index._cache = self.cache = SubjectCache(self.subjects.size)
         self.first_seq = index.first_seq
         self.last_seq = index.last_seq
         self.messages = index.messages
@@ -74,7 +75,7 @@ cdef class IndexTail:
             if recent is not None:
                 return recent
         # A dictionary resists crafted collisions, as Python's hashes have a secret seed.
-        recent = self.subjects.get(subject[:length])
+        recent = self.subjects.find(subject[:length], None)
         if h and self.cache is not None and recent is not None:
             self.cache.add(recent, h)
         return recent

@@ -22,6 +22,7 @@ from pubsub.jetstream.native.fast_batches cimport FastTail, is_fast
 from pubsub.jetstream.native.headers cimport Wishes, read_wishes
 from pubsub.jetstream.native.index_parts cimport IndexedSubject
 from pubsub.jetstream.native.index_tail cimport IndexTail
+from pubsub.jetstream.native.large_dicts cimport HashParts
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.named_pairs cimport named_pair
 from pubsub.jetstream.native.records cimport UNCOUNTED, Record
@@ -88,7 +89,7 @@ cdef class CompiledIntake:
     cdef int64_t free_space
     # the Duplicates of the intake; None until a message of the turn has an id
     cdef object duplicates
-    cdef dict known_ids
+    cdef HashParts known_ids
     # whether new messages are discarded at a limit of the stream, instead of old ones
     cdef bint refuses
     # whether they are discarded at ``max_msgs_per_subject``, instead of replacing the oldest one
@@ -406,7 +407,7 @@ cdef class CompiledIntake:
         """Whether no recent message has this id."""
         if self.known_ids is None:
             self.find_duplicates()
-        return message_id not in self.known_ids and self.duplicates.window > 0
+        return self.known_ids.find(message_id, None) is None and self.duplicates.window > 0
 
     cdef Reached reached(self, size_t counted, IndexedSubject known) noexcept:
         """The limits that the stream exceeds with one more message.
@@ -450,7 +451,7 @@ cdef class CompiledIntake:
         if limits.of_subject:
             self.crowded[known.text] = None
         if message_id:
-            self.known_ids[message_id] = named_pair(KnownId, record.seq, self.time)
+            self.known_ids.put(message_id, named_pair(KnownId, record.seq, self.time))
             self.duplicates._order.append(message_id)
         return 0
 

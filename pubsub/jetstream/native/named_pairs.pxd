@@ -10,14 +10,21 @@ cdef extern from *:
     """
     object new_tuple(object kind, Py_ssize_t size)
 
+cdef extern from "Python.h":
+    void PyObject_GC_UnTrack(void*)
+
 
 cdef inline object named_pair(object kind, object one, object other):
-    """``kind(one, other)``, where ``kind`` is a ``NamedTuple`` with two fields."""
+    """``kind(one, other)``, where ``kind`` is a ``NamedTuple`` with two numbers.
+
+    Numbers cannot be part of a cycle, so the garbage collector does not have to look at the tuple.
+    """
     made = new_tuple(kind, 2)
     Py_INCREF(one)
     PyTuple_SET_ITEM(made, 0, one)
     Py_INCREF(other)
     PyTuple_SET_ITEM(made, 1, other)
+    PyObject_GC_UnTrack(<void*>made)
     return made
 
 

@@ -7,14 +7,13 @@ These are compiled versions of methods in ``consumers/progress.py`` and
 
 from heapq import heappush
 
-from cpython.dict cimport PyDict_Next
-from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 
 from pubsub.jetstream.store.files.consumers import MOST_ACKNOWLEDGED, FileConsumer
 from pubsub.jetstream.store.files.runs import add_delivered
 from pubsub.store_interfaces import PendingAck
 
+from pubsub.jetstream.native.large_dicts cimport RangeParts
 from pubsub.jetstream.native.named_pairs cimport named_pair
 
 
@@ -29,16 +28,16 @@ cdef class PendingDelivery:
 
 def delivered_all(progress, list seqs not None, now, double deadline):
     """Record the deliveries of new messages, like ``Progress.delivered`` for each."""
-    cdef dict pending = progress.pending
+    cdef RangeParts pending = progress.pending
     cdef uint64_t consumer_seq = progress.consumer_seq
     cdef PendingDelivery each
     store = progress._store
     # A message that was delivered before may have an acknowledgement in the same entry.
     cdef bint in_files = type(store) is FileConsumer and seqs[0] > store._delivered[1]
-    cdef dict kept = store._pending if in_files else None
+    cdef RangeParts kept = store._pending if in_files else None
     if in_files:
         keep_delivered(store, seqs, consumer_seq, now)
-    if not pending:
+    if pending.size == 0:
         progress.floor = max(progress.floor, (consumer_seq, seqs[0] - 1))
     for seq in seqs:
         consumer_seq += 1
@@ -46,10 +45,10 @@ def delivered_all(progress, list seqs not None, now, double deadline):
         each.consumer_seq = consumer_seq
         each.time = now
         each.deadline = deadline
-        pending[seq] = each
+        pending.put(seq, each)
         if in_files:
             number = consumer_seq
-            kept[seq] = named_pair(PendingAck, number, now)
+            kept.put(seq, named_pair(PendingAck, number, now))
         else:
             store.delivered(consumer_seq, seq, now, 1)
     progress.consumer_seq = consumer_seq
@@ -83,44 +82,38 @@ cdef int keep_delivered(store, list seqs, uint64_t consumer_seq, now) except -1:
 
 def acknowledge_all(progress, list seqs not None):
     """Acknowledge messages like ``Progress.acknowledge``; return those that were pending."""
-    cdef dict pending = progress.pending
-    cdef dict counts = progress.counts
+    cdef RangeParts pending = progress.pending
+    cdef RangeParts counts = progress.counts
     again = progress._again
+    cdef bint any_again = len(again)
     cdef list done = []
     cdef PendingDelivery known
     cdef PendingDelivery first
     cdef uint64_t floor = progress.floor[0]
     cdef uint64_t floor_seq = progress.floor[1]
-    # the position in ``pending`` at which the search for the first message continues:
-    # valid, as nothing is added meanwhile
-    cdef Py_ssize_t start = 0
-    cdef Py_ssize_t at
-    cdef PyObject* key
-    cdef PyObject* value
+    cdef uint64_t lowest
     for seq in seqs:
-        known = pending.pop(seq, None)
-        if counts:
-            counts.pop(seq, None)
-        if again:
-            again.pop(seq, None)
+        known = pending.take(seq, None)
+        if counts.size:
+            counts.take(seq, None)
+        if any_again:
+            again.discard(seq)
         if known is None:
             continue
         done.append(seq)
-        if known.consumer_seq != floor + 1:
+        if known.consumer_seq != floor + 1 or pending.size == 0:
             continue
-        at = start
-        if not PyDict_Next(pending, &at, &key, &value):
-            continue
-        start = at - 1
-        first = <PendingDelivery?><object>value
-        if <uint64_t><object>key > <uint64_t>seq:
+        key = pending.first()
+        lowest = key
+        if lowest > <uint64_t>seq:
+            first = <PendingDelivery?>pending.find(key, None)
             floor = first.consumer_seq - 1
-            floor_seq = <uint64_t><object>key - 1
+            floor_seq = lowest - 1
         else:
             floor = known.consumer_seq
             floor_seq = seq
     if done:
-        if pending:
+        if pending.size:
             progress.floor = (floor, floor_seq)
         else:
             progress.floor = (progress.consumer_seq, progress.next_seq - 1)
@@ -130,17 +123,17 @@ def acknowledge_all(progress, list seqs not None):
 
 cdef int keep_acknowledged(store, list done, tuple floor) except -1:
     """Call ``IConsumerStore.acknowledged``."""
-    cdef dict kept
-    cdef dict redelivered
+    cdef RangeParts kept
+    cdef RangeParts redelivered
     if type(store) is not FileConsumer:
         store.acknowledged(done, floor)
         return 0
     kept = store._pending
     redelivered = store._redelivered
     for seq in done:
-        kept.pop(seq, None)
-        if redelivered:
-            redelivered.pop(seq, None)
+        kept.take(seq, None)
+        if redelivered.size:
+            redelivered.take(seq, None)
     store._floor = floor
     store._acknowledged.update(done)
     if len(store._acknowledged) > MOST_ACKNOWLEDGED:
@@ -149,12 +142,14 @@ cdef int keep_acknowledged(store, list done, tuple floor) except -1:
     return 0
 
 
-def skip_done(list seqs not None, dict pending not None, again not None, double deadline):
+def skip_done(
+    list seqs not None, RangeParts pending not None, again not None, double deadline
+):
     """Remove messages from the end of ``seqs`` until one has this deadline; return if one has."""
     cdef PendingDelivery known
     while seqs:
         seq = seqs[len(seqs) - 1]
-        known = pending.get(seq)
+        known = pending.find(seq, None)
         if known is not None and known.deadline == deadline and seq not in again:
             return True
         seqs.pop()

@@ -12,6 +12,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from pubsub.jetstream.store.removed import Removed
 
 from pubsub.jetstream.native.index_parts cimport BlockFields, IndexedSubject
+from pubsub.jetstream.native.large_dicts cimport HashParts, RangeParts
 from pubsub.jetstream.native.named_pairs cimport new_tuple
 
 cdef enum:
@@ -95,8 +96,8 @@ cdef class Removal:
     cdef BlockView view
     # the block that is searched for other messages of the same subject
     cdef BlockView searched
-    cdef dict subjects
-    cdef dict by_number
+    cdef HashParts subjects
+    cdef RangeParts by_number
     # None if the index does not have them
     cdef list removed
     cdef dict live
@@ -182,7 +183,7 @@ cdef class Removal:
         if known.messages == 0:
             del self.by_number[known.number]
             # while hints are read, a newer number may have this subject (see ``learn_subjects``)
-            if self.subjects.get(known.text) is known:
+            if self.subjects.find(known.text, None) is known:
                 del self.subjects[known.text]
         elif known.first == seq:
             # 0 stands for an unknown one, which is searched for when it is needed
@@ -268,13 +269,13 @@ def find_firsts(index, subjects, uint64_t most):
 
     The messages are in the order of the stream.
     """
-    cdef dict known_subjects = index._subjects
+    cdef HashParts known_subjects = index._subjects
     cdef uint64_t first_seq = index.first_seq
     cdef IndexedSubject known
     cdef list firsts = []
     cdef list others = []
     for subject in subjects:
-        known = known_subjects.get(subject)
+        known = known_subjects.find(subject, None)
         # lower numbers mean that the first message is unknown
         if known is not None and known.messages == most + 1 and known.first >= first_seq:
             firsts.append(known.first)

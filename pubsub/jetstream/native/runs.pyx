@@ -4,6 +4,8 @@
 from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 
+from pubsub.jetstream.native.large_dicts cimport Parts
+
 cdef extern from "Python.h":
     # borrowed; raises an exception if the object is no tuple, or too short
     PyObject* PyTuple_GetItem(object, Py_ssize_t) except NULL
@@ -43,36 +45,46 @@ cdef struct Run:
     uint64_t last
 
 
-def pending_runs(dict pending not None, dict counts not None):
+def pending_runs(pending not None, counts not None):
     """Encode all pending messages, and those whose deliveries are counted."""
     cdef bytearray found = bytearray()
     cdef Run run
     cdef Run next_run
     cdef uint64_t more = 0
+    cdef bint counted = len(counts)
+    cdef dict part
     run.seq = 0
-    for seq, known in pending.items():
-        next_run.seq = seq
-        # PendingAck is a tuple with two fields
-        next_run.consumer_seq = <object>PyTuple_GetItem(known, 0)
-        next_run.time = <object>PyTuple_GetItem(known, 1)
-        next_run.last = counts.get(seq, 1) if counts else 1
-        if (
-            run.seq and next_run.seq == run.seq + more + 1 and next_run.time == run.time
-            and next_run.consumer_seq == run.consumer_seq + more + 1 and next_run.last == run.last
-        ):
-            more += 1
-            continue
-        add_run(found, &run, more)
-        run = next_run
-        more = 0
+    for part in parts_of(pending):
+        for seq, known in part.items():
+            next_run.seq = seq
+            # PendingAck is a tuple with two fields
+            next_run.consumer_seq = <object>PyTuple_GetItem(known, 0)
+            next_run.time = <object>PyTuple_GetItem(known, 1)
+            next_run.last = counts.get(seq, 1) if counted else 1
+            if (
+                run.seq and next_run.seq == run.seq + more + 1 and next_run.time == run.time
+                and next_run.consumer_seq == run.consumer_seq + more + 1
+                and next_run.last == run.last
+            ):
+                more += 1
+                continue
+            add_run(found, &run, more)
+            run = next_run
+            more = 0
     add_run(found, &run, more)
     run.consumer_seq = run.time = 0
-    for seq, count in counts.items():
-        if seq not in pending:
-            run.seq = seq
-            run.last = count
-            add_run(found, &run, 0)
+    for part in parts_of(counts):
+        for seq, count in part.items():
+            if seq not in pending:
+                run.seq = seq
+                run.last = count
+                add_run(found, &run, 0)
     return bytes(found)
+
+
+cdef object parts_of(items):
+    """The plain dictionaries that a mapping consists of."""
+    return (<Parts>items).parts.values() if isinstance(items, Parts) else (dict(items),)
 
 
 cdef int add_run(bytearray found, Run* run, uint64_t more) except -1:

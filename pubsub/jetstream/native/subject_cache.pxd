@@ -21,11 +21,13 @@ cdef class SubjectCache:
     cdef void* memory
     # the number of buckets, less one
     cdef uint64_t mask
+    # the number of buckets that may have subjects: all, until the cache is emptied
+    cdef uint64_t unreleased
     cdef HashKey key
     cdef Slot* bucket(self, uint64_t h) noexcept
     cdef IndexedSubject candidate(self, uint64_t h)
-    cdef int drop(self) noexcept
-    cdef int make_room(self, size_t subjects) except -1
+    cdef void release(self) noexcept
+    cdef bint fits(self, size_t subjects) noexcept
     cdef uint64_t expect(self, const char* subject, int length) noexcept
     cdef void load(self, uint64_t h) noexcept
     cdef void load_text(self, uint64_t h) noexcept

@@ -26,42 +26,53 @@ cdef enum:
 
 
 cdef class SubjectCache:
-    """A hash table with a fixed number of slots for each hash; new subjects replace old ones."""
+    """A hash table with a fixed number of slots for each hash; new subjects replace old ones.
 
-    def __cinit__(self):
-        self.key = secret_key()
+    When it is too small, a larger one replaces it, and subjects return as they are used again. With
+    ``len`` and :meth:`popitem`, the old one can be emptied in steps, like a dictionary.
 
-    def __dealloc__(self):
-        self.drop()
+    :param subjects: there are at least twice as many slots.
+    """
 
-    cdef int drop(self) noexcept:
-        """Forget all subjects."""
-        cdef uint64_t i
-        if self.slots != NULL:
-            for i in range(WAYS * (self.mask + 1)):
-                if self.slots[i].known != NULL:
-                    Py_DECREF(<object>self.slots[i].known)
-        free(self.memory)
-        self.memory = NULL
-        self.slots = NULL
-        self.mask = 0
-        return 0
-
-    cdef int make_room(self, size_t subjects) except -1:
-        """Have at least twice as many slots as there are subjects."""
+    def __cinit__(self, size_t subjects):
         cdef uint64_t buckets = 256
         while buckets * WAYS < 2 * subjects:
             buckets *= 2
-        if self.slots != NULL and buckets <= self.mask + 1:
-            return 0
-        self.drop()
-        # Subjects return to the larger cache when they are used again.
+        self.key = secret_key()
         self.memory = calloc(buckets + 1, LINE)
         if self.memory == NULL:
             raise MemoryError("no memory for subjects")
         self.slots = <Slot*>((<uintptr_t>self.memory + LINE - 1) & ~<uintptr_t>(LINE - 1))
         self.mask = buckets - 1
-        return 0
+        self.unreleased = buckets
+
+    def __dealloc__(self):
+        while self.unreleased:
+            self.release()
+        free(self.memory)
+
+    def __len__(self):
+        return self.unreleased
+
+    def popitem(self):
+        """Forget the subjects of one bucket, for ever."""
+        if self.unreleased:
+            self.release()
+
+    cdef void release(self) noexcept:
+        """Forget the subjects of the last bucket that is still used, which has to exist."""
+        cdef Slot* slot
+        cdef int i
+        self.unreleased -= 1
+        slot = self.slots + WAYS * self.unreleased
+        for i in range(WAYS):
+            if slot[i].known != NULL:
+                Py_DECREF(<object>slot[i].known)
+                slot[i].known = NULL
+
+    cdef bint fits(self, size_t subjects) noexcept:
+        """Whether there are at least twice as many slots as subjects."""
+        return self.unreleased * WAYS >= 2 * subjects
 
     cdef Slot* bucket(self, uint64_t h) noexcept:
         return self.slots + WAYS * (h & self.mask)
@@ -117,6 +128,8 @@ cdef class SubjectCache:
         cdef Slot* chosen = slot + (h >> 62)
         cdef PyObject* before
         cdef int i
+        if (h & self.mask) >= self.unreleased:
+            return 0
         for i in range(WAYS):
             if slot[i].known == NULL or slot[i].hash == h:
                 chosen = slot + i

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import decode_object
-from pubsub.jetstream.backups.progress import progress_to_json
+from pubsub.jetstream.backups.progress import copy_progress
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.natsfiles.blocks import ERASED, LARGEST
-from pubsub.steps import empty, for_each
+from pubsub.steps import for_each
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.highwayhash import PART, HighwayHash
 from pubsub.wire.json_pieces import go_json_pieces
@@ -227,29 +227,27 @@ def _encode_state(kept: IConsumerStore, last: int, now: int) -> Steps[bytearray]
 
     :param last: messages after this sequence are left out.
     """
-    state = yield from progress_to_json(kept, last)
-    floor, delivered = state["ack_floor"], state["delivered"]
-    pending, again = state.get("pending", {}), state.get("redelivered", {})
+    progress = yield from copy_progress(kept, last)
+    first_delivery, first_seq = progress.ack_floor
     data, latest = bytearray(b"\x16\x02"), now // _SECOND
 
-    def add_pending(item: tuple[str, Mapping[str, int]]) -> None:
-        seq, ack = item
-        data.extend(_number(max(int(seq) - floor["stream_seq"], 0)))
-        data.extend(_number(max(ack["Sequence"] - floor["consumer_seq"], 0)))
-        data.extend(_signed(latest - ack["Timestamp"] // _SECOND))
+    def add_pending(at: int) -> None:
+        seq, consumer_seq, delivered_at = progress.pending[at : at + 3]
+        data.extend(_number(max(seq - first_seq, 0)))
+        data.extend(_number(max(consumer_seq - first_delivery, 0)))
+        data.extend(_signed(latest - delivered_at // _SECOND))
 
-    def add_again(item: tuple[str, int]) -> None:
-        data.extend(_number(max(int(item[0]) - floor["stream_seq"], 0)) + _number(item[1]))
+    def add_again(at: int) -> None:
+        seq, count = progress.redelivered[at : at + 2]
+        data.extend(_number(max(seq - first_seq, 0)) + _number(count))
 
-    for each in (floor, delivered):
-        data += _number(each["consumer_seq"]) + _number(each["stream_seq"])
-    data += _number(len(pending))
-    if pending:
+    for number in (*progress.ack_floor, *progress.delivered, len(progress.pending) // 3):
+        data += _number(number)
+    if progress.pending:
         data += _signed(latest)
-    yield from for_each(pending.items(), add_pending)
-    data += _number(len(again))
-    yield from for_each(again.items(), add_again)
-    yield from empty(pending)
+    yield from for_each(range(0, len(progress.pending), 3), add_pending)
+    data += _number(len(progress.redelivered) // 2)
+    yield from for_each(range(0, len(progress.redelivered), 2), add_again)
     return data
 
 

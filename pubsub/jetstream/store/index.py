@@ -18,7 +18,9 @@ from itertools import accumulate, compress, islice
 from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.large_dicts import BytesDict, SequenceDict
 from pubsub.jetstream.store.blocks import BLOCK, Block, RemovedPart
+from pubsub.steps import current_items
 from pubsub.store_interfaces import SubjectState
 
 if TYPE_CHECKING:
@@ -70,8 +72,10 @@ class MessageIndex:
         self.messages = 0
         self.size = 0
         self._blocks: dict[int, Block] = {}
-        self._subjects: dict[bytes, _Subject] = {}
-        self._by_number: dict[int, _Subject] = {}
+        self._subjects: BytesDict[bytes, _Subject] = BytesDict()
+        self._by_number: SequenceDict[_Subject] = SequenceDict()
+        #: finds subjects faster, see ``native/subject_cache.pyx``
+        self._cache: Any = None
         self._numbers = 0
         #: called with large dictionaries that are not needed any more
         self.discard: Callable[[dict[Any, Any]], object] = lambda items: None
@@ -267,14 +271,13 @@ class MessageIndex:
         self._discard(self.__dict__)
         self.first_seq = self.last_seq + 1
         self.messages = self.size = 0
-        self._blocks = {}
-        self._subjects = {}
-        self._by_number = {}
+        self._blocks, self._cache = {}, None
+        self._subjects, self._by_number = BytesDict(), SequenceDict()
 
     def _discard(self, state: Mapping[str, Any]) -> None:
         """Free the dictionaries of an earlier state."""
-        for name in ("_subjects", "_by_number", "_blocks"):
-            self.discard(state[name])
+        for items in filter(None, map(state.get, ("_subjects", "_by_number", "_cache", "_blocks"))):
+            self.discard(items)
 
     # reverting changes, in the reverse order
 
@@ -558,8 +561,10 @@ class MessageIndex:
             if state is not None:
                 yield selected.literal, state
             return
-        for known in list(self._subjects.values()):
-            if known.messages and (selected is None or selected.matches(known.text)):
+        # a subject that is removed and added again gets a higher number
+        highest = self._numbers
+        for number, known in current_items(self._by_number):
+            if number <= highest and (selected is None or selected.matches(known.text)):
                 yield known.text, self._state_of(known)
 
     def count(self, selected: ISubjectFilter | None, seq: int) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from pubsub.jetstream.large_dicts import SequenceDict
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 
 __all__ = ["KeptProgress"]
@@ -18,8 +19,8 @@ class KeptProgress:
         #: called with dictionaries that are not needed any more: large ones are freed in steps
         self.empty: Callable[[dict[int, Any]], object] = lambda items: None
         self._delivered = self._floor = (0, 0)
-        self._pending: dict[int, PendingAck] = {}
-        self._redelivered: dict[int, int] = {}
+        self._pending: SequenceDict[PendingAck] = SequenceDict()
+        self._redelivered: SequenceDict[int] = SequenceDict()
         #: whether changes may be missing since the complete progress was written
         self.damaged = False
 
@@ -54,7 +55,7 @@ class KeptProgress:
     def replace(self, progress: ConsumerProgress) -> None:
         """Replace the complete progress."""
         # copied before the old ones are freed, which may be the same
-        pending, redelivered = dict(progress.pending), dict(progress.redelivered)
+        pending, redelivered = SequenceDict(progress.pending), SequenceDict(progress.redelivered)
         self.free()
         self._delivered, self._floor = progress.delivered, progress.ack_floor
         self._pending, self._redelivered = pending, redelivered

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
+from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
+
+from pubsub.jetstream.large_dicts import BytesDict
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps
@@ -36,12 +39,11 @@ class Duplicates:
     def __init__(self, window: int) -> None:
         self.window = window
         self.last = b""
-        #: the oldest first
-        self._known: dict[bytes, KnownId] = {}
+        self._known: BytesDict[bytes, KnownId] = BytesDict()
         #: one entry for each use of an id, the oldest first
         self._order: deque[bytes] = deque()
         #: the number of earlier uses in ``_order``, for ids that were used again
-        self._earlier: dict[bytes, int] = {}
+        self._earlier: BytesDict[bytes, int] = BytesDict()
         #: the length of ``_order`` after the last removal
         self._length = 0
 
@@ -65,7 +67,7 @@ class Duplicates:
 
     def extend(self, later: Duplicates) -> None:
         """Add the ids of later messages."""
-        for message_id, use in later._known.items():
+        for message_id, use in sorted(later._known.items(), key=itemgetter(1)):
             self._add(message_id, use)
         self.last = later.last
 

@@ -22,6 +22,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamObserver
+from pubsub.jetstream.large_dicts import BytesDict, SequenceDict
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
@@ -79,9 +80,9 @@ class Scheduler:
         self._stream = stream
         self._publish = publish
         self._timer: IDelayedCall | None = None
-        self._schedules: dict[int, _Schedule] = {}
+        self._schedules: SequenceDict[_Schedule] = SequenceDict()
         #: the schedule of each subject
-        self._seqs: dict[bytes, int] = {}
+        self._seqs: BytesDict[bytes, int] = BytesDict()
         #: a heap of (time, sequence); some schedules have changed since
         self._times: list[tuple[int, int]] = []
         self._record: IConsumerStore | None = None
@@ -184,7 +185,7 @@ class Scheduler:
         """Read the schedules from the store, in steps."""
         self.stop()
         stream, store = self._stream, self._stream.store
-        self._schedules, self._seqs, self._times = {}, {}, []
+        self._schedules, self._seqs, self._times = SequenceDict(), BytesDict(), []
         self._record = None
         if not stream.config.allow_msg_schedules:
             return
@@ -320,8 +321,8 @@ class Scheduler:
 
     def _check(self) -> Steps[None]:
         """Forget the schedules without a message, in steps."""
-        for number, seq in enumerate([*self._schedules], 1):
-            if seq in self._schedules and not self._stream.store.subject_of(seq):
+        for number, (seq, _) in enumerate(current_items(self._schedules), 1):
+            if not self._stream.store.subject_of(seq):
                 self._forget(seq)
             if number % _READ == 0:
                 yield

@@ -46,6 +46,8 @@ from pubsub.router.native.types cimport (
 cdef enum:
     # The longest common beginning of subjects with a shared result.
     LONGEST_SHARED = 126
+    # The results that are dropped from a full cache at once. Each takes up to a microsecond.
+    SWEPT = 256
 
 cdef Result NOTHING
 NOTHING.plain = 0
@@ -374,7 +376,7 @@ cdef inline Result* cache_result(
     cdef Core* core = account.core
     if node == NULL and core.cache and (core.presumption_made or occurred(account, h)):
         if account.cached >= MAX_CACHED:
-            sweep_cached(account, MAX_CACHED * 3 // 4)
+            sweep_cached(account, MAX_CACHED - SWEPT)
         node = add_node(account, subject, length, h)
         account.cached += 1
     if node == NULL or not core.cache:

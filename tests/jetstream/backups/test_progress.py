@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import json
 from array import array
 from copy import deepcopy
 from typing import Any
 
 import pytest
 
-from pubsub.gojson import InvalidJson, decode_object, go_json
-from pubsub.jetstream.backups.progress import progress_to_json, read_pending, store_progress
+from pubsub.gojson import InvalidJson, decode_object
+from pubsub.jetstream.backups.progress import (
+    ProgressCopy,
+    copy_progress,
+    progress_to_json,
+    read_pending,
+    store_progress,
+)
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.steps import Steps
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 from tests.finished import finished
 
@@ -26,6 +34,14 @@ def _kept(progress: ConsumerProgress) -> Any:
     return kept
 
 
+def _text(copying: Steps[ProgressCopy]) -> bytes:
+    return b"".join(finished(progress_to_json(finished(copying))))
+
+
+def _state(copying: Steps[ProgressCopy]) -> Any:
+    return json.loads(_text(copying))
+
+
 def _restored(text: bytes) -> ConsumerProgress:
     """Write the state in this text to a store, and return what the store has."""
     store = MemoryStream("S", b"", 0, 1).add_consumer("c", b"")
@@ -35,7 +51,7 @@ def _restored(text: bytes) -> ConsumerProgress:
 
 
 def test_the_state_is_that_of_nats_server() -> None:
-    assert finished(progress_to_json(_kept(_PROGRESS), 9)) == {
+    assert _state(copy_progress(_kept(_PROGRESS), 9)) == {
         "delivered": {"consumer_seq": 9, "stream_seq": 5},
         "ack_floor": {"consumer_seq": 2, "stream_seq": 2},
         "pending": {
@@ -47,18 +63,18 @@ def test_the_state_is_that_of_nats_server() -> None:
 
 
 def test_it_is_read_back() -> None:
-    text = go_json(finished(progress_to_json(_kept(_PROGRESS), 9)))
+    text = _text(copy_progress(_kept(_PROGRESS), 9))
     assert _restored(text) == _PROGRESS
     # also with white space, which nats-server never writes
     assert _restored(text.replace(b":", b" : ")) == _PROGRESS
     nothing = ConsumerProgress((3, 3), (3, 3), {}, {})
-    assert _restored(go_json(finished(progress_to_json(_kept(nothing), 9)))) == nothing
+    assert _restored(_text(copy_progress(_kept(nothing), 9))) == nothing
 
 
 def test_large_states_are_committed_in_parts() -> None:
     pending = {seq: PendingAck(seq, seq * 10) for seq in range(1, 10_001)}
     progress = ConsumerProgress((10_000, 10_000), (0, 0), pending, {})
-    text = go_json({"state": finished(progress_to_json(_kept(progress), 10_000))})
+    text = b'{"state":%b}' % _text(copy_progress(_kept(progress), 10_000))
     rest, found = finished(read_pending(text))
     assert (len(found), len(rest) < 200) == (30_000, True)
     store = MemoryStream("S", b"", 0, 1).add_consumer("c", b"")
@@ -73,13 +89,13 @@ def test_consumer_may_go_on_while_its_state_is_encoded() -> None:
     store = MemoryStream("S", b"", 0, 1).add_consumer("c", b"")
     for seq in range(1, 201):
         store.delivered(seq, seq, 10, 1)
-    work = progress_to_json(store, 300)
+    work = copy_progress(store, 300)
     next(work)
     store.acknowledged([150], (0, 0))
     store.delivered(201, 151, 20, 2)
     for count in (1, 2):
         store.delivered(201 + count, 201, 20, count)
-    state = finished(work)
+    state = _state(work)
     assert state["redelivered"] == {"151": 1}
     assert state["delivered"] == {"consumer_seq": 200, "stream_seq": 200}
     assert [*map(int, state["pending"])] == [seq for seq in range(1, 201) if seq != 150]
@@ -90,11 +106,11 @@ def test_consumer_may_go_on_while_its_state_is_encoded() -> None:
 def test_state_is_encoded_again_if_it_was_replaced() -> None:
     pending = {seq: PendingAck(seq, 10) for seq in range(1, 201)}
     store = _kept(ConsumerProgress((200, 200), (0, 0), pending, {}))
-    store.empty = dict.clear
-    work = progress_to_json(store, 300)
+    store.empty = lambda items: items.clear()
+    work = copy_progress(store, 300)
     next(work)
     store.replace(ConsumerProgress((99, 99), (98, 98), {99: PendingAck(99, 10)}, {}))
-    state = finished(work)
+    state = _state(work)
     assert state["delivered"]["stream_seq"] == 99
     assert [*state["pending"]] == ["99"]
 
@@ -103,11 +119,11 @@ def test_copies_of_the_state_are_encoded_once() -> None:
     store = _kept(_PROGRESS)
     live = store.progress
     store.progress = lambda: deepcopy(live())
-    assert finished(progress_to_json(store, 9)) == finished(progress_to_json(_kept(_PROGRESS), 9))
+    assert _state(copy_progress(store, 9)) == _state(copy_progress(_kept(_PROGRESS), 9))
 
 
 def test_state_does_not_include_later_messages() -> None:
-    state = finished(progress_to_json(_kept(_PROGRESS), 4))
+    state = _state(copy_progress(_kept(_PROGRESS), 4))
     assert state["delivered"]["stream_seq"] == 4
     assert list(state["pending"]) == ["4"]
 

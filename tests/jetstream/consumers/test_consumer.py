@@ -389,3 +389,16 @@ def test_a_removed_message_makes_room_for_others(world: World) -> None:
     assert len(got) == 1
     world.request("STREAM.MSG.DELETE.S", {"seq": 1})
     assert len(got) == 2
+
+
+@pytest.mark.parametrize(("passes", "at_once"), [(0.0, 5), (0.01, 1)])
+def test_slow_deliveries_continue_in_later_turns(
+    filled: World, passes: float, at_once: int
+) -> None:
+    filled.consumer(headers_only=True)
+    filled.clock.passes = passes
+    received = filled.begin("$JS.API.CONSUMER.MSG.NEXT.S.c", b'{"batch":5,"no_wait":true}')
+    filled.router.flush()
+    assert len(received) == at_once
+    filled.advance()
+    assert [message.subject for message in received] == [f"S.{n}" for n in range(1, 6)]

@@ -120,3 +120,19 @@ def test_flow_control_stops_after_the_window(backend: str, monkeypatch: pytest.M
     world.advance()
     before, _, after = client.output.partition(b"FlowControl Request")
     assert (before.count(b"\r\nMSG"), after.count(b"\r\nMSG")) == (6, 7)
+
+
+def test_a_large_pull_request_is_served_in_several_turns() -> None:
+    world = _start(native_backend())
+    world.stream()
+    for _ in range(5000):
+        world.client().publish(b"S.a", b"x")
+    world.advance()
+    world.consumer(max_ack_pending=5000)
+    client = Client(world)
+    client.subscribe("a.x")
+    client.pull("a.x", batch=5000)
+    world.router.flush()
+    assert 0 < len(client.replies()) <= 2048
+    world.advance()
+    assert world.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 5000

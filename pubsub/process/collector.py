@@ -1,0 +1,69 @@
+"""Keeps the pauses of the garbage collector short, in a process that runs only a server."""
+
+from __future__ import annotations
+
+import gc
+import sys
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+__all__ = ["YoungObjects", "settle"]
+
+#: Collect the youngest objects after this number of allocations (Python: 700 or 2,000). Reference
+#: counting frees the objects of a connection, so collections rarely find anything. A collection of
+#: 5,000 objects takes about a millisecond.
+YOUNG = 5_000
+#: Collect the older generations after this number of collections of the next younger one. The
+#: middle one has at most 15,000 objects, which take less than 5 ms. All objects are collected after
+#: a hundred million allocations, since that takes a tenth of a second for each million objects.
+MIDDLE, OLD = 2, 6_500
+#: Seconds between two checks of the youngest objects, in a busy process and in an idle one. Python
+#: code replaces up to 100,000 objects per second.
+_BUSY, _IDLE = 0.05, 0.5
+#: A process is busy if it uses more than this share of a processor.
+_BUSY_SHARE = 0.05
+
+
+def settle(clock: IReactorTime) -> None:
+    """Exclude all existing objects from garbage collection, after the start.
+
+    This runs no collection before, which would free only about 200 of 50,000 objects, in 15 ms.
+    """
+    # PyPy's collector needs no such setting
+    if sys.implementation.name == "cpython":
+        gc.freeze()
+        gc.set_threshold(YOUNG, MIDDLE, OLD)
+        YoungObjects(clock).check()
+    gc.enable()
+
+
+class YoungObjects:
+    """Collects the youngest objects when there are many, although Python has not counted them.
+
+    Python subtracts freed objects from new ones. So it does not collect while new objects replace
+    old ones, as when messages are delivered again. The next collection would have to look at
+    hundreds of thousands of them at once.
+
+    :param cpu_seconds: returns the processor time of the reactor's thread.
+    """
+
+    def __init__(
+        self, clock: IReactorTime, cpu_seconds: Callable[[], float] = time.thread_time
+    ) -> None:
+        self._clock = clock
+        self._cpu_seconds = cpu_seconds
+        self._checked, self._used = clock.seconds(), cpu_seconds()
+
+    def check(self) -> None:
+        """Collect if necessary, and check again later."""
+        now, used = self._clock.seconds(), self._cpu_seconds()
+        busy = used - self._used > _BUSY_SHARE * (now - self._checked)
+        self._checked, self._used = now, used
+        self._clock.callLater(_BUSY if busy else _IDLE, self.check)
+        if gc.isenabled() and len(gc.get_objects(0)) > YOUNG:
+            # the generation that Python would select, except for the oldest one
+            gc.collect(1 if gc.get_count()[1] > MIDDLE else 0)

@@ -1,0 +1,61 @@
+"""The garbage collector never has to look at many young objects at once."""
+
+from __future__ import annotations
+
+import gc
+import platform
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import pytest
+from twisted.internet.task import Clock
+
+from pubsub.process.collector import YOUNG, YoungObjects
+
+pytestmark = pytest.mark.skipif(
+    platform.python_implementation() != "CPython", reason="there is nothing to set elsewhere"
+)
+
+
+def test_settle_freezes_objects_and_raises_the_threshold() -> None:
+    """In a child process: the settings of this one belong to the tests."""
+    program = (
+        "import gc; from pubsub.process.collector import settle;"
+        "from twisted.internet.task import Clock; clock = Clock(); settle(clock);"
+        "print(gc.get_threshold()[0], gc.get_freeze_count() > 1000, len(clock.getDelayedCalls()))"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert done.stdout.split() == [str(YOUNG), "True", "1"]
+
+
+@pytest.fixture
+def threshold() -> Iterator[None]:
+    """The threshold of a server."""
+    before = gc.get_threshold()
+    gc.set_threshold(YOUNG)
+    yield
+    gc.set_threshold(*before)
+
+
+@pytest.mark.usefixtures("threshold")
+def test_objects_that_replace_others_are_collected() -> None:
+    clock = Clock()
+    YoungObjects(clock).check()
+    kept = [[number] for number in range(4 * YOUNG)]
+    gc.collect(0)
+    for number in range(len(kept)):
+        kept[number] = [number]
+    # Python itself has not collected them
+    assert len(gc.get_objects(0)) >= len(kept)
+    clock.advance(1)
+    assert len(gc.get_objects(0)) < YOUNG
+
+
+@pytest.mark.parametrize(("share", "interval"), [(0.0, 0.5), (1.0, 0.05)])
+def test_an_idle_process_is_checked_less_often(share: float, interval: float) -> None:
+    clock = Clock()
+    YoungObjects(clock, lambda: clock.seconds() * share).check()
+    clock.advance(1)
+    (call,) = clock.getDelayedCalls()
+    assert call.getTime() == pytest.approx(1 + interval)
