@@ -265,7 +265,7 @@ class Connection(Protocol):
 
     def interrupted(self, reason: Failure) -> None:
         """Close the connection after its transport was lost unexpectedly."""
-        done = reason.check(ConnectionDone) is not None
+        done = isinstance(reason.value, ConnectionDone)
         self.close(ClosedState.CLIENT_CLOSED if done else ClosedState.READ_ERROR)
 
     def check_tls(self) -> bool:

@@ -91,6 +91,8 @@ class NativeConnection(tcp.Connection):
     #: see :class:`pubsub.transport.accepting.RestingPort`
     has_log_prefix = False
     _link: ILink | None = None
+    #: the protocol processes input, or its end; the connection is not closed before that is done
+    _notifying = False
 
     def flush_router(self) -> None:
         """Flush the router's output; called after each read of a socket that the router reads
@@ -181,7 +183,11 @@ class NativeConnection(tcp.Connection):
         if self.connected and not self._tempDataLen and not self.dataBuffer:
             sent = self.writeSomeData(data)
             # Errors are ignored here: the reactor finds them again and closes the connection.
-            data = data[sent if isinstance(sent, int) else 0 :]
+            if isinstance(sent, int):
+                data = data[sent:]
+            elif self._notifying:
+                # It will do so when it reads the rest of the input.
+                return
         if data:
             self._write_later(data)
 
@@ -237,8 +243,6 @@ class AcceptedConnection(NativeConnection, tcp.Server):
     # Replaces the empty list that Twisted creates for each connection: see write().
     _tempDataBuffer: Any = ()
     _tempDataLen = 0
-    #: the protocol processes input, or its end; the connection is not closed before that is done
-    _notifying = False
 
     def __init__(
         self,
@@ -320,6 +324,10 @@ class AcceptedConnection(NativeConnection, tcp.Server):
             return None
         except OSError:
             return main.CONNECTION_LOST
+        if not data and self.TLS:
+            # TLS has no half-close, and the reactor would need a dozen calls to find that out.
+            self.connectionLost(connectionDone)
+            return None
         if not data:
             return main.CONNECTION_DONE
         self._notifying = not self.disconnecting

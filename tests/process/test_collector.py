@@ -52,7 +52,7 @@ def test_objects_that_replace_others_are_collected() -> None:
     assert len(gc.get_objects(0)) < YOUNG
 
 
-@pytest.mark.parametrize(("share", "interval"), [(0.0, 0.5), (1.0, 0.05)])
+@pytest.mark.parametrize(("share", "interval"), [(0.0, 0.5), (1.0, 0.1)])
 def test_an_idle_process_is_checked_less_often(share: float, interval: float) -> None:
     clock = Clock()
     YoungObjects(clock, lambda: clock.seconds() * share).check()

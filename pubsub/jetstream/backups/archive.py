@@ -7,17 +7,22 @@ consumer, then the messages, whose entries have the subject as their name, then 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from pubsub.jetstream.backups.contents import InvalidArchive
 
-__all__ = ["END", "MAGIC", "ArchiveReader", "ArchiveEntry", "pack_entry", "pack_head"]
+__all__ = ["CONSUMERS", "END", "MAGIC", "ArchiveReader", "ArchiveEntry", "pack_entry", "pack_head"]
 
 #: the first bytes of an archive
 MAGIC = b"NATSARC1"
+#: the beginning of the names of consumers
+CONSUMERS = b"consumers/"
 #: The maximum size of an entry in bytes: more than any message can have.
 _LARGEST = 128 * 1024 * 1024
 _LONGEST_NAME = 1 << 20
+#: The bytes from which on the state of a consumer is not copied: that takes milliseconds for each
+#: megabyte, and 300,000 pending messages have 17 MB.
+_LARGE = 1 << 20
 
 
 class ArchiveEntry(NamedTuple):
@@ -109,11 +114,18 @@ class ArchiveReader:
         if end > len(self._buffer):
             raise _Incomplete
         time = zigzag >> 1 ^ -(zigzag & 1)
-        name, headers, payload = (
-            bytes(self._buffer[start:stop])
-            for start, stop in ((at, name_end), (name_end, head_end), (head_end, end))
-        )
-        return ArchiveEntry(name, time, seq, headers, payload), end
+        name, headers = bytes(self._buffer[at:name_end]), bytes(self._buffer[name_end:head_end])
+        if filled >= _LARGE and not seq and name.startswith(CONSUMERS):
+            return ArchiveEntry(name, time, seq, headers, self._take(head_end, end)), 0
+        return ArchiveEntry(name, time, seq, headers, bytes(self._buffer[head_end:end])), end
+
+    def _take(self, start: int, end: int) -> bytes:
+        """Return a part of the buffer without copying it, as a ``bytearray``. The buffer continues
+        with the bytes after it."""
+        part, self._buffer = self._buffer, self._buffer[end:]
+        del part[end:]
+        del part[:start]
+        return cast(bytes, part)
 
     def _number(self, at: int) -> tuple[int, int]:
         number = 0

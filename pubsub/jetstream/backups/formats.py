@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pubsub.gojson import decode_object
-from pubsub.jetstream.backups.archive import MAGIC, ArchiveReader
+from pubsub.jetstream.backups.archive import CONSUMERS, MAGIC, ArchiveReader
 from pubsub.jetstream.backups.contents import (
     Content,
     InvalidArchive,
@@ -21,8 +21,6 @@ from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.s2 import S2Reader
 
 __all__ = ["BackupReader"]
-
-_CONSUMER = b"consumers/"
 
 
 class _Messages:
@@ -43,8 +41,8 @@ class _Messages:
                     raise InvalidArchive("expected state.json first")
                 self._started = True
                 yield _sequence_range(payload)
-            elif not seq and name.startswith(_CONSUMER):
-                yield SavedConsumer(name.removeprefix(_CONSUMER), payload)
+            elif not seq and name.startswith(CONSUMERS):
+                yield SavedConsumer(name.removeprefix(CONSUMERS), payload)
             else:
                 yield StoredMessage(seq, time, name, headers, payload)
 

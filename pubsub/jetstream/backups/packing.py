@@ -11,7 +11,14 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pubsub.gojson import go_json
-from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entry, pack_head
+from pubsub.jetstream.backups.archive import (
+    CONSUMERS,
+    END,
+    MAGIC,
+    ArchiveEntry,
+    pack_entry,
+    pack_head,
+)
 from pubsub.jetstream.backups.progress import copy_progress, progress_to_json
 from pubsub.jetstream.streams.search import each_message
 from pubsub.store_interfaces import StoredMessage
@@ -45,7 +52,7 @@ def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
     yield MAGIC + pack_entry(ArchiveEntry(b"state.json", now, payload=go_json(state)))
     for name, consumer in included:
         pieces = yield from _describe(consumer, last)
-        entry = ArchiveEntry(f"consumers/{name}".encode(), now)
+        entry = ArchiveEntry(CONSUMERS + name.encode(), now)
         yield pack_head(entry, sum(map(len, pieces)))
         yield from pieces
     messages = each_message(store, None, store.first_seq, fetching=True)

@@ -119,23 +119,24 @@ def read_pending(text: bytes) -> Steps[tuple[bytes, array[int]]]:
 
     Decoded JSON objects would need a gigabyte for a million messages.
 
+    :param text: may be a ``bytearray``.
     :returns: the text without them, and their numbers. If they are written in an unusual way, they
         stay in the text.
     """
     start = text.find(_PENDING)
     if start < 0:
-        return text, array(_NUMBER)
+        return bytes(text), array(_NUMBER)
     start = at = start + len(_PENDING)
     found, more = array(_NUMBER), True
     while more:
         each = _ACK.match(text, at)
         if each is None:
-            return text, array(_NUMBER)
+            return bytes(text), array(_NUMBER)
         found.extend(map(int, each.group(1, 2, 3)))
         at, more = each.end(), each[4] == b","
         if len(found) % _STEP == 0:
             yield
-    return text[:start] + text[at:], found
+    return bytes(text[:start] + text[at:]), found
 
 
 def store_progress(

@@ -29,6 +29,17 @@ def test_entries_are_read_back_in_any_pieces() -> None:
         assert reader.is_complete
 
 
+@pytest.mark.parametrize("size", [100_000, 10_000_000])
+def test_the_large_state_of_a_consumer_is_not_copied(size: int) -> None:
+    large = [ArchiveEntry(b"consumers/%d" % n, 5, payload=b"%d" % n * 2_000_000) for n in (1, 2)]
+    entries = [_ENTRIES[0], *large, *_ENTRIES[1:]]
+    data, reader = MAGIC + b"".join(map(pack_entry, [*entries, END])), ArchiveReader()
+    found = [each for at in range(0, len(data), size) for each in reader.feed(data[at : at + size])]
+    assert found == entries
+    assert [type(each.payload) for each in found] == [bytes, bytearray, bytearray, bytes, bytes]
+    assert reader.is_complete
+
+
 def test_an_archive_without_its_end_is_not_complete() -> None:
     reader = ArchiveReader()
     assert list(reader.feed(MAGIC + pack_entry(_ENTRIES[0]))) == _ENTRIES[:1]
