@@ -2,10 +2,7 @@
 """Parses the most frequent headers for streams: the compiled version of ``streams/headers.py``."""
 
 from libc.stdint cimport uint64_t
-from libc.string cimport memcmp, memset
-
-cdef extern from "string.h" nogil:
-    void* memmem(const void*, size_t, const void*, size_t)
+from libc.string cimport memchr, memcmp, memset
 
 cdef enum:
     # the number of digits that always fits into 64 bits
@@ -15,6 +12,21 @@ cdef enum:
 cdef inline bint is_space(char c) noexcept nogil:
     """Whether ``bytes.strip`` removes the character."""
     return c == c' ' or (9 <= c <= 13)
+
+
+cdef inline const char* find_break(
+    const char* at, const char* end, const char* text, size_t length
+) noexcept nogil:
+    """Find a text that begins with a carriage return; NULL if there is none.
+
+    ``memmem`` takes longer to prepare its search than most headers take to be read.
+    """
+    while <size_t>(end - at) >= length:
+        at = <const char*>memchr(at, c'\r', end - at - length + 1)
+        if at == NULL or memcmp(at, text, length) == 0:
+            return at
+        at += 1
+    return NULL
 
 
 cdef inline bint has_name(
@@ -43,14 +55,14 @@ cdef bint read_wishes(const char* block, int length, Wishes* wishes) noexcept no
     numbers.
     """
     cdef const char* end = block + length
-    cdef const char* line = <const char*>memmem(block, length, b"\r\nNats-", 7)
+    cdef const char* line = find_break(block, end, b"\r\nNats-", 7)
     cdef const char* colon
     cdef const char* stop
     cdef const char* value
     memset(wishes, 0, sizeof(Wishes))
     while line != NULL:
         line += 2
-        stop = <const char*>memmem(line, end - line, b"\r\n", 2)
+        stop = find_break(line, end, b"\r\n", 2)
         if stop == NULL:
             return False
         colon = line
@@ -61,7 +73,7 @@ cdef bint read_wishes(const char* block, int length, Wishes* wishes) noexcept no
             return False
         if not read_wish(line, colon, value, stop, wishes):
             return False
-        line = <const char*>memmem(stop, end - stop, b"\r\nNats-", 7)
+        line = find_break(stop, end, b"\r\nNats-", 7)
     return True
 
 

@@ -9,16 +9,13 @@ from cpython.object cimport PyObject_Hash
 from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 
-cdef extern from "Python.h":
-    # the lowest 64 bits of an integer; raises an exception if the object is none
-    uint64_t low_bits "PyLong_AsUnsignedLongLongMask"(object) except? -1
+cdef extern from *:
+    # Cython's own macro: an empty dictionary with room for so many keys
+    dict with_room "__Pyx_PyDict_NewPresized"(Py_ssize_t)
 
 cdef enum:
-    # A range has 1,024 keys, whose table takes 36 KB.
-    RANGE_BITS = 10
-    # Python keeps the table of a dictionary when keys are removed. So a range with this number of
-    # remaining keys is copied to a smaller one.
-    FEW = 32
+    # A range with this number of keys is dense.
+    DENSE = 256
     # With this number of keys, a dictionary is divided by their hashes, which takes 0.5 ms.
     DIVIDE_AT = 4096
     # 256 parts: with ten million keys, each has 40,000, and is enlarged in a few milliseconds.
@@ -53,9 +50,13 @@ cdef class Parts:
             self.recent_number = number
         return self.recent
 
+    cdef dict new_part(self, uint64_t number):
+        """Create the dictionary for a part that is about to be added."""
+        return {}
+
     cdef dict add_part(self, uint64_t number):
-        """Create a part, to which the caller adds a key."""
-        cdef dict part = {}
+        """Add a part, to which the caller adds a key."""
+        cdef dict part = self.new_part(number)
         self.parts[number] = part
         self.recent = part
         self.recent_number = number
@@ -170,10 +171,12 @@ cdef class RangeParts(Parts):
         # A client can send any number. Those outside of 64 bits are in the parts of other ones.
         return low_bits(key) >> RANGE_BITS
 
-    cdef dict add_part(self, uint64_t number):
+    cdef dict new_part(self, uint64_t number):
+        cdef dict before = self.parts.get(self.newest)
         self.compact(self.newest)
         self.newest = number
-        return Parts.add_part(self, number)
+        # If the last range is dense, this one will be, too, and would be enlarged seven times.
+        return with_room(1 << RANGE_BITS) if before is not None and len(before) >= DENSE else {}
 
     cdef int grown(self, dict part) except -1:
         if part is self.front:

@@ -13,7 +13,7 @@ from pubsub.jetstream.store.files.consumers import MOST_ACKNOWLEDGED, FileConsum
 from pubsub.jetstream.store.files.runs import add_delivered
 from pubsub.store_interfaces import PendingAck
 
-from pubsub.jetstream.native.large_dicts cimport RangeParts
+from pubsub.jetstream.native.large_dicts cimport RangeParts, find_seq, low_bits, put_seq, take_seq
 from pubsub.jetstream.native.named_pairs cimport named_pair
 
 
@@ -30,6 +30,8 @@ def delivered_all(progress, list seqs not None, now, double deadline):
     """Record the deliveries of new messages, like ``Progress.delivered`` for each."""
     cdef RangeParts pending = progress.pending
     cdef uint64_t consumer_seq = progress.consumer_seq
+    cdef uint64_t seq
+    cdef uint64_t time = now
     cdef PendingDelivery each
     store = progress._store
     # A message that was delivered before may have an acknowledgement in the same entry.
@@ -39,18 +41,19 @@ def delivered_all(progress, list seqs not None, now, double deadline):
         keep_delivered(store, seqs, consumer_seq, now)
     if pending.size == 0:
         progress.floor = max(progress.floor, (consumer_seq, seqs[0] - 1))
-    for seq in seqs:
+    for key in seqs:
+        seq = key
         consumer_seq += 1
         each = PendingDelivery.__new__(PendingDelivery)
         each.consumer_seq = consumer_seq
-        each.time = now
+        each.time = time
         each.deadline = deadline
-        pending.put(seq, each)
+        put_seq(pending, seq, key, each)
         if in_files:
             number = consumer_seq
-            kept.put(seq, named_pair(PendingAck, number, now))
+            put_seq(kept, seq, key, named_pair(PendingAck, number, now))
         else:
-            store.delivered(consumer_seq, seq, now, 1)
+            store.delivered(consumer_seq, key, now, 1)
     progress.consumer_seq = consumer_seq
     heappush(progress._deadlines, (deadline, seqs[0], seqs[::-1]))
 
@@ -91,9 +94,10 @@ def acknowledge_all(progress, list seqs not None):
     cdef PendingDelivery first
     cdef uint64_t floor = progress.floor[0]
     cdef uint64_t floor_seq = progress.floor[1]
-    cdef uint64_t lowest
+    # whether the floor stays just before the first pending message, and is computed at the end
+    cdef bint follows = False
     for seq in seqs:
-        known = pending.take(seq, None)
+        known = take_seq(pending, low_bits(seq), seq)
         if counts.size:
             counts.take(seq, None)
         if any_again:
@@ -101,19 +105,18 @@ def acknowledge_all(progress, list seqs not None):
         if known is None:
             continue
         done.append(seq)
-        if known.consumer_seq != floor + 1 or pending.size == 0:
+        if follows or known.consumer_seq != floor + 1 or pending.size == 0:
             continue
-        key = pending.first()
-        lowest = key
-        if lowest > <uint64_t>seq:
-            first = <PendingDelivery?>pending.find(key, None)
-            floor = first.consumer_seq - 1
-            floor_seq = lowest - 1
-        else:
+        follows = pending.first() > seq
+        if not follows:
             floor = known.consumer_seq
             floor_seq = seq
     if done:
-        if pending.size:
+        if pending.size and follows:
+            lowest = pending.first()
+            first = <PendingDelivery?>pending[lowest]
+            progress.floor = (first.consumer_seq - 1, lowest - 1)
+        elif pending.size:
             progress.floor = (floor, floor_seq)
         else:
             progress.floor = (progress.consumer_seq, progress.next_seq - 1)
@@ -131,7 +134,7 @@ cdef int keep_acknowledged(store, list done, tuple floor) except -1:
     kept = store._pending
     redelivered = store._redelivered
     for seq in done:
-        kept.take(seq, None)
+        take_seq(kept, low_bits(seq), seq)
         if redelivered.size:
             redelivered.take(seq, None)
     store._floor = floor
@@ -149,7 +152,7 @@ def skip_done(
     cdef PendingDelivery known
     while seqs:
         seq = seqs[len(seqs) - 1]
-        known = pending.find(seq, None)
+        known = find_seq(pending, low_bits(seq), seq)
         if known is not None and known.deadline == deadline and seq not in again:
             return True
         seqs.pop()

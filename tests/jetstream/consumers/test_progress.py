@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from hypothesis import given
+from hypothesis import strategies as st
+
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.store.memory import MemoryStream
 from tests.finished import finished
@@ -95,3 +100,33 @@ def test_the_floor_rises_after_thousands_of_acknowledgements() -> None:
     for seq in range(1, 2000):
         assert progress.acknowledge(seq)
         assert progress.floor == (seq, seq)
+
+
+#: Deliveries of so many new messages, or acknowledgements: first, last and step, or impossible ones
+_BATCHES = st.one_of(
+    st.integers(1, 1500),
+    st.builds(range, st.integers(1, 3000), st.integers(1, 3000), st.sampled_from([1, 1, 2, -1])),
+    st.just([-1, 2**64 + 5]),
+)
+
+
+def test_batches_have_the_effect_of_their_messages() -> None:
+    @given(st.lists(_BATCHES, max_size=8))
+    def agree(batches: list[int | Sequence[int]]) -> None:
+        together, single = (
+            Progress(MemoryStream("S", b"", 0, 1).add_consumer("c", b""), 1) for _ in range(2)
+        )
+        for batch in batches:
+            if isinstance(batch, int):
+                seqs = range(single.next_seq, single.next_seq + batch)
+                together.next_seq = single.next_seq = seqs.stop
+                together.delivered_all(seqs, 7, 1.0)
+                for seq in seqs:
+                    single.delivered(seq, 7, 1.0)
+            else:
+                assert together.acknowledge_all([*batch]) == [*filter(single.acknowledge, batch)]
+            assert together.snapshot() == single.snapshot()
+            assert len(together.pending) == len(single.pending)
+            assert together.next_deadline() == single.next_deadline()
+
+    agree()
