@@ -31,15 +31,16 @@ _TOKENS = {b"*": rb"[^.]+", b">": rb"[^.]+(?:\.[^.]+)*"}
 class SubjectFilter:
     """Selects subjects that match at least one of several patterns.
 
-    :param patterns: subjects with or without wildcards; at least one.
+    :param patterns: subjects with or without wildcards; at least one. Texts are encoded when the
+        filter is prepared, since there may be 100,000 of them.
     :ivar literal: the only subject that the filter selects, ``b""`` if there can be several.
     """
 
     __slots__ = ("_known", "_match", "literal", "patterns")
 
-    def __init__(self, patterns: Sequence[bytes]) -> None:
-        self.patterns = tuple(patterns)
-        only = patterns[0] if len(patterns) == 1 else b""
+    def __init__(self, patterns: Sequence[bytes] | Sequence[str]) -> None:
+        self.patterns: Sequence[bytes | str] = tuple(patterns)
+        only = _encoded(patterns[0]) if len(patterns) == 1 else b""
         self.literal = b"" if has_wildcard(only) else only
         self._known: dict[bytes, bool] = {}
         self._match: Callable[[bytes], object] | None = None
@@ -63,14 +64,18 @@ class SubjectFilter:
         return known
 
 
-def _matcher(patterns: Sequence[bytes]) -> Steps[Callable[[bytes], object]]:
+def _encoded(pattern: bytes | str) -> bytes:
+    return pattern.encode() if isinstance(pattern, str) else pattern
+
+
+def _matcher(patterns: Sequence[bytes | str]) -> Steps[Callable[[bytes], object]]:
     """Create a function whose result is true for subjects that match one of the patterns."""
     if len(patterns) <= _FEW and sum(map(len, patterns)) <= _SHORT:
-        valid = [each for each in patterns if is_valid_pattern(each)]
+        valid = [each for each in map(_encoded, patterns) if is_valid_pattern(each)]
         return re.compile(b"|".join(map(_expression, valid)) if valid else b"(?!)").fullmatch
     literals: set[bytes] = set()
     tree: PatternTree[int] = PatternTree()
-    for each, pause in in_parts(patterns):
+    for each, pause in in_parts(map(_encoded, patterns)):
         if not has_wildcard(each):
             literals.add(each)
         elif is_valid_pattern(each):
@@ -89,5 +94,5 @@ def _expression(pattern: bytes) -> bytes:
 
 def make_filter(patterns: Sequence[str]) -> SubjectFilter | None:
     """Create a filter for these patterns; ``None`` if every subject matches."""
-    wanted = [*map(str.encode, filter(None, patterns))]
-    return SubjectFilter(wanted) if wanted and b">" not in wanted else None
+    wanted = [*filter(None, patterns)] if "" in patterns else patterns
+    return SubjectFilter(wanted) if wanted and ">" not in wanted else None

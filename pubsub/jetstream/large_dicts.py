@@ -47,6 +47,8 @@ class PlainSequenceDict(dict[int, Value]):
                     return front[-1]
                 front.pop()
             front = self._front = [*islice(self, _FRONT)][::-1]
+        # frees the table with the places of removed keys
+        self.clear()
         return 0
 
 

@@ -25,6 +25,7 @@ from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.shards.account import ShardedCatalog
 from pubsub.jetstream.shards.members import ShardMembers
 from pubsub.jetstream.usage import Usage
+from pubsub.long_json import prepare_decoding
 from pubsub.steps import Slices, complete
 from pubsub.store_interfaces import StoreFailed
 
@@ -105,6 +106,7 @@ class JetStream:
 
         :raises pubsub.store_interfaces.StoreFailed: a store cannot be read.
         """
+        prepare_decoding()
         self._is_open = True
         self._server.router.add_subscription_listener(self)
         operator = self._server.internal_client(self._server.system_account)

@@ -264,6 +264,35 @@ def remove_each(index, seqs not None, uint64_t length, bint firsts):
         removal.end()
 
 
+def remove_from_subjects(
+    HashParts by_text not None, RangeParts by_number not None, array numbers not None,
+    uint64_t start,
+):
+    """Subtract removed messages from their subjects: see ``store/subjects.py``."""
+    cdef dict texts = {}
+    cdef list without_last = []
+    cdef IndexedSubject known = None
+    cdef Py_ssize_t at
+    cdef uint32_t number
+    if numbers.typecode != "I":
+        raise TypeError("the numbers of subjects have 32 bits")
+    for at in range(len(numbers)):
+        number = numbers.data.as_uints[at]
+        if number == 0:
+            continue
+        if known is None or known.number != number:
+            key = number
+            known = <IndexedSubject?>by_number[key]
+            texts[key] = known.text
+        known.messages -= 1
+        known.first = 0
+        if known.messages == 0:
+            del by_text[known.text], by_number[number]
+        elif known.last == start + at:
+            without_last.append(known)
+    return texts, without_last
+
+
 def find_firsts(index, subjects, uint64_t most):
     """The first messages of the subjects that have one more than ``most``, and other subjects.
 

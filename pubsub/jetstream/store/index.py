@@ -12,14 +12,13 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate, compress, islice
 from typing import TYPE_CHECKING, Any
 
-from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.large_dicts import BytesDict, SequenceDict
 from pubsub.jetstream.store.blocks import BLOCK, Block, RemovedPart
+from pubsub.jetstream.store.subjects import IndexedSubject, remove_from_subjects
 from pubsub.steps import current_items
 from pubsub.store_interfaces import SubjectState
 
@@ -40,26 +39,6 @@ _TOGETHER = 32
 _NEAR = 1024
 
 
-class _Subject:
-    """A subject that has at least one message."""
-
-    __slots__ = ("first", "last", "messages", "number", "text")
-
-    def __init__(self, number: int, text: bytes, seq: int) -> None:
-        self.number = number
-        self.text = text
-        self.first = self.last = seq
-        self.messages = 1
-
-    def state(self) -> SubjectState:
-        return SubjectState(self.first, self.last, self.messages)
-
-
-if COMPILED and not TYPE_CHECKING:
-    # the same class with fast access from compiled code
-    from pubsub.jetstream.native.index_parts import IndexedSubject as _Subject
-
-
 class MessageIndex:
     """The messages of one stream.
 
@@ -72,8 +51,8 @@ class MessageIndex:
         self.messages = 0
         self.size = 0
         self._blocks: dict[int, Block] = {}
-        self._subjects: BytesDict[bytes, _Subject] = BytesDict()
-        self._by_number: SequenceDict[_Subject] = SequenceDict()
+        self._subjects: BytesDict[bytes, IndexedSubject] = BytesDict()
+        self._by_number: SequenceDict[IndexedSubject] = SequenceDict()
         #: finds subjects faster, see ``native/subject_cache.pyx``
         self._cache: Any = None
         self._numbers = 0
@@ -126,10 +105,10 @@ class MessageIndex:
         self.size += size
         return seq
 
-    def _add_subject(self, subject: bytes, seq: int, number: int = 0) -> _Subject:
+    def _add_subject(self, subject: bytes, seq: int, number: int = 0) -> IndexedSubject:
         if not number:
             self._numbers = number = self._numbers + 1
-        known = _Subject(number, subject, seq)
+        known = IndexedSubject(number, subject, seq)
         self._subjects[subject] = self._by_number[known.number] = known
         return known
 
@@ -219,19 +198,11 @@ class MessageIndex:
                 numbers[seq - start] = block.subject[seq - start]
                 block.subject[seq - start] = 0
             block.live -= len(seqs)
-        subjects = {}
-        counts = Counter(numbers)
-        counts.pop(0, None)
-        for each, count in counts.items():
-            known = self._by_number[each]
-            subjects[each] = known.text
-            known.messages -= count
-            if not known.messages:
-                del self._subjects[known.text], self._by_number[each]
-                continue
-            known.first = 0
-            if known.last // BLOCK == number and numbers[known.last - start]:
-                known.last = self._preceding(known.last, known)
+        subjects, without_last = remove_from_subjects(
+            self._subjects, self._by_number, numbers, start
+        )
+        for known in without_last:
+            known.last = self._preceding(known.last, known)
         self.messages -= len(seqs)
         self.size -= sum(compress(block.size, numbers))
         self.first_seq = self._next_live(self.first_seq)
@@ -347,7 +318,7 @@ class MessageIndex:
             return -1
         return min((each for each in self._blocks if each >= number), default=-1)
 
-    def _second(self, seq: int, known: _Subject) -> int:
+    def _second(self, seq: int, known: IndexedSubject) -> int:
         """The new first message of a subject after the first one, ``seq``, was removed."""
         blocks = (known.last - seq) // known.messages // BLOCK + 1
         if known.messages > _STEPS * blocks:
@@ -357,7 +328,7 @@ class MessageIndex:
             first = self._preceding(first, known)
         return first
 
-    def _preceding(self, seq: int, known: _Subject) -> int:
+    def _preceding(self, seq: int, known: IndexedSubject) -> int:
         """The last message of a subject before ``seq``, which has or had this subject, too."""
         while True:
             block = self._blocks.get(seq // BLOCK)
@@ -546,7 +517,7 @@ class MessageIndex:
         known = self._subjects.get(subject)
         return None if known is None else self._state_of(known)
 
-    def _state_of(self, known: _Subject) -> SubjectState:
+    def _state_of(self, known: IndexedSubject) -> SubjectState:
         if known.first < self.first_seq:
             known.first = self._second(self.first_seq - 1, known)
         return known.state()

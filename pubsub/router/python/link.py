@@ -431,7 +431,7 @@ class PythonLink(Link):
         """Remove all subscriptions."""
         if not (self.subs or self.remote_subs):
             return
-        self.ending.extend(self.own_subscriptions())
+        self.ending.extend(self.own_subscriptions() if self.remote_subs else self.subs.values())
         self.subs.clear()
         self.remote_subs.clear()
         self.no_deliveries = True
