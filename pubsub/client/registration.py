@@ -54,8 +54,10 @@ __all__ = ["RegisteredClient"]
 Description = TypeVar("Description")
 
 _NO_LIMITS = AccountLimits()
-#: subscriptions that are checked in one step: refusing this many takes a millisecond
+#: subscriptions that are checked in one step, which takes less than a millisecond
 _CHECKED = 64
+#: A removal, with its error for the client, takes as long as so many checks.
+_REMOVAL = 7
 #: the identity of a client before authentication
 _UNIDENTIFIED = Identity()
 
@@ -223,12 +225,16 @@ class RegisteredClient(Connection):
 
     def _check(self, link: ILink) -> Steps[None]:
         may_subscribe = self._predicates().subscribe
-        for number, subscription in enumerate(link.each_subscription(), 1):
+        work = 0
+        for subscription in link.each_subscription():
             if may_subscribe is None:
                 return
             if not may_subscribe(subscription.subject, subscription.queue):
                 self._remove_forbidden(link, subscription)
-            if number % _CHECKED == 0:
+                work += _REMOVAL
+            work += 1
+            if work >= _CHECKED:
+                work = 0
                 yield
                 may_subscribe = self._predicates().subscribe
 

@@ -45,7 +45,6 @@ PYTHON = {
     "300,000 subscriptions get a message": 400.0,
     "200,000 queue groups get a message": 400.0,
     "a maze of wildcards": 200.0,
-    "subjects that are published to once": 400.0,
     "publishing to subscribers that do not read": 100.0,
     "a hundred publish at once": 60.0,
     "large messages replace small ones": 40.0,

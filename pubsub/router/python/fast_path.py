@@ -269,7 +269,10 @@ def _is_plain(link: PythonLink, line: bytes, fields: list[bytes], size: int) -> 
 
 
 def _find_route(link: PythonLink, key: bytes, subject: bytes) -> Route | None:
-    """The route for ``subject``; None if a permission is not cached yet."""
+    """The route for ``subject``; None if a permission is not cached yet, or the slice is over."""
+    if link.router.turns.slice_over():
+        # Matching can be slow, so the parser decides whether there is time for it.
+        return None
     try:
         route = _compute_route(link, subject, with_headers=key is not subject)
     except _NotCached:

@@ -425,7 +425,7 @@ class PythonLink(Link):
         subs = list(self.subs.values())
         if self.remote_subs:
             subs = sorted([*subs, *self.remote_subs.values()], key=attrgetter("serial"))
-        return [sub for sub in subs if home is None or sub.home is home]
+        return subs if home is None else [sub for sub in subs if sub.home is home]
 
     def clear_subscriptions(self) -> None:
         """Remove all subscriptions."""

@@ -111,9 +111,10 @@ def _parse_piece(link: PythonLink, data: bytes) -> bytes:
                 turns.wait_for_turn(link)
                 break
             if publishes and data[pos] in _PUBLISHING and not link.awaiting_connect:
-                pos = publish_ordinary(link, data, pos)
-                if pos == end:
-                    break
+                start, pos = pos, publish_ordinary(link, data, pos)
+                if pos == end or (pos > start and turns.slice_over()):
+                    # the beginning of the loop decides how to go on
+                    continue
         pos = _STEPS[link.state](link, data, pos)
     if link.state == ARGUMENT and not link.closed and not link.waiting:
         kept = link.kept
