@@ -8,7 +8,6 @@ Try it from this directory::
 import json
 import os
 from contextlib import suppress
-from copy import deepcopy
 
 from twisted.internet.defer import DeferredLock, fail, succeed
 from zope.interface import implementer
@@ -89,11 +88,12 @@ class JsonLinesStream(MemoryStream):
     # consumers: the complete progress of each changed one
 
     def _progress(self):
-        # the mappings in the progress change with the next delivery
-        return {
-            name: [config.decode(), *deepcopy(kept.progress())]
-            for name, (config, kept) in self.consumers().items()
-        }
+        found = {}
+        for name, (config, kept) in self.consumers().items():
+            delivered, floor, pending, redelivered = kept.progress()
+            # the mappings change with the next delivery, and need not be dictionaries
+            found[name] = [config.decode(), delivered, floor, dict(pending), dict(redelivered)]
+        return found
 
     def _put_consumers(self, changed, names):
         """Apply the part of a line about consumers."""

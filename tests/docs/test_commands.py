@@ -396,6 +396,7 @@ def compare(blocks: list[str], start: Start) -> None:
 @session("docs/howto/tls.rst")
 def tls(blocks: list[str], start: Start) -> None:
     (command,) = blocks
+    need("nats", "go install github.com/nats-io/natscli/nats@latest")
     with start("security/accounts") as terminal:
         terminal.run(command)
         files = "--tlscert server-cert.pem --tlskey server-key.pem"
