@@ -115,7 +115,7 @@ def test_members_in_answers_of_older_servers_are_unchanged(tmp_path: Path) -> No
     command = program("NATS_SERVER", "nats-server")
     ours = play(OWN_COMMAND, tmp_path / "ours", PLAYS["basics"])
     theirs = play([command], tmp_path / "theirs", PLAYS["basics"])
-    variable = [*VARIABLE.split(), "*._nats.ver"]
+    variable = VARIABLE.split()
     changed = [
         f"{step}: {difference}"
         for step, answer in theirs.items()
