@@ -9,7 +9,7 @@ clients show.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any, TypeVar
 
@@ -19,8 +19,11 @@ from pubsub.steps import Steps
 
 __all__ = [
     "LONG",
+    "MOST_NAMES",
     "MOST_OBJECTS",
+    "SHORT_TEXT",
     "InvalidSyntax",
+    "JsonArray",
     "decode_long",
     "prepare_decoding",
     "read_payload",
@@ -39,6 +42,10 @@ _STEP = 256
 #: The maximum number of arrays and objects, as each needs hundreds of bytes. No request needs more
 #: than some thousand. Brackets in short strings also count.
 MOST_OBJECTS = 20_000
+#: The maximum number of different names in an object. A dictionary grows in one step.
+MOST_NAMES = 20_000
+#: The number of characters up to which :class:`JsonArray` takes no note of a string.
+SHORT_TEXT = 255
 #: The maximum number of superfluous values in which a syntax error is looked for.
 _MOST_VALUES = 1000
 #: The number of values that are freed in one step.
@@ -113,6 +120,33 @@ class InvalidSyntax(InvalidJson):
         self.reason = reason
 
 
+class JsonArray(list[Any]):
+    """An array that describes its elements while they are added, in steps. One look at each of
+    100,000 elements would take milliseconds.
+
+    :ivar first_other: the position of the first element that is neither a string nor ``null``.
+    :ivar long_texts: the strings with more than :data:`SHORT_TEXT` characters before that element.
+    """
+
+    def __init__(self, elements: Sequence[Any] = ()) -> None:
+        self.first_other: int | None = None
+        self.has_null = False
+        self.long_texts: list[str] = []
+        self.add(elements)
+
+    def add(self, elements: Sequence[Any]) -> None:
+        """Append some elements."""
+        for place, element in enumerate(elements if self.first_other is None else (), len(self)):
+            if element is None:
+                self.has_null = True
+            elif type(element) is not str:
+                self.first_other = place
+                break
+            elif len(element) > SHORT_TEXT:
+                self.long_texts.append(element)
+        self.extend(elements)
+
+
 def read_payload(raw: bytes, read: Callable[[Any], Result]) -> Steps[Result]:
     """Decode JSON from a client, in steps if it is long, and return the result of ``read`` for it.
 
@@ -128,14 +162,14 @@ def read_payload(raw: bytes, read: Callable[[Any], Result]) -> Steps[Result]:
         yield from release(value)
 
 
-def decode_long(raw: bytes) -> Steps[Any]:
+def decode_long(raw: bytes, most_names: int = MOST_NAMES) -> Steps[Any]:
     """The same as :func:`pubsub.gojson.decode` in steps. The result can be so large that it should
     be freed with :func:`release`.
 
     :raises InvalidSyntax: the JSON is invalid, nested too deeply, or has more than
-        :data:`MOST_OBJECTS` arrays and objects.
+        :data:`MOST_OBJECTS` arrays and objects, or ``most_names`` different names in one.
     """
-    reader = _Reader(raw)
+    reader = _Reader(raw, most_names)
     try:
         value = yield from reader.value()
         if not (yield from reader.has_more()):
@@ -194,11 +228,12 @@ class _Level:
     :ivar name: the name of the next member of an object.
     """
 
-    __slots__ = ("end", "is_array", "items", "name", "where")
+    __slots__ = ("_most_names", "end", "is_array", "items", "name", "where")
 
-    def __init__(self, bracket: bytes) -> None:
+    def __init__(self, bracket: bytes, most_names: int) -> None:
+        self._most_names = most_names
         self.is_array = bracket == b"["
-        self.items: Any = [] if self.is_array else JsonObject()
+        self.items: Any = JsonArray() if self.is_array else JsonObject()
         self.end = b"]" if self.is_array else b"}"
         self.where = "after array element" if self.is_array else "after object key:value pair"
         self.name = ""
@@ -206,16 +241,21 @@ class _Level:
     def add(self, value: Any) -> None:
         """Add one element, or the member with the current name."""
         if self.is_array:
-            self.items.append(value)
+            self.items.add([value])
         else:
-            self.items.extend([(self.name, value)])
+            self._add_members([(self.name, value)])
 
     def add_part(self, text: bytes) -> None:
         """Add the items in a part of the text."""
         if self.is_array:
-            self.items += decode(b"[%b]" % text)
+            self.items.add(decode(b"[%b]" % text))
         else:
-            self.items.extend(decode(b"{%b}" % text).members)
+            self._add_members(decode(b"{%b}" % text).members)
+
+    def _add_members(self, members: list[tuple[str, Any]]) -> None:
+        self.items.extend(members)
+        if len(self.items) > self._most_names:
+            raise InvalidSyntax(f"more than {self._most_names} names in an object")
 
 
 class _Reader:
@@ -224,8 +264,9 @@ class _Reader:
     :ivar levels: the arrays and objects around the current position.
     """
 
-    def __init__(self, text: bytes) -> None:
+    def __init__(self, text: bytes, most_names: int = MOST_NAMES) -> None:
         self._text = text
+        self._most_names = most_names
         self._at = 0
         #: the position at the beginning of the current step
         self._start = 0
@@ -308,7 +349,7 @@ class _Reader:
         if len(self.levels) == _MOST_LEVELS:
             raise InvalidSyntax("exceeded max depth")
         self._count(1)
-        self.levels.append(_Level(self._next()))
+        self.levels.append(_Level(self._next(), self._most_names))
         self._at += 1
         return self.levels[-1]
 

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from pubsub.gojson import InvalidJson, JsonObject, decode
 from pubsub.long_json import (
     LONG,
+    MOST_NAMES,
     MOST_OBJECTS,
     InvalidSyntax,
     decode_long,
@@ -119,7 +120,7 @@ def test_short_texts_have_the_same_results(text: str) -> None:
         b"[" + b'"a",' * 50_000 + b'"b"]',
         b"[" + b'[ {} ,"two"],' * (MOST_OBJECTS // 2 - 1) + b"[]]",
         b"[" + b'{"a":[[{}]]},' * (MOST_OBJECTS // 4 - 1) + b"[]]",
-        b"{" + b",".join(b'"%d":"%d"' % (at, at) for at in range(50_000)) + b"}",
+        b"{" + b",".join(b'"%d":"%020d"' % (at, at) for at in range(MOST_NAMES)) + b"}",
         b'{"a":"' + b"\\n" * 500_000 + b'"}',
         b'"' + b"\xff" * 500_000 + b'"',
         b"-1" + b"0" * 500_000 + b"." + b"0" * 500_000 + b"e+" + b"1" * 500_000,
@@ -220,6 +221,14 @@ def test_errors_in_long_texts_are_found_in_steps(text: bytes) -> None:
     offset = text.index(b"x") + 1
     assert error == f"invalid character 'x' looking for beginning of value at offset {offset}"
     assert steps > 50
+
+
+@pytest.mark.parametrize("last", [0, [[[0]]]])
+def test_names_in_an_object_are_limited(last: object) -> None:
+    most = dict.fromkeys(map(str, range(MOST_NAMES)), 0)
+    assert complete(decode_long(json.dumps(most).encode())) == most
+    with pytest.raises(InvalidSyntax, match="more than 20000 names in an object"):
+        complete(decode_long(json.dumps({**most, "a": last}).encode()))
 
 
 def test_values_are_freed_in_steps() -> None:

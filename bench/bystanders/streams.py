@@ -447,9 +447,18 @@ MEGABYTES = [
         (b"{", b'"a":1,', b'"a":1}'),
         (b'{"<', b"<", b'":1}'),
         (b'{"name":"T","subjects":["', b"a.", b'b"]}'),
+        (b'{"name":"T","subjects":[', b"null,", b"null]}"),
+        (b'{"name":"T","subjects":[', b'"",', b"1]}"),
+        (b'{"name":"T","subjects":[', b'"",', b'"%b"]}' % (b"a" * 300)),
+        (b'{"multi_last":[', b'"a",', b'"a"]}'),
         (b'{"next_by_subj":"', b"a.", b'*"}'),
         (b'{"start_time":"2006-01-02T15:04:05.', b"1", b'"}'),
     )
+]
+# too much metadata, and the most that is allowed
+MEGABYTES += [
+    b'{"name":"T","metadata":{%b"-":null}}' % b"".join(b'"%x":"",' % n for n in range(entries))
+    for entries in (90_000, 9_999)
 ]
 #: Stands for requests to the stream itself, which are answered with messages.
 GET = ""

@@ -408,6 +408,7 @@ class JetStreamAccount:
             raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
         self._check_compression(config)
         hosted.check_consumers(config)
+        record = b"".join((yield from go_json_pieces(config.to_json())))
         new = yield from difference(config.subjects, before.subjects)
         gone = yield from difference(before.subjects, config.subjects)
         yield from self._subjects.claim(name, new)
@@ -417,7 +418,7 @@ class JetStreamAccount:
         except ApiError:
             yield from self._subjects.release(name, new)
             raise
-        hosted.stream.configure(config)
+        hosted.stream.configure(config, record)
         self._apply_compression(config, hosted.stream.store)
         yield from awaited(self.slices.begin(self._subjects.release(name, gone)))
         yield from hosted.listen()

@@ -19,11 +19,12 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import Field, field, fields
 from datetime import datetime, timezone
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import islice
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
 from pubsub.gojson import fold
+from pubsub.long_json import SHORT_TEXT, JsonArray
 
 __all__ = [
     "InvalidField",
@@ -60,6 +61,8 @@ _LONGEST_SUBJECT = 4096
 _MOST_TOKENS = 256
 #: The maximum number of members of an object with fixed fields, of which some may be unknown.
 _MOST_MEMBERS = 1000
+#: The maximum number of entries in metadata, which is copied and encoded in one step.
+_MOST_ENTRIES = 10_000
 #: the parts of a time, up to its zone, as Go's ``time.Parse`` names them
 _PARTS = ("2006", "-", "01", "-", "02", "T", "15", ":", "04", ":", "05")
 _MOMENT = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(Z|[+-]\d\d:\d\d)\Z")
@@ -110,7 +113,9 @@ class WrongKind(InvalidField):
 def _describe(value: Any, expected: str) -> str:
     if type(value) in (int, float):
         return f"number {value}" if expected in _NUMBERS else "number"
-    return {str: "string", bool: "bool", list: "array"}.get(type(value), "object")
+    if isinstance(value, list):
+        return "array"
+    return {str: "string", bool: "bool"}.get(type(value), "object")
 
 
 class _Wire(NamedTuple):
@@ -173,18 +178,29 @@ def _read_items(read: Callable[[Any], _Item], items: Iterable[tuple[object, Any]
     return found
 
 
-def _read_texts(value: Any) -> tuple[str, ...]:
+def _read_texts(value: Any, check: Callable[[str], None] | None = None) -> tuple[str, ...]:
+    """Decode a list of strings, without a look at each of them: there can be a hundred thousand.
+
+    :param check: called with each long string.
+    """
     if not isinstance(value, list):
         raise WrongKind(value, "[]string")
-    if {*map(type, value)} <= {str}:
-        # a fast path, as there can be a hundred thousand
-        return tuple(value)
-    return tuple(_read_items(_read_text_or_null, enumerate(value)))
+    items = value if isinstance(value, JsonArray) else JsonArray(value)
+    if items.first_other is not None:
+        error = WrongKind(items[items.first_other], "string")
+        error.inside(str(items.first_other))
+        raise error
+    if check is not None:
+        for each in items.long_texts:
+            check(each)
+    return tuple([each or "" for each in items] if items.has_null else items)
 
 
 def _read_mapping(value: Any) -> Mapping[str, str]:
     if not isinstance(value, Mapping):
         raise WrongKind(value, "map[string]string")
+    if len(value) > _MOST_ENTRIES:
+        raise InvalidField(f"metadata: more than {_MOST_ENTRIES} entries")
     if {*map(type, value.values())} - {str}:
         # find the wrong one
         return dict(zip(value, _read_items(_read_text_or_null, value.items()), strict=True))
@@ -256,7 +272,7 @@ def texts(name: str) -> Any:
 
 
 def _check_subject(name: str, value: str) -> None:
-    if len(value) > _MOST_TOKENS and (
+    if len(value) > SHORT_TEXT and (
         len(value) > _LONGEST_SUBJECT or value.count(".") >= _MOST_TOKENS
     ):
         limits = f"{_LONGEST_SUBJECT} characters or {_MOST_TOKENS} tokens"
@@ -275,19 +291,11 @@ def subject(name: str, *, always: bool = False) -> Any:
 
 def subjects(name: str) -> Any:
     """A list of subjects. It can be long, so it has to be handled in steps."""
-
-    def read(value: Any) -> tuple[str, ...]:
-        found = _read_texts(value)
-        if max(map(len, found), default=0) > _MOST_TOKENS:
-            for each in found:
-                _check_subject(name, each)
-        return found
-
-    return _made(name, read, (), list)
+    return _made(name, partial(_read_texts, check=partial(_check_subject, name)), (), list)
 
 
 def mapping(name: str) -> Any:
-    """An object whose values are strings."""
+    """An object whose values are strings, at most :data:`_MOST_ENTRIES`."""
     return field(default_factory=dict, metadata={"json": _Wire(name, _read_mapping, dict, False)})
 
 

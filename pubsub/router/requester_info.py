@@ -70,9 +70,11 @@ def with_requester_info(headers: bytes, info: bytes) -> bytes:
 def _without_info(block: bytes) -> bytes:
     """Remove all headers with this name."""
     names = block.lower()
-    if names.count(_NAME) > _MOST:
-        return b""
     kept, start, at = [], 0, names.find(_NAME)
+    if at < 0:
+        return block
+    if names.count(_NAME, at) > _MOST:
+        return b""
     while at >= 0:
         line = block.rfind(b"\n", 0, at) + 1
         end = block.find(b"\n", at) + 1 or len(block)

@@ -11,6 +11,8 @@ from pubsub.jetstream import fields as f
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.fields import InvalidField, parse_moment, render_moment
 from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.long_json import decode_long
+from pubsub.steps import complete
 
 _WRONG = "json: cannot unmarshal"
 _FIELD = "Go struct field StreamConfig"
@@ -72,6 +74,31 @@ def test_length_of_subjects_is_limited(read: Any) -> None:
             wire.read([value] if read.default == () else value)
 
 
+@pytest.mark.parametrize("count", [1, 20_000])
+@pytest.mark.parametrize(
+    ("last", "error"),
+    [
+        ('"b"', ""),
+        ("null", ""),
+        ('"%s"' % ("b" * 4096), ""),
+        ('"%s"' % ("b" * 4097), "subjects: a subject with more than 4096 characters or 256 tokens"),
+        ("1", "json: cannot unmarshal number into StreamConfig.subjects.%d of type string"),
+        ("[[[1]]]", "json: cannot unmarshal array into StreamConfig.subjects.%d of type string"),
+    ],
+    ids=lambda text: text[:9],
+)
+def test_long_lists_are_read_like_short_ones(count: int, last: str, error: str) -> None:
+    text = ('{"subjects":[%s%s]}' % ('"a",' * count, last)).encode()  # noqa: UP031
+    for value in (decode(text), complete(decode_long(text))):
+        if error:
+            with pytest.raises(InvalidField) as caught:
+                StreamConfig.from_json(value)
+            assert str(caught.value) == error.replace("%d", str(count))
+        else:
+            expected = ("a",) * count + (decode(last.encode()) or "",)
+            assert StreamConfig.from_json(value).subjects == expected
+
+
 def test_null_in_a_list_or_an_object_is_an_empty_value() -> None:
     assert StreamConfig.from_json({"subjects": ["a", None]}).subjects == ("a", "")
     assert ConsumerConfig.from_json({"backoff": [5, None]}).backoff == (5, 0)
@@ -85,6 +112,13 @@ def test_number_of_durations_is_limited() -> None:
     assert len(ConsumerConfig.from_json({"backoff": [1] * 1000}).backoff) == 1000
     with pytest.raises(InvalidField, match="backoff: more than 1000 durations"):
         ConsumerConfig.from_json({"backoff": [1] * 1001})
+
+
+def test_number_of_entries_in_metadata_is_limited() -> None:
+    metadata = dict.fromkeys(map(str, range(10_000)), "")
+    assert StreamConfig.from_json({"metadata": metadata}).metadata == metadata
+    with pytest.raises(InvalidField, match="metadata: more than 10000 entries"):
+        StreamConfig.from_json({"metadata": {**metadata, "a": ""}})
 
 
 def test_number_of_unknown_fields_is_limited() -> None:

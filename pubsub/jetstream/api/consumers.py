@@ -86,6 +86,7 @@ def _make(
     """Create or update a consumer whose name is final."""
     if body.stream_name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
+    yield from request.release()
     hosted = request.stream()
     known = hosted.consumers.get(config.durable_name or config.name)
     if known is not None:

@@ -161,7 +161,8 @@ class ApiRequest:
             raise ApiError(errors.INVALID_JSON, error.reason) from None
 
     def release(self) -> Steps[None]:
-        """Free the decoded payload in steps, when the request has been handled."""
+        """Free the decoded payload in steps, after the last :meth:`read`. Until then, each run of
+        the garbage collector may look at all of it."""
         yield from release(self._decoded)
 
     def read(self, kind: type[_Fields], *, lenient: bool = False) -> _Fields:

@@ -99,8 +99,9 @@ def with_versions(config: dict[str, Any]) -> dict[str, Any]:
     return {**config, "metadata": {**config.get("metadata", {}), **versions}}
 
 
-def _read_config(request: ApiRequest) -> tuple[StreamConfig, bool]:
+def _read_config(request: ApiRequest) -> Steps[tuple[StreamConfig, bool]]:
     given = request.read(_StreamRequest)
+    yield from request.release()
     values = {name: getattr(given, name) for name in StreamConfig.__dataclass_fields__}
     return with_level(StreamConfig(**values)), given.pedantic
 
@@ -131,7 +132,7 @@ def describe_stream(hosted: HostedStream, **details: Any) -> dict[str, Any]:
 
 
 def _create(request: ApiRequest) -> Steps[dict[str, Any]]:
-    config, pedantic = _read_config(request)
+    config, pedantic = yield from _read_config(request)
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
     request.hosted = yield from request.account.create_stream(config, pedantic=pedantic)
@@ -139,7 +140,7 @@ def _create(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 
 def _update(request: ApiRequest) -> Steps[dict[str, Any]]:
-    config, pedantic = _read_config(request)
+    config, pedantic = yield from _read_config(request)
     name = request.names[0]
     request.hosted = yield from request.account.update_stream(name, config, pedantic=pedantic)
     return describe_stream(request.hosted)

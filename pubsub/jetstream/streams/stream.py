@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
@@ -214,10 +213,13 @@ class Stream:
 
     # updates and shutdown
 
-    def configure(self, config: StreamConfig) -> None:
-        """Apply a new configuration, which is complete and valid. Call :meth:`conform` after it."""
+    def configure(self, config: StreamConfig, record: bytes) -> None:
+        """Apply a new configuration, which is complete and valid. Call :meth:`conform` after it.
+
+        :param record: the encoded configuration.
+        """
         self.context.config = config
-        self.store.update(go_json(config.to_json()))
+        self.store.update(record)
         self.context.commits.changed()
         self._intake.configure()
 

@@ -13,6 +13,7 @@ from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entr
 from pubsub.jetstream.backups.packing import PACKERS
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.natsfiles.blocks import DELETED
+from pubsub.long_json import MOST_NAMES
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.s2 import frames
 from tests.jetstream.backups.copies import back_up, restore
@@ -124,6 +125,17 @@ def test_a_damaged_archive_leaves_no_stream(
     assert reason in error["description"]
     assert world.refused("STREAM.INFO.S") == 10059
     world.stream()
+
+
+def test_a_consumer_may_have_more_redeliveries_than_a_request_has_names(world: World) -> None:
+    last = MOST_NAMES + 1
+    state = {
+        "delivered": {"consumer_seq": 2 * last, "stream_seq": last},
+        "redelivered": {str(seq): 1 for seq in range(1, last + 1)},
+    }
+    stream = ArchiveEntry(b"state.json", payload=b'{"first_seq":1,"last_seq":%d}' % last)
+    answer: Any = restore(world, _archive(stream, _consumer(state=state), END), _CONFIG)[-1]
+    assert answer["state"]["consumer_count"] == 1
 
 
 def test_a_consumer_that_breaks_a_rule_is_refused(world: World) -> None:
