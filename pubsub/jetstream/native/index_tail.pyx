@@ -11,6 +11,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp
 
 from pubsub.jetstream.native.index_parts cimport BLOCK, BlockFields, IndexedSubject
+from pubsub.jetstream.native.large_dicts cimport Parts
 from pubsub.jetstream.native.subject_cache cimport SubjectCache
 
 cdef enum:
@@ -18,6 +19,21 @@ cdef enum:
     MANY = 4096
     # the value of ``preceding`` for a distance that does not fit
     FARTHEST = 0xFFFFFFFF
+
+
+cdef IndexedSubject add_subject(object index, Parts by_text, bytes text, uint64_t seq):
+    """The same as ``index._add_subject``. In some streams, each message has a new subject."""
+    cdef Parts by_number = <Parts?>index._by_number
+    cdef IndexedSubject known = IndexedSubject.__new__(IndexedSubject)
+    number = index._numbers + 1
+    known.number = number
+    known.text = text
+    known.first = known.last = seq
+    known.messages = 1
+    index._numbers = number
+    by_text.put(text, known)
+    by_number.put(number, known)
+    return known
 
 
 cdef class IndexTail:
@@ -115,7 +131,7 @@ cdef class IndexTail:
             self.enter_block(seq)
             at = seq - self.start
         if known is None:
-            known = self.index._add_subject(subject[:length], seq)
+            known = add_subject(self.index, self.subjects, subject[:length], seq)
         else:
             self.preceding[at] = <uint32_t>min(seq - known.last, <uint64_t>FARTHEST)
             known.last = seq
