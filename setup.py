@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import compileall
 import contextlib
+import multiprocessing
 import os
 import runpy
 import subprocess
@@ -37,6 +38,19 @@ COMPILED = (NATIVE, "pubsub/jetstream/native", "pubsub/wire/native")
 FAILURE = f"{NATIVE}/build-failure.txt"
 
 
+def compiler_options() -> list[str]:
+    """Options besides those with which Python itself was built."""
+    if os.name != "posix":
+        return []
+    # Some tables contain numbers among pointers, or pointers in place of text. Without this option,
+    # the optimizer may assume that there are none, and omit the access.
+    options = ["-fno-strict-aliasing"]
+    if "CFLAGS" not in os.environ:
+        # Backtraces need functions and lines. Describing variables takes a third of the time.
+        options.append("-g1")
+    return options
+
+
 def extensions() -> list[Extension]:
     """One extension module for each .pyx file; none if they are not wanted."""
     if WANTED == "no":
@@ -54,10 +68,7 @@ def extensions() -> list[Extension]:
             [source.as_posix()],
             include_dirs=[*COMPILED],
             depends=sorted(declarations),
-            # Some tables contain numbers among pointers, or pointers in place of text. Without this
-            # option, the optimizer may assume that there are none, and omit the access. Whether it
-            # does depends on the options with which Python itself was built.
-            extra_compile_args=["-fno-strict-aliasing"] if os.name == "posix" else [],
+            extra_compile_args=compiler_options(),
             optional=WANTED == "maybe",
         )
         for folder in COMPILED
@@ -151,7 +162,9 @@ class BuildExtensions(build_ext):
         if self.extensions:
             from Cython.Build import cythonize
 
-            translated = cythonize(self.extensions, build_dir="build/cython")
+            # A process that is not forked would run this file again.
+            processes = self.parallel if multiprocessing.get_start_method() == "fork" else 0
+            translated = cythonize(self.extensions, build_dir="build/cython", nthreads=processes)
             sources = {extension.name: extension.sources for extension in translated}
             for extension in self.extensions:
                 extension.sources = sources[extension.name]

@@ -282,6 +282,30 @@ async def test_reset_is_a_lost_connection(world: World) -> None:
 
 
 @pytest_twisted.ensureDeferred
+async def test_input_is_read_to_its_end_although_answers_cannot_be_sent(world: World) -> None:
+    """Waiting to send them would close the connection before the rest is read."""
+    world.bind = False
+    peer, side = await world.pair()
+    await peer.until(b"\r\n")
+    side.transport.pauseProducing()
+    side.transport.bufferSize = 1
+    peer.transport.getHandle().sendall(b"abc")
+    peer.transport.abortConnection()
+    await peer.closed()
+
+    def answer(data: bytes) -> None:
+        side.received += data
+        side.transport.write_now(b"answer")
+
+    side.dataReceived = answer  # type: ignore[method-assign]
+    side.transport.doRead()
+    assert side.transport not in reactor.getWriters()
+    side.transport.resumeProducing()
+    await side.reason
+    assert side.received == b"abc"
+
+
+@pytest_twisted.ensureDeferred
 async def test_peer_that_disconnects_while_output_waits_is_a_lost_connection(world: World) -> None:
     peer, side = await world.pair()
     peer.transport.pauseProducing()
