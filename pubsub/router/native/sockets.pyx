@@ -41,6 +41,8 @@ cdef enum:
     WRITE = 64
     # If more links than this have output, a link that was just served is flushed at once.
     PROMPT = 64
+    # Bytes of the answer to a PING.
+    PONG = 6
     # Bytes that a handler receives at once for its transport. TLS and WebSocket need a millisecond
     # for them, and a peer that resumes reading can have 64 MB.
     PIECE = 1 << 20
@@ -137,6 +139,7 @@ cdef int after_parsing(Conn* conn) except -1:
     """Process the input that a handler has fed to the link during parsing."""
     cdef Core* core = conn.core
     cdef bytes later
+    cdef bint only_pinged
     while conn.fed_while_parsing != NULL:
         later = <bytes>conn.fed_while_parsing
         assign_object(&conn.fed_while_parsing, None)
@@ -145,14 +148,20 @@ cdef int after_parsing(Conn* conn) except -1:
             parse_input(conn, later, len(later))
         finally:
             conn.parsing = False
+    only_pinged = not conn.active and conn.pending == PONG
     if conn.active:
         conn.active = False
         conn.last_activity = conn.last_input = wall_clock()
     if core.unflushed != NULL and core.slice_end != 0.0 and not conn.closed:
         # This link took much time, while other links still have output of earlier turns.
         wait_for_turn(conn)
-    if conn.dirty and (core.dirty_count > PROMPT or core.unflushed != NULL):
-        # The answer to a PING does not wait until a message is sent to thousands of subscribers.
+    if conn.dirty and (
+        core.dirty_count > PROMPT
+        or core.unflushed != NULL
+        or (only_pinged and core.dirty_head != conn)
+    ):
+        # The answer to a PING does not wait until a message is sent to thousands of subscribers, or
+        # until a stream has stored a megabyte.
         remove_dirty(conn)
         flush_conn(conn)
     return 0

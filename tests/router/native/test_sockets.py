@@ -23,6 +23,18 @@ def test_ping_is_answered_on_the_same_socket(sockets: Sockets) -> None:
     assert end.handler.output == b""
 
 
+def test_ping_is_answered_before_the_messages_of_others_are_flushed(sockets: Sockets) -> None:
+    """A publisher still gets its answer after its messages were passed on."""
+    reader, writer, other = sockets.end(), sockets.end(), sockets.end()
+    reader.send(b"SUB a 1\r\n")
+    for end, data in ((writer, b"PUB a 0\r\n\r\nPING\r\n"), (other, b"PING\r\n")):
+        end.theirs.sendall(data)
+        end.link.read_ready()
+    assert [end.received() for end in sockets.ends] == [b"", b"", b"PONG\r\n"]
+    sockets.router.flush()
+    assert [end.received() for end in sockets.ends] == [b"MSG a 1 0\r\n\r\n", b"PONG\r\n", b""]
+
+
 def test_read_without_data_is_no_error(sockets: Sockets) -> None:
     assert sockets.end().link.read_ready() == 0
 
