@@ -22,7 +22,7 @@ try:
     from pubsub.router.native.accepting import accept, count_waiting
     from pubsub.router.native.closing import hang_up
 except ImportError:  # not compiled, or not on Linux
-    accept = None
+    accept = hang_up = None
 
 from pubsub.transport.accepting import RestingPort
 
@@ -447,7 +447,7 @@ class AcceptedConnection(NativeConnection, tcp.Server):
                 producer.stopProducing()
             forget(descriptor)
         orderly = not isinstance(reason.value, error.ConnectionAborted)
-        if self._socket is None and orderly:
+        if self._socket is None and orderly and hang_up is not None:
             hang_up(descriptor)
         else:
             self._closeSocket(orderly)  # type: ignore[no-untyped-call]

@@ -488,6 +488,18 @@ async def test_exception_in_a_protocol_closes_one_connection(
     assert len(logged_failures.flush(ZeroDivisionError)) == 1
 
 
+@pytest_twisted.ensureDeferred
+async def test_descriptor_is_closed_without_compiled_modules(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The links between workers begin as descriptors, whether or not anything is compiled."""
+    monkeypatch.setattr("pubsub.transport.tcp.hang_up", None)
+    peer, side = await world.pair()
+    side.transport.loseConnection()
+    assert await peer.closed() == world.greeting
+    assert isinstance(await side.reason, ConnectionDone)
+
+
 def test_kernel_knows_the_round_trip_of_tcp_connections() -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
