@@ -32,7 +32,7 @@ from pubsub.router.python.publish import publish_as
 from pubsub.router.python.remote_interest import add_interest, remove_interest
 from pubsub.router.python.shadows import add_shadows, drop_shadows
 from pubsub.router.python.state import Link, Router
-from pubsub.router.python.subscription import RemoteKey, RemoteSubscription, Subscription
+from pubsub.router.python.subscription import Ending, RemoteKey, RemoteSubscription, Subscription
 from pubsub.router.requester_info import describe_requester
 from pubsub.router.subjects import is_valid_pattern
 from pubsub.values.links import PARSED
@@ -124,7 +124,7 @@ class PythonLink(Link):
         self.parsing = False
         self.input_paused = False
         self.waiting = False
-        self.ending: deque[Subscription] = deque()
+        self.ending: deque[Ending] = deque()
         self.no_deliveries = False
         self.throttled = False
         self.stalled = False
@@ -431,8 +431,10 @@ class PythonLink(Link):
         """Remove all subscriptions."""
         if not (self.subs or self.remote_subs):
             return
-        self.ending.extend(self.own_subscriptions() if self.remote_subs else self.subs.values())
-        self.subs.clear()
+        self.ending.append(
+            Ending(dict(enumerate(self.own_subscriptions())) if self.remote_subs else self.subs)
+        )
+        self.subs = {}
         self.remote_subs.clear()
         self.no_deliveries = True
         self._changed()
@@ -442,7 +444,10 @@ class PythonLink(Link):
     def _unsubscribe_more(self) -> None:
         """Remove ending subscriptions, at least one, until the slice of the turn is over."""
         while self.ending:
-            self.remove(self.ending.popleft())
+            sub = self.ending[0].pop()
+            if not self.ending[0]:
+                self.ending.popleft()
+            self.remove(sub)
             if self.ending and self.capabilities & PARSED and self.router.turns.slice_over():
                 self.router.turns.wait_for_turn(self)
                 return

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING
+from operator import length_hint
+from typing import TYPE_CHECKING, Any
 
 from pubsub.interfaces import SubscriptionInfo
 from pubsub.router.python.index import Entry
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from pubsub.router.python.message import Message
     from pubsub.router.python.state import Link, Router
 
-__all__ = ["Forwarder", "RemoteKey", "RemoteSubscription", "Subscription"]
+__all__ = ["Ending", "Forwarder", "RemoteKey", "RemoteSubscription", "Subscription"]
 
 #: Origin, account, subject, queue group.
 RemoteKey = tuple[bytes, str, bytes, bytes]
@@ -124,3 +125,27 @@ class Forwarder(Entry, ABC):
         self, router: Router, publisher: Link | None, message: Message, payload: bytes
     ) -> int:
         """Publish a message in the other account; the number of deliveries there."""
+
+
+class Ending:
+    """Subscriptions that are removed one by one, the oldest first.
+
+    :param subs: taken over, since copying or emptying a large dictionary would delay all clients.
+    """
+
+    __slots__ = ("_keys", "_subs")
+
+    def __init__(self, subs: dict[Any, Any]) -> None:
+        self._subs = subs
+        self._keys = iter(subs)
+
+    def __len__(self) -> int:
+        return length_hint(self._keys)
+
+    def pop(self) -> Subscription:
+        """Return the oldest subscription, and forget it."""
+        key = next(self._keys)
+        sub: Subscription = self._subs[key]
+        # Otherwise all would be freed at once, at the end.
+        self._subs[key] = None
+        return sub
