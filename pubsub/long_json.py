@@ -44,7 +44,7 @@ _STEP = 256
 MOST_OBJECTS = 20_000
 #: The maximum number of different names in an object. A dictionary grows in one step.
 MOST_NAMES = 20_000
-#: The number of characters up to which :class:`JsonArray` takes no note of a string.
+#: The maximum length of a string that is not listed in ``JsonArray.long_texts``.
 SHORT_TEXT = 255
 #: The maximum number of superfluous values in which a syntax error is looked for.
 _MOST_VALUES = 1000
@@ -121,11 +121,12 @@ class InvalidSyntax(InvalidJson):
 
 
 class JsonArray(list[Any]):
-    """An array that describes its elements while they are added, in steps. One look at each of
-    100,000 elements would take milliseconds.
+    """An array that records which kinds of elements it has, while they are added in steps. Checking
+    100,000 elements afterwards would delay other clients.
 
+    :ivar has_null: whether a ``null`` precedes ``first_other``.
     :ivar first_other: the position of the first element that is neither a string nor ``null``.
-    :ivar long_texts: the strings with more than :data:`SHORT_TEXT` characters before that element.
+    :ivar long_texts: the strings longer than :data:`SHORT_TEXT` before ``first_other``.
     """
 
     def __init__(self, elements: Sequence[Any] = ()) -> None:
@@ -136,7 +137,12 @@ class JsonArray(list[Any]):
 
     def add(self, elements: Sequence[Any]) -> None:
         """Append some elements."""
-        for place, element in enumerate(elements if self.first_other is None else (), len(self)):
+        if self.first_other is None:
+            self._examine(elements)
+        self.extend(elements)
+
+    def _examine(self, elements: Sequence[Any]) -> None:
+        for place, element in enumerate(elements, len(self)):
             if element is None:
                 self.has_null = True
             elif type(element) is not str:
@@ -144,7 +150,6 @@ class JsonArray(list[Any]):
                 break
             elif len(element) > SHORT_TEXT:
                 self.long_texts.append(element)
-        self.extend(elements)
 
 
 def read_payload(raw: bytes, read: Callable[[Any], Result]) -> Steps[Result]:

@@ -231,6 +231,12 @@ def test_names_in_an_object_are_limited(last: object) -> None:
         complete(decode_long(json.dumps({**most, "a": last}).encode()))
 
 
+def test_limit_for_names_can_be_raised() -> None:
+    text = b"{" + b",".join(b'"%d":"%d"' % (at, at) for at in range(50_000)) + b"}"
+    assert len([*decode_long(text, most_names=50_000)]) > 100
+    assert complete(decode_long(text, most_names=50_000)) == decode(text)
+
+
 def test_values_are_freed_in_steps() -> None:
     value = decode(b'[{"a":[1,2]},[[3],"x"]]')
     inner = value[0]["a"], value[1][0]

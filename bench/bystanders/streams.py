@@ -455,10 +455,10 @@ MEGABYTES = [
         (b'{"start_time":"2006-01-02T15:04:05.', b"1", b'"}'),
     )
 ]
-# too much metadata, and the most that is allowed
+# metadata: too much to be decoded, too much to be accepted, and the most that is accepted
 MEGABYTES += [
     b'{"name":"T","metadata":{%b"-":null}}' % b"".join(b'"%x":"",' % n for n in range(entries))
-    for entries in (90_000, 9_999)
+    for entries in (90_000, 19_999, 9_999)
 ]
 #: Stands for requests to the stream itself, which are answered with messages.
 GET = ""

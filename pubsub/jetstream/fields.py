@@ -21,6 +21,7 @@ from dataclasses import Field, field, fields
 from datetime import datetime, timezone
 from functools import lru_cache, partial
 from itertools import islice
+from types import NoneType
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
 from pubsub.gojson import fold
@@ -61,8 +62,6 @@ _LONGEST_SUBJECT = 4096
 _MOST_TOKENS = 256
 #: The maximum number of members of an object with fixed fields, of which some may be unknown.
 _MOST_MEMBERS = 1000
-#: The maximum number of entries in metadata, which is copied and encoded in one step.
-_MOST_ENTRIES = 10_000
 #: the parts of a time, up to its zone, as Go's ``time.Parse`` names them
 _PARTS = ("2006", "-", "01", "-", "02", "T", "15", ":", "04", ":", "05")
 _MOMENT = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(Z|[+-]\d\d:\d\d)\Z")
@@ -158,10 +157,6 @@ def _reads_integer(kind: str) -> Callable[[Any], int]:
     return read
 
 
-def _read_text_or_null(value: Any) -> str:
-    return "" if value is None else str(_read_text(value))
-
-
 def _read_items(read: Callable[[Any], _Item], items: Iterable[tuple[object, Any]]) -> list[_Item]:
     """Decode the values of a list or an object.
 
@@ -179,9 +174,9 @@ def _read_items(read: Callable[[Any], _Item], items: Iterable[tuple[object, Any]
 
 
 def _read_texts(value: Any, check: Callable[[str], None] | None = None) -> tuple[str, ...]:
-    """Decode a list of strings, without a look at each of them: there can be a hundred thousand.
+    """Decode a list of strings, which can have a hundred thousand items.
 
-    :param check: called with each long string.
+    :param check: called with each string that is longer than ``SHORT_TEXT``.
     """
     if not isinstance(value, list):
         raise WrongKind(value, "[]string")
@@ -199,12 +194,12 @@ def _read_texts(value: Any, check: Callable[[str], None] | None = None) -> tuple
 def _read_mapping(value: Any) -> Mapping[str, str]:
     if not isinstance(value, Mapping):
         raise WrongKind(value, "map[string]string")
-    if len(value) > _MOST_ENTRIES:
-        raise InvalidField(f"metadata: more than {_MOST_ENTRIES} entries")
-    if {*map(type, value.values())} - {str}:
-        # find the wrong one
-        return dict(zip(value, _read_items(_read_text_or_null, value.items()), strict=True))
-    return dict(value)
+    kinds = {*map(type, value.values())}
+    if kinds - {str, NoneType}:
+        # raises the error, with the name of the wrong value
+        wrong = (item for item in value.items() if not isinstance(item[1], (str, NoneType)))
+        _read_items(_read_text, wrong)
+    return {name: each or "" for name, each in value.items()} if NoneType in kinds else dict(value)
 
 
 def _made(
@@ -272,6 +267,7 @@ def texts(name: str) -> Any:
 
 
 def _check_subject(name: str, value: str) -> None:
+    # A short text cannot exceed either limit. Lists rely on this: they check only their long texts.
     if len(value) > SHORT_TEXT and (
         len(value) > _LONGEST_SUBJECT or value.count(".") >= _MOST_TOKENS
     ):
@@ -295,7 +291,7 @@ def subjects(name: str) -> Any:
 
 
 def mapping(name: str) -> Any:
-    """An object whose values are strings, at most :data:`_MOST_ENTRIES`."""
+    """An object whose values are strings."""
     return field(default_factory=dict, metadata={"json": _Wire(name, _read_mapping, dict, False)})
 
 

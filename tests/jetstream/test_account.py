@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pubsub.jetstream.consumers.config import ConsumerConfig
+from pubsub.jetstream.streams.config import StreamConfig
 from tests.jetstream.world import World
 
 _SECOND = 10**9
@@ -15,6 +17,23 @@ def test_consumers_without_a_client_end(world: World) -> None:
     assert world.request("CONSUMER.NAMES.S")["consumers"] == [name]
     world.advance(2)
     assert world.request("CONSUMER.NAMES.S")["consumers"] == []
+
+
+def test_number_of_entries_in_metadata_is_limited(world: World) -> None:
+    """The entries that the server adds do not count, so it accepts its own configurations."""
+    most = dict.fromkeys(map(str, range(10_000)), "")
+    stream = world.stream(metadata=most)["config"]
+    consumer = world.consumer(metadata=most)["config"]
+    # as after a restart
+    assert len(StreamConfig.from_json(stream).metadata) > len(most)
+    assert len(ConsumerConfig.from_json(consumer).metadata) > len(most)
+    for api, config, wrap in (
+        ("STREAM.UPDATE.S", stream, dict),
+        ("CONSUMER.CREATE.S.c", consumer, lambda config: {"stream_name": "S", "config": config}),
+    ):
+        assert "error" not in world.request(api, wrap(config))
+        answer = world.request(api, wrap({**config, "metadata": {**most, "a": ""}}))
+        assert answer["error"]["description"] == "metadata has more than 10000 entries"
 
 
 def test_limits_that_consumers_pass_already_are_refused(world: World) -> None:

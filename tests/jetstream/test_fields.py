@@ -88,7 +88,7 @@ def test_length_of_subjects_is_limited(read: Any) -> None:
     ids=lambda text: text[:9],
 )
 def test_long_lists_are_read_like_short_ones(count: int, last: str, error: str) -> None:
-    text = ('{"subjects":[%s%s]}' % ('"a",' * count, last)).encode()  # noqa: UP031
+    text = b'{"subjects":[%b%b]}' % (b'"a",' * count, last.encode())
     for value in (decode(text), complete(decode_long(text))):
         if error:
             with pytest.raises(InvalidField) as caught:
@@ -112,13 +112,6 @@ def test_number_of_durations_is_limited() -> None:
     assert len(ConsumerConfig.from_json({"backoff": [1] * 1000}).backoff) == 1000
     with pytest.raises(InvalidField, match="backoff: more than 1000 durations"):
         ConsumerConfig.from_json({"backoff": [1] * 1001})
-
-
-def test_number_of_entries_in_metadata_is_limited() -> None:
-    metadata = dict.fromkeys(map(str, range(10_000)), "")
-    assert StreamConfig.from_json({"metadata": metadata}).metadata == metadata
-    with pytest.raises(InvalidField, match="metadata: more than 10000 entries"):
-        StreamConfig.from_json({"metadata": {**metadata, "a": ""}})
 
 
 def test_number_of_unknown_fields_is_limited() -> None:

@@ -282,7 +282,9 @@ async def test_reset_is_a_lost_connection(world: World) -> None:
 
 
 @pytest_twisted.ensureDeferred
-async def test_input_is_read_to_its_end_although_answers_cannot_be_sent(world: World) -> None:
+async def test_input_is_read_to_its_end_although_answers_cannot_be_sent(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Waiting to send them would close the connection before the rest is read."""
     world.bind = False
     peer, side = await world.pair()
@@ -297,7 +299,7 @@ async def test_input_is_read_to_its_end_although_answers_cannot_be_sent(world: W
         side.received += data
         side.transport.write_now(b"answer")
 
-    side.dataReceived = answer  # type: ignore[method-assign]
+    monkeypatch.setattr(side, "dataReceived", answer)
     side.transport.doRead()
     assert side.transport not in reactor.getWriters()
     side.transport.resumeProducing()

@@ -170,7 +170,7 @@ class StreamFiller:
 
     def _add_consumer(self, store: IStreamStore, saved: SavedConsumer) -> Steps[None]:
         text, pending = yield from read_pending(saved.text)
-        # each message that was delivered again is a name
+        # No limit for names: the object "redelivered" has one for each message.
         fields = as_json_object((yield from decode_long(text, most_names=len(text))))
         name = saved.name.decode(errors="replace")
         if not is_valid_name(name) or name in store.consumers():

@@ -34,7 +34,13 @@ from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.names import is_reserved, is_valid_name
 from pubsub.jetstream.patterns import PatternTree, in_parts
 from pubsub.jetstream.streams.config import INTEREST, WORK_QUEUE, StreamConfig
-from pubsub.jetstream.streams.rules import MAX_DESCRIPTION, MAX_METADATA, size_of
+from pubsub.jetstream.streams.rules import (
+    MAX_DESCRIPTION,
+    MAX_METADATA,
+    TOO_MANY_ENTRIES,
+    has_too_many_entries,
+    size_of,
+)
 from pubsub.router.subjects import has_wildcard, is_publishable, is_subset, is_valid
 from pubsub.steps import Steps
 from pubsub.values.jetstream import JetStreamLimits
@@ -211,6 +217,11 @@ _LAST: tuple[_Rule, ...] = (
         lambda c, s: size_of(c.metadata) > MAX_METADATA,
         errors.CONSUMER_METADATA_LENGTH,
         (f"{MAX_METADATA // 1024}KB",),
+    ),
+    _Rule(
+        lambda c, s: has_too_many_entries(c.metadata),
+        errors.STREAM_INVALID_CONFIG,
+        (TOO_MANY_ENTRIES,),
     ),
 )
 

@@ -40,8 +40,10 @@ __all__ = [
     "RULES",
     "MAX_DESCRIPTION",
     "MAX_METADATA",
+    "TOO_MANY_ENTRIES",
     "check_stream",
     "check_update",
+    "has_too_many_entries",
     "size_of",
 ]
 
@@ -50,6 +52,9 @@ _MILLISECOND = 1_000_000
 #: The maximum bytes of a description, and of all metadata: each stream info contains them.
 MAX_DESCRIPTION = 4096
 MAX_METADATA = 128 * 1024
+#: The maximum number of entries in metadata, which is copied and encoded in one step.
+_MAX_ENTRIES = 10_000
+TOO_MANY_ENTRIES = f"metadata has more than {_MAX_ENTRIES} entries"
 _MAX_REPLICAS = 5
 _SHORTEST = 100 * _MILLISECOND
 _DUPLICATE_WINDOW = 120 * _SECOND
@@ -60,6 +65,11 @@ _DUPLICATE_WINDOW = 120 * _SECOND
 def size_of(metadata: Mapping[str, str]) -> int:
     """The bytes of all names and values."""
     return len("".join(chain(metadata, metadata.values())).encode())
+
+
+def has_too_many_entries(metadata: Mapping[str, str]) -> bool:
+    """Whether metadata exceeds the limit, without the entry that the server adds."""
+    return len(metadata) - ("_nats.req.level" in metadata) > _MAX_ENTRIES
 
 
 class _Rule(NamedTuple):
@@ -87,6 +97,7 @@ _FORM: tuple[_Rule, ...] = (
         lambda c: size_of(c.metadata) > MAX_METADATA,
         f"stream metadata exceeds maximum size of {MAX_METADATA} bytes",
     ),
+    _Rule(lambda c: has_too_many_entries(c.metadata), TOO_MANY_ENTRIES),
     _Rule(lambda c: c.num_replicas > _MAX_REPLICAS, f"maximum replicas is {_MAX_REPLICAS}"),
     _Rule(lambda c: c.num_replicas < 0, "", errors.REPLICAS_COUNT_CANNOT_BE_NEGATIVE),
     _Rule(lambda c: c.max_age < 0, "max age can not be negative"),

@@ -32,7 +32,12 @@ from pubsub.router.python.publish import publish_as
 from pubsub.router.python.remote_interest import add_interest, remove_interest
 from pubsub.router.python.shadows import add_shadows, drop_shadows
 from pubsub.router.python.state import Link, Router
-from pubsub.router.python.subscription import Ending, RemoteKey, RemoteSubscription, Subscription
+from pubsub.router.python.subscription import (
+    EndingSubscriptions,
+    RemoteKey,
+    RemoteSubscription,
+    Subscription,
+)
 from pubsub.router.requester_info import describe_requester
 from pubsub.router.subjects import is_valid_pattern
 from pubsub.values.links import PARSED
@@ -124,7 +129,7 @@ class PythonLink(Link):
         self.parsing = False
         self.input_paused = False
         self.waiting = False
-        self.ending: deque[Ending] = deque()
+        self.ending: deque[EndingSubscriptions] = deque()
         self.no_deliveries = False
         self.throttled = False
         self.stalled = False
@@ -431,9 +436,8 @@ class PythonLink(Link):
         """Remove all subscriptions."""
         if not (self.subs or self.remote_subs):
             return
-        self.ending.append(
-            Ending(dict(enumerate(self.own_subscriptions())) if self.remote_subs else self.subs)
-        )
+        subs = dict(enumerate(self.own_subscriptions())) if self.remote_subs else self.subs
+        self.ending.append(EndingSubscriptions(subs))
         self.subs = {}
         self.remote_subs.clear()
         self.no_deliveries = True

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pubsub.router.python.message import Message
     from pubsub.router.python.state import Link, Router
 
-__all__ = ["Ending", "Forwarder", "RemoteKey", "RemoteSubscription", "Subscription"]
+__all__ = ["EndingSubscriptions", "Forwarder", "RemoteKey", "RemoteSubscription", "Subscription"]
 
 #: Origin, account, subject, queue group.
 RemoteKey = tuple[bytes, str, bytes, bytes]
@@ -127,7 +127,7 @@ class Forwarder(Entry, ABC):
         """Publish a message in the other account; the number of deliveries there."""
 
 
-class Ending:
+class EndingSubscriptions:
     """Subscriptions that are removed one by one, the oldest first.
 
     :param subs: taken over, since copying or emptying a large dictionary would delay all clients.
