@@ -12,11 +12,13 @@ from __future__ import annotations
 
 import compileall
 import contextlib
+import gc
 import multiprocessing
 import os
 import runpy
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from setuptools import Extension, find_packages, setup
@@ -133,6 +135,20 @@ def explain(error: Exception) -> str:
     return str(error)
 
 
+@contextlib.contextmanager
+def fewer_collections() -> Iterator[None]:
+    """Collect garbage rarely: Cython keeps large trees, which each collection has to visit."""
+    if sys.implementation.name != "cpython":
+        yield
+        return
+    before = gc.get_threshold()
+    gc.set_threshold(200_000, 10, 10)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*before)
+
+
 class BuildExtensions(build_ext):
     """Runs Cython only when something is compiled, and keeps its C out of the tree.
 
@@ -164,7 +180,10 @@ class BuildExtensions(build_ext):
 
             # A process that is not forked would run this file again.
             processes = self.parallel if multiprocessing.get_start_method() == "fork" else 0
-            translated = cythonize(self.extensions, build_dir="build/cython", nthreads=processes)
+            with fewer_collections():
+                translated = cythonize(
+                    self.extensions, build_dir="build/cython", nthreads=processes
+                )
             sources = {extension.name: extension.sources for extension in translated}
             for extension in self.extensions:
                 extension.sources = sources[extension.name]

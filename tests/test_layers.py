@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import gc
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -152,6 +153,16 @@ def _name(path: Path) -> str:
 @cache
 def _tree(path: Path) -> ast.Module:
     return ast.parse(path.read_text(encoding="utf-8"), str(path))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _without_collections() -> Iterator[None]:
+    """The trees have millions of objects, which each full collection would visit, also in later
+    tests."""
+    gc.disable()
+    yield
+    _tree.cache_clear()
+    gc.enable()
 
 
 def _layer(module: str) -> str:
