@@ -123,6 +123,9 @@ def is_closed(port: int) -> bool:
         socket.create_connection(("127.0.0.1", port)).close()
     except ConnectionRefusedError:
         return True
+    except ConnectionResetError:
+        # the port was closed while this connection waited to be accepted
+        return True
     return False
 
 
