@@ -54,6 +54,8 @@ TARGETS = (
     _at_least("reconnect-1", "rate", 1.2),
     _at_least("reconnect-8", "rate", 1.2),
     _at_least("reconnect-64", "rate", 1.2),
+    _at_least("reconnect-tls", "rate", 1.0),
+    _at_least("reconnect-tls-rsa", "rate", 1.0),
     _at_least("subscriptions", "rate", 1.0),
     _at_most("subscriptions", "bytes_each", 0.5),
     _at_least("websocket-1-1", "rate", 1.0),
@@ -82,7 +84,7 @@ TARGETS = (
     _at_least("mirror", "rate", 1.5),
     Target("idle", "bytes_each", 10 * 1024, at_least=False, absolute=True),
     Target("mesh-9", "took", 5000, at_least=False, absolute=True),
-    Target("startup", "ready", 0.3, at_least=False, absolute=True),
+    Target("startup", "ready", 0.2, at_least=False, absolute=True),
     Target("flow-1-1-128", "rate", 100_000, at_least=True, absolute=True, backend="python"),
 )
 

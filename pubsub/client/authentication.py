@@ -37,6 +37,27 @@ def authenticate(connection: AuthenticatedConnection, decided: Decided) -> None:
     authenticator first, the new one is called, too, and its result counts.
     """
     authenticator = connection.authenticator()
+    try:
+        outcome = connection.call_authenticator()
+    except Exception:  # noqa: BLE001 - third-party code must not take the server down
+        decided(None, _reason_of(Failure(), connection))
+        return
+    # The usual answer is tested first: the test for a Deferred calls Python code.
+    if isinstance(outcome, Identity):
+        decided(outcome, None)
+    elif isinstance(outcome, Deferred):
+        _await_answer(connection, authenticator, outcome, decided)
+    else:
+        decided(_identity_in(outcome, connection), None)
+
+
+def _await_answer(
+    connection: AuthenticatedConnection,
+    authenticator: object,
+    outcome: Deferred[Any],
+    decided: Decided,
+) -> None:
+    """Pause the peer's input until ``outcome`` has the answer of ``authenticator``."""
 
     def answered(identity: Identity | None, fault: ClientFault | None) -> None:
         connection.authenticating = None
@@ -49,14 +70,6 @@ def authenticate(connection: AuthenticatedConnection, decided: Decided) -> None:
         if connection.authenticating is None:
             connection.resume_input(connection.AUTHENTICATING)
 
-    try:
-        outcome = connection.call_authenticator()
-    except Exception:  # noqa: BLE001 - third-party code must not take the server down
-        decided(None, _reason_of(Failure(), connection))
-        return
-    if not isinstance(outcome, Deferred):
-        decided(_identity_in(outcome, connection), None)
-        return
     connection.authenticating = outcome
     outcome.addCallbacks(
         lambda answer: answered(_identity_in(answer, connection), None),

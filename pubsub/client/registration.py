@@ -255,7 +255,8 @@ class RegisteredClient(Connection):
     def leave(self, state: ClosedState) -> None:
         """Remove the client from its account, and store its description for /connz."""
         context = self.context
-        self.debug(f"Client connection closed: {state.value}")
+        if context.options.debug:
+            self.debug(f"Client connection closed: {state.value}")
         facts = self._describe(ConnectionFacts)
         # The secrets of a closed connection are not kept.
         self.table.was_closed(facts.describe() if self.connect.has_secret else facts)
