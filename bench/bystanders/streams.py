@@ -302,6 +302,27 @@ def _storing_subjects(server: Server, scale: int) -> Callable[[], None]:
     return store
 
 
+def _watching_subjects(server: Server, scale: int) -> Callable[[], None]:
+    """Delete a consumer of the last messages of a million subjects, and purge those of another."""
+    client = server.client()
+    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
+    _publish(client, MESSAGES // scale, lambda number: b"s.%d" % number)
+    for name in "cd":
+        last = {"deliver_policy": "last_per_subject", "filter_subject": "s.>"}
+        subject, fields = _consumer(name, durable_name=name, **last)
+        _ask(client, subject, **fields)
+    return lambda: [_ask(client, each) for each in ("CONSUMER.DELETE.S.c", "STREAM.PURGE.S")]
+
+
+def _beginning_files(server: Server, scale: int) -> Callable[[], None]:
+    """Let a stream begin new files, which repeat the state of a million pending messages."""
+    client, count = _filled(server, scale), MESSAGES // scale
+    subject, fields = _consumer("c", durable_name="c", max_ack_pending=count, ack_wait=10**12)
+    _ask(client, subject, **fields)
+    _pull(client, count)
+    return partial(_publish, client, 2 * count, lambda number: b"s.0")
+
+
 def _storing_ids(server: Server, scale: int) -> Callable[[], None]:
     """Store a million messages with ids."""
     client = server.client(headers=True)
@@ -486,6 +507,8 @@ GETS: Requests = [
 ]
 STREAMS = (
     Action("a million subjects are stored", _storing_subjects, CONFIG),
+    Action("watchers of a million subjects", _watching_subjects, CONFIG),
+    Action("new files next to a million pending messages", _beginning_files, CONFIG),
     Action("a million ids are stored", _storing_ids, CONFIG),
     Action("a million messages stay unacknowledged", _delivering(MESSAGES, 1), CONFIG),
     Action(

@@ -25,7 +25,16 @@ from twisted.internet.defer import Deferred, succeed
 
 from pubsub.jetstream.origins import positions, reader
 from pubsub.jetstream.origins import stream as origins
-from pubsub.jetstream.store.files import commit, hints, log, records, recovery, store, stream
+from pubsub.jetstream.store.files import (
+    commit,
+    hints,
+    log,
+    records,
+    recovery,
+    rollover,
+    store,
+    stream,
+)
 from pubsub.jetstream.store.files.disk import Disk
 
 
@@ -250,7 +259,7 @@ def main() -> int:
     if "PUBSUB_DISK" in os.environ:
         store.Disk = ForgetfulDisk  # type: ignore[misc]
     else:
-        stream.SMALLEST_SEGMENT = 16 * 1024
+        rollover.SMALLEST_SEGMENT = 16 * 1024
         stream.RECLAIM_AFTER = 8 * 1024
         commit.FULL = 64 * 1024
     return serve()

@@ -515,10 +515,9 @@ class Consumer:
 
     def _move(self, begin: Steps[Cursor]) -> Steps[None]:
         """Replace the cursor in steps. Nothing is delivered in the meantime."""
-        self._cursor.close()
         self._busy = True
         try:
-            self._cursor = yield from begin
+            self._cursor = yield from self._cursor.replace(begin)
         finally:
             self._busy = self._closed
             if self._closed:

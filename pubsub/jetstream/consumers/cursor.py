@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, bisect_right
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from zope.interface import implementer
@@ -75,7 +77,9 @@ class Cursor:
         #: messages to deliver before ``seq``, for ``deliver_policy: last_per_subject``
         self._only: SequenceDict[None] = SequenceDict()
         #: the removed ones, which a failed commit can bring back
-        self._removed: list[int] = []
+        self._removed = array("Q")
+        #: the same for those that purges have removed
+        self._dropped: list[SequenceDict[None]] = []
         self.selected: SubjectFilter | None = make_filter(config.filters)
         self.seq = start
         self.left = 0
@@ -139,9 +143,19 @@ class Cursor:
             return self.at(config, self._stream, self.seq)
         return self._with_last(config, self._stream, next_seq)
 
-    def close(self) -> None:
-        """End the notifications."""
+    def replace(self, begin: Steps[Cursor]) -> Steps[Cursor]:
+        """Create the next cursor in steps, and close this one. Until then, this one keeps its
+        position, but ignores the changes of the stream."""
         self._stream.observers.pop(self, None)
+        following = yield from begin
+        self.close()
+        return following
+
+    def close(self) -> None:
+        """End the notifications, and free the lists of messages in steps."""
+        self._stream.observers.pop(self, None)
+        for seqs in (self._only, *self._dropped):
+            self._stream.account.slices.empty(seqs)
 
     def _begin_with_last(self, start: int) -> Steps[None]:
         """Find the last message of each subject, unless it is older than ``start``."""
@@ -196,8 +210,6 @@ class Cursor:
 
     def recount(self) -> None:
         """Count the messages to deliver at once."""
-        for seq in [seq for seq in self._only if not self._store.subject_of(seq)]:
-            self._remove(seq)
         self.counted = max(self._store.last_seq, self.seq - 1)
         self.left = len(self._only) + self._store.count(self.selected, self.seq)
 
@@ -256,14 +268,29 @@ class Cursor:
 
     def purged(self) -> None:
         """All messages but a few were removed from the stream."""
+        if self._only and self._only.first() < self._store.first_seq:
+            self._keep_remaining()
         self._purged = self._counting
         self.recount()
+
+    def _keep_remaining(self) -> None:
+        """Move the few messages that a purge has left to a new list: the old one may be long."""
+        before, self._only = self._only, SequenceDict()
+        seq = self._store.next_seq(None, self._store.first_seq)
+        while 0 < seq < self.seq:
+            if seq in before:
+                self._only[seq] = before.pop(seq)
+            seq = self._store.next_seq(None, seq + 1)
+        self._dropped.append(before)
 
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again."""
         self._searched = 0
-        if back := [seq for seq in self._removed if self._store.subject_of(seq)]:
-            self._removed.clear()
+        exists = self._store.subject_of
+        for seq in [seq for seq in self._only if not exists(seq)]:
+            self._remove(seq)
+        if back := [*filter(exists, chain(self._removed, *self._dropped))]:
+            self._removed, self._dropped = array("Q"), []
             self._only = SequenceDict(dict.fromkeys(sorted([*self._only, *back])))
         self._purged = self._counting
         if self.selected is None or self._only:

@@ -167,6 +167,11 @@ cdef class Parts:
 cdef class RangeParts(Parts):
     """A dictionary with one part for each range of numbers."""
 
+    @property
+    def ranges(self):
+        """The parts, which must not be changed, by ``key >> RANGE_BITS``."""
+        return self.parts
+
     cdef uint64_t number_of(self, key) except? 0:
         # A client can send any number. Those outside of 64 bits are in the parts of other ones.
         return low_bits(key) >> RANGE_BITS

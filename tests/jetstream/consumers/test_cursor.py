@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import errno
 from types import SimpleNamespace
 from typing import Any
+
+import pytest
 
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.store_interfaces import StoreFailed
 from tests.finished import finished
+from tests.jetstream.store.stores import Files
 
 
 def _stream(*subjects: bytes) -> MemoryStream:
@@ -29,8 +34,11 @@ def _all(cursor: Cursor, visible: int = 100) -> list[tuple[int, int]]:
     return found
 
 
-def _cursor(stream: MemoryStream, **config: Any) -> Cursor:
-    context: Any = SimpleNamespace(store=stream, observers={}, visible=stream.last_seq)
+def _cursor(stream: MemoryStream, slices: Any = None, **config: Any) -> Cursor:
+    account = SimpleNamespace(slices=slices)
+    context: Any = SimpleNamespace(
+        store=stream, observers={}, visible=stream.last_seq, account=account
+    )
     return finished(Cursor.begin(ConsumerConfig.from_json(config), context))
 
 
@@ -70,3 +78,58 @@ def test_last_message_of_each_subject_is_delivered_first() -> None:
 def test_messages_that_are_not_durable_are_not_delivered() -> None:
     cursor = _cursor(_stream(b"a", b"a"))
     assert _all(cursor, visible=1) == [(1, 2)]
+
+
+def _watching(stream: Any, slices: Any = None) -> Cursor:
+    return _cursor(stream, slices, deliver_policy="last_per_subject", filter_subject="*")
+
+
+def test_purge_leaves_the_last_messages_that_it_keeps() -> None:
+    stream = _stream(b"a", b"b", b"c", b"d", b"c", b"e")
+    cursor = _watching(stream)
+    stream.append(1, b"a", b"", b"")
+    stream.remove_before(3)
+    cursor.purged()
+    assert _all(cursor) == [(4, 4), (5, 3), (6, 2), (7, 1)]
+
+
+def test_purge_does_not_look_at_each_removed_subject(monkeypatch: pytest.MonkeyPatch) -> None:
+    stream = _stream(*(b"%d" % number for number in range(1000)))
+    cursor = _watching(stream)
+    stream.remove_before(999)
+    asked: list[int] = []
+    monkeypatch.setattr(MemoryStream, "subject_of", lambda _, seq: asked.append(seq))
+    cursor.purged()
+    assert (cursor.left, asked) == (2, [])
+
+
+def test_last_messages_return_when_a_purge_is_reverted() -> None:
+    files = Files()
+    stream = files.create()
+    for subject in (b"a", b"b", b"a", b"c", b"d"):
+        stream.append(1, subject, b"", b"")
+    assert files.settle(stream.commit()) is None
+    cursor = _watching(stream)
+    for end in (3, 5):
+        stream.remove_before(end)
+        cursor.purged()
+    assert cursor.left == 1
+
+    def fail(name: str, path: str) -> None:
+        if name == "write":
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    files.disk.on_call = fail
+    assert files.settle(stream.commit()).check(StoreFailed)
+    cursor.reverted()
+    assert _all(cursor) == [(2, 4), (3, 3), (4, 2), (5, 1)]
+
+
+def test_closed_cursor_frees_its_messages_in_steps() -> None:
+    freed: list[Any] = []
+    stream = _stream(b"a", b"b", b"c")
+    cursor = _watching(stream, SimpleNamespace(empty=freed.append))
+    stream.remove_before(2)
+    cursor.purged()
+    cursor.close()
+    assert sorted(map(sorted, freed)) == [[1], [2, 3]]

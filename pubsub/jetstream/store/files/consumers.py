@@ -14,18 +14,19 @@ counted. An entry with the complete progress has the same format, without acknow
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.encoded_ranges import EncodedRanges
 from pubsub.jetstream.store.files.runs import (
     acknowledged_runs,
     add_delivered,
+    changed_spans,
     each_acknowledged,
     each_delivered,
-    pending_runs,
 )
 from pubsub.jetstream.store.progress import KeptProgress
 from pubsub.store_interfaces import ConsumerProgress, IConsumerStore, PendingAck
@@ -35,12 +36,15 @@ __all__ = [
     "FileConsumer",
     "apply_changes",
     "decode_progress",
+    "encode_ahead",
     "encode_progress",
 ]
 
 #: The number of acknowledged messages after which an entry is added to the log before the commit,
 #: since it takes long to sort them. Compiled code has the same limit.
 MOST_ACKNOWLEDGED = 8192
+#: The number of pending messages that are encoded during one commit: up to 3 ms.
+MOST_ENCODED = 32_768
 
 
 def _encode(
@@ -53,9 +57,12 @@ def _encode(
     return struct.pack(f"<{len(numbers)}Q", *numbers)
 
 
-def encode_progress(progress: ConsumerProgress) -> bytes:
-    """Encode the complete progress of a consumer."""
-    runs = pending_runs(progress.pending, progress.redelivered)
+def encode_progress(progress: ConsumerProgress, encoded: EncodedRanges | None = None) -> bytes:
+    """Encode the complete progress of a consumer.
+
+    :param encoded: the parts that are encoded already.
+    """
+    runs = (encoded or EncodedRanges()).all(progress)
     numbers = (*progress.delivered, *progress.ack_floor, len(runs) // 32)
     return struct.pack("<5Q", *numbers) + runs
 
@@ -90,6 +97,21 @@ def apply_changes(kept: KeptProgress, payload: bytes) -> None:
     kept.set_delivered((numbers[0], numbers[1]))
 
 
+def encode_ahead(consumers: Collection[FileConsumer]) -> bool:
+    """Encode a part of the progress of these consumers; return whether the rest takes little
+    time."""
+    if sum(consumer.messages for consumer in consumers) <= MOST_ENCODED:
+        for consumer in consumers:
+            consumer.encoded.clear()
+        return True
+    left = MOST_ENCODED
+    for consumer in consumers:
+        left -= consumer.encoded.add(consumer.progress(), left)
+        if left <= 0:
+            return False
+    return True
+
+
 @implementer(IConsumerStore)
 class FileConsumer(KeptProgress):
     """The progress of one consumer.
@@ -116,8 +138,15 @@ class FileConsumer(KeptProgress):
         self._new: list[int] = []
         self._acknowledged: set[int] = set()
         self._replaced = False
+        #: :meth:`write` removes the ranges that have changed
+        self.encoded = EncodedRanges()
         #: removes this consumer from the consumers of the stream
         self.forget: Callable[[], object] = lambda: None
+
+    @property
+    def messages(self) -> int:
+        """The number of entries in the complete progress."""
+        return len(self._pending) + len(self._redelivered)
 
     def delivered(self, consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Record a delivery that needs an acknowledgement."""
@@ -156,7 +185,9 @@ class FileConsumer(KeptProgress):
 
     def encode(self) -> bytes:
         """Encode the complete progress."""
-        return encode_progress(self.progress())
+        if self._new or self._acknowledged or self._replaced:
+            self.encoded.clear()
+        return encode_progress(self.progress(), self.encoded)
 
     def write(self) -> None:
         """Add the changes to the log."""
@@ -164,6 +195,8 @@ class FileConsumer(KeptProgress):
             self._add(records.PROGRESS, self.name.encode(), self.encode())
         else:
             acknowledged = acknowledged_runs(self._acknowledged)
+            if self.encoded:
+                self.encoded.changed(changed_spans(self._new, acknowledged))
             payload = _encode(self._delivered, self._floor, self._new, acknowledged)
             self._add(records.PROGRESS_CHANGED, self.name.encode(), payload)
         self._replaced = False
@@ -182,6 +215,7 @@ class FileConsumer(KeptProgress):
         """Restore the state from the log."""
         self.config = config
         super().replace(progress)
+        self.encoded.clear()
         self._replaced = False
         self._new = []
         self._acknowledged = set()

@@ -22,6 +22,7 @@ from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import Contents, read_log
+from pubsub.jetstream.store.files.rollover import Rollover
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
 
@@ -34,14 +35,6 @@ if TYPE_CHECKING:
 
 __all__ = ["FileStream"]
 
-#: A segment is closed when it is as large as the stream, but within these bounds: so a small stream
-#: wastes little space, and a large one has few files. A segment that begins with the state of many
-#: consumers becomes several times as large as that.
-SMALLEST_SEGMENT, LARGEST_SEGMENT = 256 * 1024, 64 * 1024 * 1024
-_STATES = 4
-#: A segment is also closed after this number of sequences, as each start has to read the last
-#: segment: in up to 0.3 s.
-MOST_SEQUENCES = 1 << 17
 #: The number of removed bytes after which space is reclaimed.
 RECLAIM_AFTER = 64 * 1024
 #: The size of the entry that records how much is on disk.
@@ -90,6 +83,7 @@ class FileStream(IndexedStream):
         #: whether the log cannot be written any more
         self._broken = False
         self._closed = False
+        self._rollover = Rollover()
         self._eraser = Eraser(log, group, lambda: group.sync(self), self._write_mark)
         self._packer = Packer(log, group, lambda: group.sync(self), kept)
         self._reclaimer = Reclaimer(
@@ -241,7 +235,9 @@ class FileStream(IndexedStream):
         if self._erased:
             self._eraser.erase(self._erased)
             self._erased = []
-        if wrote and self._is_full(self.log.active):
+        if wrote and self._rollover.is_due(
+            self.log.active, self._index.size, self._index.last_seq, self._consumers.values()
+        ):
             self.renew()
         if self._index.freed > RECLAIM_AFTER and self._write_state():
             self._index.freed = 0
@@ -359,11 +355,6 @@ class FileStream(IndexedStream):
             consumer.free()
         self._deleted.clear()
         self._kept = (self.config, self.last_time)
-
-    def _is_full(self, segment: Segment) -> bool:
-        largest = min(max(self._index.size, SMALLEST_SEGMENT), LARGEST_SEGMENT)
-        largest = max(largest, _STATES * segment.state)
-        return segment.size > largest or self.last_seq - segment.base > MOST_SEQUENCES
 
     def _add_changes(self) -> None:
         """Add entries for the changes since the last commit.

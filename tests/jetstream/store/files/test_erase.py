@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from pubsub.jetstream.store.files import reclaim
+from pubsub.jetstream.store.files import reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.crashes import contents
@@ -78,7 +78,7 @@ def test_crash_does_not_keep_an_erased_message() -> None:
 
 def test_copies_are_erased_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """A message is erased while its segment is being merged with others."""
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 2000)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 2000)
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 500)
     monkeypatch.setattr(reclaim, "_LITTLE", 100)
     files = Files()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pubsub.jetstream.store.files import reclaim, recovery
+from pubsub.jetstream.store.files import reclaim, recovery, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.log import Segment
 from pubsub.store_interfaces import IStreamStore
@@ -18,8 +18,8 @@ from tests.jetstream.store.stores import Files, use_small_blocks
 @pytest.fixture(autouse=True)
 def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     use_small_blocks(monkeypatch)
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 4000)
-    monkeypatch.setattr(stream_module, "LARGEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 4000)
 
 
 def fill(files: Files, seed: int = 1) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import pytest
 
-from pubsub.jetstream.store.files import frames, pack
+from pubsub.jetstream.store.files import frames, pack, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.pack import Packer
@@ -39,8 +39,8 @@ class Packed(CompressedFiles, EncryptedFiles):
 
 @pytest.fixture(autouse=True)
 def _small(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 4000)
-    monkeypatch.setattr(stream_module, "LARGEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 4000)
     monkeypatch.setattr(frames, "PART", 2000)
 
 

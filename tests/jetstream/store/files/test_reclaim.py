@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from pubsub.jetstream.store.files import reclaim
+from pubsub.jetstream.store.files import reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.files.crashes import contents
 from tests.jetstream.store.stores import Files, use_small_blocks
@@ -16,7 +16,7 @@ from tests.jetstream.store.stores import Files, use_small_blocks
 def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small segments, so that few messages fill many of them."""
     use_small_blocks(monkeypatch)
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 1000)
     monkeypatch.setattr(reclaim, "_LITTLE", 800)
 

@@ -10,7 +10,7 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
-from pubsub.jetstream.store.files import commit, log, reclaim, records, store
+from pubsub.jetstream.store.files import commit, log, reclaim, records, rollover, store
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash, TestDisk
@@ -27,7 +27,7 @@ def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
 def small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small segments, so that few messages fill many of them."""
     use_small_blocks(monkeypatch)
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 1500)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 1500)
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 500)
     monkeypatch.setattr(reclaim, "_LITTLE", 100)
     monkeypatch.setattr(reclaim, "_SLICE", 2)
@@ -612,7 +612,7 @@ def test_stream_that_cannot_be_synced_after_a_crash_stays_closed() -> None:
 
 def test_incomplete_state_at_the_beginning_of_a_segment(monkeypatch: pytest.MonkeyPatch) -> None:
     """The consumer is in an older segment then, whose hint does not contain it."""
-    monkeypatch.setattr(stream_module, "MOST_SEQUENCES", 100)
+    monkeypatch.setattr(rollover, "MOST_SEQUENCES", 100)
     whole = Files()
     stream = whole.create()
     consumer = stream.add_consumer("c", b"{}")

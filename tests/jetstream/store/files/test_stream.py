@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub.jetstream.store.files import stream as stream_module
+from pubsub.jetstream.store.files import rollover
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.files.crashes import contents
 from tests.jetstream.store.stores import Files
@@ -50,12 +50,12 @@ def test_new_messages_are_read_at_once() -> None:
 
 
 def test_segments_are_closed_by_size_and_by_count(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 4000)
-    monkeypatch.setattr(stream_module, "LARGEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 4000)
     files = Files()
     fill(files, 100)
     assert 3 <= len(files.streams["S"].log.segments) <= 5
-    monkeypatch.setattr(stream_module, "MOST_SEQUENCES", 10)
+    monkeypatch.setattr(rollover, "MOST_SEQUENCES", 10)
     files = Files()
     fill(files, 100)
     assert len(files.streams["S"].log.segments) == 10
@@ -63,7 +63,7 @@ def test_segments_are_closed_by_size_and_by_count(monkeypatch: pytest.MonkeyPatc
 
 def test_segment_with_many_consumers_is_not_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each new segment begins with the state of all consumers."""
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
     files = Files()
     stream = files.create()
     for number in range(50):
@@ -78,7 +78,7 @@ def test_segment_with_many_consumers_is_not_closed_at_once(monkeypatch: pytest.M
 
 def test_hint_waits_for_removals_that_are_not_committed(monkeypatch: pytest.MonkeyPatch) -> None:
     """A crash would restore the message, so no hint may describe it as removed."""
-    monkeypatch.setattr(stream_module, "SMALLEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
     files = Files()
     fill(files, 100)
     stream = files.streams["S"]
