@@ -12,6 +12,7 @@ from functools import partial
 
 from bench.bystanders.action import Action, Client, Prepare, Server
 from bench.bystanders.streams import STREAMS
+from bench.bystanders.timers import TIMERS
 
 __all__ = ["ACTIONS", "IDENTITY", "NOTHING"]
 
@@ -280,4 +281,5 @@ ACTIONS = (
     Action("a reload takes away permissions", _losing_permissions, USER, IDENTITY),
     Action("pages with 300,000 subscriptions", _listing),
     *STREAMS,
+    *TIMERS,
 )

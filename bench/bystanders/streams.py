@@ -12,11 +12,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from bench.bystanders.action import STORE, Action, Client, Prepare, Server
+from bench.bystanders.action import Action, Client, Prepare, Server
+from bench.bystanders.api import CONFIG, call_api, consumer_request
 
 __all__ = ["STREAMS"]
 
-CONFIG = f'jetstream {{ store_dir: "{STORE}" }}\n'
 MESSAGES, SUBJECTS = 1_000_000, 100_000
 #: Seconds; the deliveries of 300,000 messages take less.
 _ACK_WAIT = 5
@@ -27,25 +27,6 @@ _CHUNK = re.compile(rb"H?MSG archive 4 (?:(\$JS\S+) )?(?:(\d+) )?(\d+)\r\n")
 #: Requests to the API: the subject after ``$JS.API.``, and the fields. A float is a part of the
 #: number of messages.
 Requests = Sequence[tuple[str, dict[str, Any]]]
-
-
-def _ask(client: Client, subject: str, **fields: Any) -> bytes:
-    """Send a request to JetStream's API, and return the answer, which must not be an error."""
-    body = json.dumps(fields).encode() if fields else b""
-    request = b"PUB $JS.API.%b answer %d\r\n%b\r\n" % (subject.encode(), len(body), body)
-    client.send(b"SUB answer 1\r\nUNSUB 1 1\r\n" + request)
-    data = b""
-    while not (head := re.search(rb"H?MSG answer 1 (?:\d+ )?(\d+)\r\n", data)):
-        data += client.sock.recv(1 << 20)
-    end = head.end() + int(head[1]) + 2
-    size = len(data)
-    parts = [data]
-    while size < end:
-        parts.append(client.sock.recv(1 << 20))
-        size += len(parts[-1])
-    answer = b"".join(parts)[head.end() : end]
-    assert b'"error":' not in answer[:200], answer[:1000]
-    return answer
 
 
 def _get(client: Client, **fields: Any) -> None:
@@ -80,13 +61,13 @@ def _publish_ids(client: Client, first: int, end: int) -> None:
 def _filled(server: Server, scale: int, **config: Any) -> Client:
     """Create the stream S with one half of the messages on ``s.*``, the other half on ``t.*``."""
     client, subjects = server.client(headers=True), SUBJECTS // scale
-    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s.>", "t.>"], **config)
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>", "t.>"], **config)
     _publish(
         client,
         MESSAGES // scale,
         lambda number: b"%c.%d" % (b"st"[number % 2], number % subjects),
     )
-    _ask(client, "STREAM.INFO.S")
+    call_api(client, "STREAM.INFO.S")
     return client
 
 
@@ -102,17 +83,11 @@ def _asking(requests: Requests, **config: Any) -> Prepare:
                     name: int(value * MESSAGES / scale) if isinstance(value, float) else value
                     for name, value in fields.items()
                 }
-                (_get if subject == GET else partial(_ask, subject=subject))(client, **scaled)
+                (_get if subject == GET else partial(call_api, subject=subject))(client, **scaled)
 
         return ask
 
     return prepare
-
-
-def _consumer(name: str, **config: Any) -> tuple[str, dict[str, Any]]:
-    """The request to create a consumer."""
-    fields = {"name": name, "ack_policy": "explicit", **config}
-    return f"CONSUMER.CREATE.S.{name}", {"stream_name": "S", "config": fields}
 
 
 def _limits(**limits: Any) -> tuple[str, dict[str, Any]]:
@@ -124,10 +99,10 @@ def _pulling_rare_messages(server: Server, scale: int) -> Callable[[], None]:
     """Pull messages with a consumer that selects almost none."""
     client = _filled(server, scale)
     for subject, fields in (
-        _consumer("c", filter_subject="*.0.rare"),
-        _consumer("d", filter_subject="s.0"),
+        consumer_request("c", filter_subject="*.0.rare"),
+        consumer_request("d", filter_subject="s.0"),
     ):
-        _ask(client, subject, **fields)
+        call_api(client, subject, **fields)
 
     def pull() -> None:
         for name in ("c", "d"):
@@ -144,12 +119,12 @@ def _creating_streams(server: Server, scale: int) -> Callable[[], None]:
     client, count = server.client(), 3_000 // scale
     for number in range(count):
         name = f"S{number}"
-        _ask(client, f"STREAM.CREATE.{name}", name=name, subjects=[f"KV.{number}.>"])
+        call_api(client, f"STREAM.CREATE.{name}", name=name, subjects=[f"KV.{number}.>"])
 
     def create() -> None:
         subjects = [f"KV.x.{number}" for number in range(10_000 // scale)]
-        _ask(client, "STREAM.CREATE.T", name="T", subjects=subjects)
-        _ask(client, "STREAM.LIST")
+        call_api(client, "STREAM.CREATE.T", name="T", subjects=subjects)
+        call_api(client, "STREAM.LIST")
 
     return create
 
@@ -157,21 +132,21 @@ def _creating_streams(server: Server, scale: int) -> Callable[[], None]:
 def _copying_from_sources(server: Server, scale: int) -> Callable[[], None]:
     """Create a stream with 900 sources, wait until it has copied from each, and delete it."""
     client, count = server.client(headers=True), 900 // scale
-    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
     _publish(client, count, lambda number: b"s.%d" % number)
 
     def wait_for_copies(each: int) -> None:
         """Wait until a message of each source was copied ``each`` times."""
-        while b'"messages":%d,' % (count * each) not in _ask(client, "STREAM.INFO.T"):
+        while b'"messages":%d,' % (count * each) not in call_api(client, "STREAM.INFO.T"):
             time.sleep(0.2)
 
     def copy() -> None:
         sources = [{"name": "S", "filter_subject": f"s.{number}"} for number in range(count)]
-        _ask(client, "STREAM.CREATE.T", name="T", sources=sources)
+        call_api(client, "STREAM.CREATE.T", name="T", sources=sources)
         wait_for_copies(1)
         _publish(client, count, lambda number: b"s.%d" % number)
         wait_for_copies(2)
-        _ask(client, "STREAM.DELETE.T")
+        call_api(client, "STREAM.DELETE.T")
 
     return copy
 
@@ -196,8 +171,8 @@ def _hearing_of_subscriptions(server: Server, scale: int) -> Callable[[], None]:
     """Subscribe and unsubscribe next to a thousand push consumers."""
     client = _filled(server, scale * 10)
     for number in range(1_000 // scale):
-        subject, fields = _consumer(f"c{number}", deliver_subject=f"to.{number}")
-        _ask(client, subject, **fields)
+        subject, fields = consumer_request(f"c{number}", deliver_subject=f"to.{number}")
+        call_api(client, subject, **fields)
     lines = b"".join(b"SUB to.x%d 5\r\nUNSUB 5\r\n" % number for number in range(20_000 // scale))
 
     def subscribe() -> None:
@@ -258,8 +233,8 @@ def _after_deliveries(act: Callable[[Client, bytes], None], **config: Any) -> Pr
 
     def prepare(server: Server, scale: int) -> Callable[[], None]:
         client, count = _filled(server, scale), 300_000 // scale
-        subject, fields = _consumer("c", max_ack_pending=count, **config)
-        _ask(client, subject, **fields)
+        subject, fields = consumer_request("c", max_ack_pending=count, **config)
+        call_api(client, subject, **fields)
         return partial(act, client, _pull(client, count))
 
     return prepare
@@ -273,15 +248,15 @@ def _delivering(count: int, times: int, **config: Any) -> Prepare:
 
     def prepare(server: Server, scale: int) -> Callable[[], None]:
         client = _filled(server, scale)
-        subject, fields = _consumer("c", max_ack_pending=count // scale, **config)
-        _ask(client, subject, **fields)
+        subject, fields = consumer_request("c", max_ack_pending=count // scale, **config)
+        call_api(client, subject, **fields)
 
         def deliver() -> None:
             for number in range(times):
                 if number:
                     _wait_for_deadline(client, b"")
                 _pull(client, count // scale)
-            _ask(client, "CONSUMER.DELETE.S.c")
+            call_api(client, "CONSUMER.DELETE.S.c")
 
         return deliver
 
@@ -291,13 +266,13 @@ def _delivering(count: int, times: int, **config: Any) -> Prepare:
 def _storing_subjects(server: Server, scale: int) -> Callable[[], None]:
     """Store messages on a million subjects, and delete the stream."""
     client = server.client()
-    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
 
     def store() -> None:
         # each subject is used again after 5,000 messages
         count = 2 * MESSAGES // scale
         _publish(client, count, lambda number: b"s.%d.%d" % (number // 10_000, number % 5_000))
-        _ask(client, "STREAM.DELETE.S")
+        call_api(client, "STREAM.DELETE.S")
 
     return store
 
@@ -305,20 +280,22 @@ def _storing_subjects(server: Server, scale: int) -> Callable[[], None]:
 def _watching_subjects(server: Server, scale: int) -> Callable[[], None]:
     """Delete a consumer of the last messages of a million subjects, and purge those of another."""
     client = server.client()
-    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
     _publish(client, MESSAGES // scale, lambda number: b"s.%d" % number)
     for name in "cd":
         last = {"deliver_policy": "last_per_subject", "filter_subject": "s.>"}
-        subject, fields = _consumer(name, durable_name=name, **last)
-        _ask(client, subject, **fields)
-    return lambda: [_ask(client, each) for each in ("CONSUMER.DELETE.S.c", "STREAM.PURGE.S")]
+        subject, fields = consumer_request(name, durable_name=name, **last)
+        call_api(client, subject, **fields)
+    return lambda: [call_api(client, each) for each in ("CONSUMER.DELETE.S.c", "STREAM.PURGE.S")]
 
 
 def _beginning_files(server: Server, scale: int) -> Callable[[], None]:
     """Let a stream begin new files, which repeat the state of a million pending messages."""
     client, count = _filled(server, scale), MESSAGES // scale
-    subject, fields = _consumer("c", durable_name="c", max_ack_pending=count, ack_wait=10**12)
-    _ask(client, subject, **fields)
+    subject, fields = consumer_request(
+        "c", durable_name="c", max_ack_pending=count, ack_wait=10**12
+    )
+    call_api(client, subject, **fields)
     _pull(client, count)
     return partial(_publish, client, 2 * count, lambda number: b"s.0")
 
@@ -326,7 +303,7 @@ def _beginning_files(server: Server, scale: int) -> Callable[[], None]:
 def _storing_ids(server: Server, scale: int) -> Callable[[], None]:
     """Store a million messages with ids."""
     client = server.client(headers=True)
-    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s"])
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s"])
     return partial(_publish_ids, client, 0, MESSAGES // scale)
 
 
@@ -334,16 +311,16 @@ def _forgetting_ids(server: Server, scale: int) -> Callable[[], None]:
     """Let the ids of a million messages expire, and delete the stream before all are removed."""
     client = server.client(headers=True)
     limits = {"name": "S", "subjects": ["s"]}
-    _ask(client, "STREAM.CREATE.S", **limits)
+    call_api(client, "STREAM.CREATE.S", **limits)
     count = MESSAGES // scale
     _publish_ids(client, 0, count)
 
     def forget() -> None:
-        _ask(client, "STREAM.UPDATE.S", duplicate_window=100_000_000, **limits)
+        call_api(client, "STREAM.UPDATE.S", duplicate_window=100_000_000, **limits)
         time.sleep(0.2)
         for start in range(count, count + 100):
             _publish_ids(client, start, start + 1)
-        _ask(client, "STREAM.DELETE.S")
+        call_api(client, "STREAM.DELETE.S")
 
     return forget
 
@@ -362,7 +339,7 @@ def _wait_for_deadline(client: Client, reply: bytes) -> None:
 def _requesting(client: Client, reply: bytes) -> None:
     """Send requests about the consumer, and delete it."""
     for subject in ("CONSUMER.INFO.S.c", "CONSUMER.RESET.S.c", "CONSUMER.DELETE.S.c"):
-        _ask(client, subject)
+        call_api(client, subject)
 
 
 def _copying(client: Client, reply: bytes) -> None:
@@ -371,7 +348,7 @@ def _copying(client: Client, reply: bytes) -> None:
     for _ in range(8):
         client.send(b"PUB s.1 %d\r\n%b\r\n" % (len(large), large))
     client.ping()
-    described = json.loads(_ask(client, "STREAM.SNAPSHOT.S", deliver_subject="archive"))
+    described = json.loads(call_api(client, "STREAM.SNAPSHOT.S", deliver_subject="archive"))
     client.send(b"SUB archive 4\r\n")
     chunks, data = [], b""
     while not chunks or chunks[-1]:
@@ -387,9 +364,9 @@ def _copying(client: Client, reply: bytes) -> None:
                 client.send(b"PUB %b 0\r\n\r\n" % head[1])
             at = end + 2
         data = data[at:]
-    _ask(client, "STREAM.DELETE.S")
+    call_api(client, "STREAM.DELETE.S")
     restore = json.loads(
-        _ask(client, "STREAM.RESTORE.S", config=described["config"], state=described["state"])
+        call_api(client, "STREAM.RESTORE.S", config=described["config"], state=described["state"])
     )
     subject = restore["deliver_subject"].encode()
     client.send(b"SUB stored 5\r\n")
@@ -406,12 +383,12 @@ def _requesting_many_subjects(server: Server, scale: int) -> Callable[[], None]:
     """Create a stream with a megabyte of subjects, and a consumer with as many filters."""
     client = server.client()
     subjects = [f"many.{number}" for number in range(70_000 // scale)]
-    _, fields = _consumer("c", filter_subjects=subjects)
+    _, fields = consumer_request("c", filter_subjects=subjects)
 
     def create() -> None:
-        _ask(client, "STREAM.CREATE.M", name="M", subjects=subjects)
-        _ask(client, "CONSUMER.CREATE.M.c", **{**fields, "stream_name": "M"})
-        _ask(client, "STREAM.UPDATE.M", name="M", subjects=["other", *subjects])
+        call_api(client, "STREAM.CREATE.M", name="M", subjects=subjects)
+        call_api(client, "CONSUMER.CREATE.M.c", **{**fields, "stream_name": "M"})
+        call_api(client, "STREAM.UPDATE.M", name="M", subjects=["other", *subjects])
 
     return create
 
@@ -419,9 +396,9 @@ def _requesting_many_subjects(server: Server, scale: int) -> Callable[[], None]:
 def _requesting_with_megabytes(server: Server, scale: int) -> Callable[[], None]:
     """Send a megabyte of JSON, mostly invalid, with each kind of request, and then of headers."""
     client = server.client(headers=True)
-    _ask(client, "STREAM.CREATE.S", name="S", subjects=["s"], allow_direct=True)
-    subject, fields = _consumer("c")
-    _ask(client, subject, **fields)
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s"], allow_direct=True)
+    subject, fields = consumer_request("c")
+    call_api(client, subject, **fields)
     client.send(b"SUB pulled 3\r\nPUB s 0\r\n\r\n")
     client.send(b"PUB $JS.API.CONSUMER.MSG.NEXT.S.c pulled 0\r\n\r\n")
     data = b""
@@ -492,12 +469,14 @@ PURGES: Requests = [
     ("STREAM.PURGE.S", {"filter": ">"}),
 ]
 CONSUMERS: Requests = [
-    _consumer("all", filter_subject="s.*"),
-    _consumer("two", filter_subjects=["s.*", "t.1"]),
-    _consumer("later", filter_subject="s.*", deliver_policy="by_start_sequence", opt_start_seq=9),
-    _consumer("last", deliver_policy="last_per_subject", filter_subject="*.*"),
-    _consumer("end", deliver_policy="last", filter_subject="*.*"),
-    _consumer("all", filter_subject="t.*"),
+    consumer_request("all", filter_subject="s.*"),
+    consumer_request("two", filter_subjects=["s.*", "t.1"]),
+    consumer_request(
+        "later", filter_subject="s.*", deliver_policy="by_start_sequence", opt_start_seq=9
+    ),
+    consumer_request("last", deliver_policy="last_per_subject", filter_subject="*.*"),
+    consumer_request("end", deliver_policy="last", filter_subject="*.*"),
+    consumer_request("all", filter_subject="t.*"),
 ]
 GETS: Requests = [
     ("STREAM.MSG.GET.S", {"last_by_subj": "*.*"}),

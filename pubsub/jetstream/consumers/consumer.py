@@ -119,7 +119,7 @@ class Consumer:
             lambda pin: self._events.pinned(self.config, pin),
             lambda reason: self._events.unpinned(self.config, reason),
         )
-        self.pulls = PullRequests(config, outlet, self._seconds, self._last, self._pinned)
+        self.pulls = PullRequests(config, outlet, stream, self._last, self._pinned)
         self.push: PushSubject | None = None
         if config.is_push:
             self.push = PushSubject(config, outlet, self._seconds, self._last, self.answers)
@@ -576,7 +576,8 @@ class Consumer:
     def stop(self, *, moves: bool = False) -> None:
         """Stop delivering, as another server goes on, or this one is shutting down."""
         self._close()
-        self.pulls.end_all(409, ("Server Shutdown", "Leadership Change")[moves], counted=not moves)
+        text = "Leadership Change" if moves else "Server Shutdown"
+        self.pulls.end_all(409, text, at_shutdown=not moves)
 
     def destroy(self, *, with_stream: bool = False) -> None:
         """Delete the consumer; ``with_stream`` if the store will delete both at once."""

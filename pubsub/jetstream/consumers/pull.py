@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import lru_cache
 from typing import TYPE_CHECKING, ClassVar
 
 from pubsub.config.durations import format_duration
@@ -17,19 +18,27 @@ from pubsub.jetstream.consumers.config import (
     ConsumerConfig,
 )
 from pubsub.jetstream.consumers.run import Run
+from pubsub.jetstream.consumers.waiting import LAST_RANK, WaitingPull, WaitingPulls
 from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, pending_fields, status
 from pubsub.long_json import LONG
+from pubsub.steps import complete
 
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.priority import PinnedClient
+    from pubsub.jetstream.streams.context import StreamContext
     from pubsub.router_interfaces import IOutlet
+    from pubsub.steps import Steps
 
 __all__ = ["PullBody", "PullRequests", "Refused"]
 
 _SECOND = 1_000_000_000
 #: The number of requests that one batch of messages is distributed to.
 _MOST_TARGETS = 64
+#: The number of requests that are passed, ended or sent a heartbeat before other work is done.
+_AT_ONCE = 64
+#: The number of requests whose subscriptions are checked at once: the default of ``max_waiting``.
+_MOST_CHECKED = 512
 
 
 class Refused(Exception):
@@ -61,8 +70,11 @@ class PullBody(JsonFields):
     priority: int = f.integer("priority")
 
     @classmethod
+    @lru_cache(maxsize=64)
     def read(cls, body: bytes) -> tuple[PullBody, bool]:
         """Parse a request; also return whether it is JSON. Otherwise it is a number of messages.
+
+        Clients send equal requests again and again; these share one object.
 
         :raises Refused: the request is too long, or the JSON is invalid.
         """
@@ -81,30 +93,9 @@ class PullBody(JsonFields):
         return request, True
 
 
-class _Waiting:
-    """A request that is waiting for messages."""
-
-    __slots__ = ("body", "delivered", "expires", "heartbeat", "left", "pin", "reply", "size")
-
-    def __init__(self, reply: bytes, body: PullBody, now: float) -> None:
-        self.reply = reply
-        self.body = body
-        #: the id of the pinned client that the request contains or was given
-        self.pin = body.id
-        #: how many messages and bytes the request may still get
-        self.left = max(body.batch, 1)
-        self.size = body.max_bytes
-        self.delivered = 0
-        #: seconds of the reactor's clock; 0.0 for never
-        self.expires = now + body.expires / _SECOND if body.expires else 0.0
-        beat = body.idle_heartbeat
-        self.heartbeat = now + beat / _SECOND if beat > 0 else 0.0
-
-
 class PullRequests:
     """The requests that wait for messages of one consumer. They are served in turn.
 
-    :param seconds: returns the time of the reactor's clock.
     :param last: returns the consumer sequence and stream sequence of the last delivery.
     :ivar last_active: when a client was last active, in seconds of the reactor's clock.
     """
@@ -113,20 +104,26 @@ class PullRequests:
         self,
         config: ConsumerConfig,
         outlet: IOutlet,
-        seconds: Callable[[], float],
+        stream: StreamContext,
         last: Callable[[], tuple[int, int]],
         pinned: PinnedClient,
     ) -> None:
         self.config = config
         self._outlet = outlet
-        self._seconds = seconds
+        self._seconds: Callable[[], float] = stream.clock.seconds
+        self._slices = stream.account.slices
         self._last = last
         self._pinned = pinned
-        self._waiting: list[_Waiting] = []
-        self._chosen: _Waiting | None = None
+        self._waiting = WaitingPulls()
+        self._chosen: WaitingPull | None = None
         #: the requests that get the messages of the current batch
-        self._targets: list[_Waiting] = []
-        self.last_active = seconds()
+        self._targets: list[WaitingPull] = []
+        #: if :meth:`choose` had more requests to look at: its conditions, and the number of
+        #: those requests
+        self._search: tuple[tuple[int, int, str], int] | None = None
+        #: whether :meth:`choose` or :meth:`at_end` has left work for the next :meth:`tick`
+        self._is_searching = self._is_ending = False
+        self.last_active = self._seconds()
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -149,18 +146,13 @@ class PullRequests:
         except Refused as refused:
             self._send_status(reply, refused.headers)
             return
-        waiting = _Waiting(reply, body, self._seconds())
-        if self.config.priority_policy == PRIORITIZED:
-            self._insert(waiting)
-        else:
-            self._waiting.append(waiting)
+        waiting = WaitingPull(reply, body, self._seconds())
+        self._waiting.add(waiting, self._rank(waiting))
+        self._search = None
 
-    def _insert(self, waiting: _Waiting) -> None:
-        """Insert a request after those with the same or a lower priority number."""
-        place = len(self._waiting)
-        while place and self._waiting[place - 1].body.priority > waiting.body.priority:
-            place -= 1
-        self._waiting.insert(place, waiting)
+    def _rank(self, waiting: WaitingPull) -> int:
+        is_prioritized = self.config.priority_policy == PRIORITIZED
+        return waiting.body.priority if is_prioritized else LAST_RANK
 
     def _check(self, body: PullBody, is_json: bool) -> None:
         config = self.config
@@ -176,7 +168,7 @@ class PullRequests:
             raise Refused(400, "Bad Request - Not a Overflow Priority consumer")
         if body.id and policy != PINNED_CLIENT:
             raise Refused(400, "Bad Request - Not a Pinned Client Priority consumer")
-        if not 0 <= body.priority <= 9:
+        if not 0 <= body.priority <= LAST_RANK:
             raise Refused(400, "Bad Request - Priority must be between 0 and 9")
         if is_json and policy != NO_PRIORITY:
             if not body.group:
@@ -193,7 +185,7 @@ class PullRequests:
             if not pending and body.expires <= 0:
                 self.last_active = self._seconds()
                 raise Refused(404, "No Messages")
-            if 0 < pending < sum(waiting.left for waiting in self._waiting):
+            if 0 < pending < self._waiting.wanted:
                 self.last_active = self._seconds()
                 raise Refused(408, "Requests Pending")
         if len(self._waiting) >= self.config.max_waiting > 0:
@@ -210,35 +202,38 @@ class PullRequests:
         :param size: the size of subjects, headers and payload in bytes.
         :param pending: the number of messages that could be delivered, including this one.
         """
-        self._chosen = None
-        now, passed = self._seconds(), 0
-        while passed < len(self._waiting):
-            waiting = self._waiting[0]
+        conditions = pending, unacknowledged, self._pinned.id
+        unseen = len(self._waiting)
+        if self._search is not None and self._search[0] == conditions:
+            unseen = self._search[1]
+        self._chosen = self._search = None
+        now = self._seconds()
+        for _ in range(_AT_ONCE):
+            if not unseen or not self._waiting:
+                return b""
+            (waiting,) = self._waiting.first(1)
             if waiting.expires and waiting.expires <= now:
                 self._end(waiting, 408, "Request Timeout")
-                continue
-            if self._pinned.wants_other(waiting.pin):
+            elif self._pinned.wants_other(waiting.pin):
                 self._end(waiting, 423, "Nats-Wrong-Pin-Id")
-                continue
-            if not self._may_receive(waiting, pending, unacknowledged):
+            elif not self._may_receive(waiting, pending, unacknowledged):
                 if waiting.body.no_wait and not waiting.expires:
-                    self._waiting.remove(waiting)
-                    self._send_status(waiting.reply, status(404, "No Messages"))
-                    continue
-                self._waiting.append(self._waiting.pop(0))
-                passed += 1
-                continue
-            if waiting.body.max_bytes > 0 and waiting.size < size:
+                    self._end_without_messages(waiting)
+                else:
+                    self._waiting.move_back(waiting, LAST_RANK)
+                    unseen -= 1
+            elif waiting.body.max_bytes > 0 and waiting.size < size:
                 self._end(waiting, 409, "Message Size Exceeds MaxBytes")
-                continue
-            self._chosen = waiting
-            waiting.pin = self._pinned.take(waiting.pin)
-            return waiting.reply
+            else:
+                self._chosen = waiting
+                waiting.pin = self._pinned.take(waiting.pin)
+                return waiting.reply
+        self._search, self._is_searching = (conditions, unseen), True
         return b""
 
     def next_run(self) -> Run | None:
         """The targets of the next batch; ``None`` if :meth:`choose` is needed for each message."""
-        now, first = self._seconds(), self._waiting[:_MOST_TARGETS]
+        now, first = self._seconds(), self._waiting.first(_MOST_TARGETS)
         if self.config.priority_policy != NO_PRIORITY or any(
             waiting.body.max_bytes > 0 or 0 < waiting.expires <= now for waiting in first
         ):
@@ -254,18 +249,13 @@ class PullRequests:
         self.last_active = now
         rounds, rest = divmod(count, len(first))
         for at, waiting in enumerate(first[:count]):
-            given = rounds + (at < rest)
-            waiting.delivered += given
-            waiting.left -= given
-            if waiting.heartbeat:
-                waiting.heartbeat = now + waiting.body.idle_heartbeat / _SECOND
-        served, order = rest or len(first), self._waiting
-        # A client in this process may have changed the requests when it got a message.
-        if order[: len(first)] == first:
-            order = order[served:] + order[:served]
-        self._waiting = [waiting for waiting in order if waiting.left > 0]
+            self._waiting.served(waiting, rounds + (at < rest), now)
+            if waiting.left <= 0:
+                self._waiting.remove(waiting)
+            elif at < (rest or len(first)):
+                self._waiting.move_back(waiting, LAST_RANK)
 
-    def _may_receive(self, waiting: _Waiting, pending: int, unacknowledged: int) -> bool:
+    def _may_receive(self, waiting: WaitingPull, pending: int, unacknowledged: int) -> bool:
         body = waiting.body
         if self.config.priority_policy == OVERFLOW and (body.min_pending or body.min_ack_pending):
             return 0 < body.min_pending <= pending or 0 < body.min_ack_pending <= unacknowledged
@@ -277,45 +267,32 @@ class PullRequests:
         if waiting is None:
             return
         self.last_active = now
-        waiting.delivered += 1
-        waiting.left -= 1
+        if not self._waiting.served(waiting, 1, now):
+            return
         if waiting.body.max_bytes > 0:
             waiting.size -= size
-            if waiting.size <= 0:
-                waiting.left = 0
-        if not self._remove(waiting):
+        if waiting.left > 0 and (waiting.body.max_bytes <= 0 or waiting.size > 0):
+            self._waiting.move_back(waiting, self._rank(waiting))
             return
-        if waiting.left > 0:
-            if waiting.heartbeat:
-                waiting.heartbeat = now + waiting.body.idle_heartbeat / _SECOND
-            if self.config.priority_policy == PRIORITIZED:
-                self._insert(waiting)
-            else:
-                self._waiting.append(waiting)
-        elif waiting.size > 0:
+        self._waiting.remove(waiting)
+        if waiting.size > 0:
             headers = status(409, "Batch Completed", *pending_fields(0, waiting.size))
             self._send_status(waiting.reply, headers)
 
     def undelivered(self) -> None:
         """Remove the chosen request, as its reply subject has no subscription any more."""
         if self._chosen is not None:
-            self._remove(self._chosen)
+            self._waiting.remove(self._chosen)
             if not self._chosen.delivered:
                 self._pinned.release(self._chosen.pin)
             self._chosen = None
 
-    def _remove(self, waiting: _Waiting) -> bool:
-        """Remove a request, and return whether it was still there.
+    def _end_without_messages(self, waiting: WaitingPull) -> None:
+        if self._waiting.remove(waiting):
+            self._send_status(waiting.reply, status(404, "No Messages"))
 
-        A client in this process gets its messages at once, and may end the requests meanwhile.
-        """
-        if waiting not in self._waiting:
-            return False
-        self._waiting.remove(waiting)
-        return True
-
-    def _end(self, waiting: _Waiting, code: int, text: str) -> None:
-        if not self._remove(waiting):
+    def _end(self, waiting: WaitingPull, code: int, text: str) -> None:
+        if not self._waiting.remove(waiting):
             return
         # a request without a batch size gets one message, but reports none as pending
         left = waiting.left if waiting.body.batch > 0 else 0
@@ -325,29 +302,34 @@ class PullRequests:
 
     def at_end(self) -> None:
         """End the requests with ``no_wait``, as there is no message to deliver now."""
-        for waiting in [w for w in self._waiting if w.body.no_wait]:
-            if (waiting.delivered or not waiting.expires) and self._remove(waiting):
-                self._send_status(waiting.reply, status(404, "No Messages"))
+        satisfied = self._waiting.satisfied(_AT_ONCE)
+        self._is_ending = len(satisfied) == _AT_ONCE
+        for waiting in satisfied:
+            self._end_without_messages(waiting)
 
     def sweep(self) -> None:
-        """Remove requests whose reply subjects have no subscription any more."""
-        self._waiting = [w for w in self._waiting if self._outlet.has_interest(w.reply)]
+        """Remove requests whose reply subjects have no subscription any more. If there are many,
+        each call checks other ones."""
+        for waiting in self._waiting.least_checked(_MOST_CHECKED):
+            if not self._outlet.has_interest(waiting.reply):
+                self._waiting.remove(waiting)
 
     def count(self) -> int:
-        """The number of requests whose reply subjects have a subscription."""
+        """The number of requests, after a :meth:`sweep`."""
         self.sweep()
         return len(self._waiting)
 
     def tick(self) -> None:
-        """End the requests that have expired, and send heartbeats.
+        """End some requests that have expired, and send some heartbeats.
 
         Requests with ``no_wait`` end here at the latest, even if there are messages but too many
         of them are unacknowledged.
         """
-        now = self._seconds()
-        if (self.next_tick() or now + 1) <= now:
+        now, self._is_searching = self._seconds(), False
+        is_due = (self._waiting.next_time() or now + 1) <= now
+        if is_due or self._is_ending:
             self.at_end()
-        for waiting in list(self._waiting):
+        for waiting in self._waiting.overdue(now, _AT_ONCE) if is_due else ():
             if waiting.expires and waiting.expires <= now:
                 self.last_active = waiting.expires
                 self._end(waiting, 408, "Request Timeout")
@@ -359,22 +341,34 @@ class PullRequests:
                     (LAST_CONSUMER, b"%d" % consumer_seq),
                     (LAST_STREAM, b"%d" % stream_seq),
                 )
-                waiting.heartbeat = now + waiting.body.idle_heartbeat / _SECOND
+                waiting.postpone_heartbeat(now)
                 if not self._outlet.publish(waiting.reply, b"", headers=headers):
-                    self._remove(waiting)
+                    self._waiting.remove(waiting)
 
     def next_tick(self) -> float | None:
         """When :meth:`tick` is due next; ``None`` for never."""
-        times = [w.expires for w in self._waiting if w.expires]
-        times += [w.heartbeat for w in self._waiting if w.heartbeat]
-        return min(times, default=None)
+        if self._is_searching or self._is_ending:
+            return self._seconds()
+        return self._waiting.next_time()
 
-    def end_all(self, code: int, text: str, *, counted: bool = False) -> None:
-        """End all requests, as the consumer stops.
+    def end_all(self, code: int, text: str, *, at_shutdown: bool = False) -> None:
+        """End all requests, as the consumer stops: some at once, the others in steps.
 
-        :param counted: include the number of messages and bytes that were not delivered.
+        :param at_shutdown: end all at once, with the number of messages and bytes that were not
+            delivered.
         """
-        ended, self._waiting = self._waiting, []
-        for waiting in ended:
-            fields = pending_fields(waiting.left, waiting.size) if counted else ()
-            self._send_status(waiting.reply, status(code, text, *fields))
+        ended, self._waiting = self._waiting, WaitingPulls()
+
+        def end() -> Steps[None]:
+            while ended:
+                for waiting in ended.first(_AT_ONCE):
+                    ended.remove(waiting)
+                    fields = pending_fields(waiting.left, waiting.size) if at_shutdown else ()
+                    self._send_status(waiting.reply, status(code, text, *fields))
+                yield
+
+        steps = end()
+        if at_shutdown:
+            complete(steps)
+        elif next(steps, False) is None and ended:
+            self._slices.run(steps)

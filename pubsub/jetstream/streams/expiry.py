@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from pubsub.config.durations import format_duration
+from pubsub.jetstream.large_dicts import SequenceDict
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.context import BY_LIMITS
 from pubsub.store_interfaces import StoreFailed
@@ -46,14 +47,13 @@ class Expiry:
         #: a heap of (expiry time, sequence) of messages with a TTL
         self._ends: list[tuple[int, int]] = []
         #: messages with ``Nats-TTL: never``, which ``max_age`` does not remove
-        self._kept: set[int] = set()
+        self._kept: SequenceDict[None] = SequenceDict()
         #: all earlier messages are removed or kept
         self._aging = 0
 
     def recall(self) -> Steps[None]:
         """Find the messages with a TTL in the store, in steps."""
-        self._ends.clear()
-        self._kept.clear()
+        self.free()
         self._aging = 0
         store = self._stream.store
         seq = store.first_seq if self._stream.config.allow_msg_ttl else 0
@@ -79,7 +79,7 @@ class Expiry:
         """Add a message with a TTL; ``stored`` and ``ttl`` are nanoseconds."""
         config = self._stream.config
         if ttl == h.NO_EXPIRY:
-            self._kept.add(seq)
+            self._kept[seq] = None
             return
         if config.subject_delete_marker_ttl and config.max_msgs_per_subject != 1:
             # otherwise the marker could expire before the message
@@ -170,6 +170,12 @@ class Expiry:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None
+
+    def free(self) -> None:
+        """Forget the messages with a TTL, and free the memory in steps."""
+        for items in (self._ends, self._kept):
+            self._stream.account.slices.empty(items)
+        self._ends, self._kept = [], SequenceDict()
 
 
 def _is_marker(headers: bytes) -> bool:

@@ -27,7 +27,7 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
 from pubsub.jetstream.streams.search import each_message
-from pubsub.steps import current_items
+from pubsub.steps import current_items, empty
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 
@@ -140,8 +140,22 @@ class Scheduler:
         self._seqs[subject] = seq
         heapq.heappush(self._times, (time, seq))
         if len(self._times) > 2 * len(self._schedules) + _MANY:
-            self._times = [(each.time, seq) for seq, each in self._schedules.items()]
-            heapq.heapify(self._times)
+            before, self._times = self._times, []
+            self._stream.account.slices.run(self._keep_valid(before, self._schedules))
+
+    def _keep_valid(
+        self, times: list[tuple[int, int]], schedules: Mapping[int, _Schedule]
+    ) -> Steps[None]:
+        """Move the times that are still valid to the new heap in steps, the earliest first."""
+        while times and schedules is self._schedules:
+            for _ in range(min(_READ, len(times))):
+                time, seq = entry = heapq.heappop(times)
+                known = schedules.get(seq)
+                if known is not None and known.time == time:
+                    heapq.heappush(self._times, entry)
+            self.plan()
+            yield
+        yield from empty(times)
 
     def _forget(self, seq: int) -> None:
         """End a schedule. Its message may exist."""
@@ -185,7 +199,6 @@ class Scheduler:
         """Read the schedules from the store, in steps."""
         self.stop()
         stream, store = self._stream, self._stream.store
-        self._schedules, self._seqs, self._times = SequenceDict(), BytesDict(), []
         self._record = None
         if not stream.config.allow_msg_schedules:
             return
@@ -294,10 +307,13 @@ class Scheduler:
         return last is None or h.SCHEDULE in h.read_headers(last.headers)
 
     def stop(self) -> None:
-        """Stop the timer."""
+        """Stop the timer, forget the schedules, and free the memory in steps."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None
+        for items in (self._schedules, self._seqs, self._times):
+            self._stream.account.slices.empty(items)
+        self._schedules, self._seqs, self._times = SequenceDict(), BytesDict(), []
 
     # removed messages (IStreamObserver)
 

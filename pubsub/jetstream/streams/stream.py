@@ -274,10 +274,14 @@ class Stream:
 
         Clients still receive the answers that wait for the disk.
         """
-        self._expiry.stop()
-        self._intake.stop()
+        self._stop()
         self.context.commits.flush()
         return self.store.close().addBoth(self._end)
+
+    def _stop(self) -> None:
+        self._expiry.stop()
+        self._expiry.free()
+        self._intake.stop()
 
     def _end(self, result: Failure | None) -> Failure | None:
         self.context.close()
@@ -289,8 +293,7 @@ class Stream:
 
     def destroy(self) -> Deferred[None]:
         """Stop the stream, and delete its messages."""
-        self._expiry.stop()
-        self._intake.stop()
+        self._stop()
         self.context.commits.release()
         self.context.close()
         return self.store.destroy()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
@@ -211,3 +212,74 @@ def test_requests_may_end_while_their_messages_are_delivered(
     filled.client().publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", body, b"in")
     filled.advance()
     assert got[0] == b"1"
+
+
+#: more requests than one step handles
+_MANY = 700
+
+
+def _pull_many(world: World, body: dict[str, Any]) -> list[Received]:
+    got = world.listen("many")
+    for _ in range(_MANY):
+        world.client().publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", json.dumps(body).encode(), b"many")
+    world.advance()
+    return got
+
+
+@pytest.mark.parametrize(
+    ("end", "status"),
+    [
+        (lambda world: world.advance(60), "408 Request Timeout"),
+        (lambda world: world.request("CONSUMER.DELETE.S.c"), "409 Consumer Deleted"),
+        (lambda world: world.request("STREAM.DELETE.S"), "409 Consumer Deleted"),
+        (lambda world: (world.jetstream.close(), world.advance()), "409 Server Shutdown"),
+    ],
+)
+def test_each_of_many_requests_ends_once(filled: World, end: Any, status: str) -> None:
+    filled.consumer(deliver_policy="new", max_waiting=_MANY)
+    got = _pull_many(filled, {"expires": 60 * _SECOND})
+    assert filled.request("CONSUMER.INFO.S.c")["num_waiting"] == _MANY
+    end(filled)
+    assert _status(got) == [status] * _MANY
+
+
+def test_each_of_many_requests_gets_its_heartbeats(filled: World) -> None:
+    filled.consumer(deliver_policy="new", max_waiting=_MANY)
+    got = _pull_many(filled, {"expires": 60 * _SECOND, "idle_heartbeat": _SECOND})
+    for seconds in (1, 2):
+        filled.advance(1)
+        assert _status(got) == ["100 Idle Heartbeat"] * _MANY * seconds
+
+
+def test_many_requests_without_waiting_end_after_the_last_message(world: World) -> None:
+    world.stream()
+    world.consumer(max_waiting=_MANY)
+    got = _pull_many(world, {"batch": 9, "no_wait": True, "expires": 60 * _SECOND})
+    for _ in range(_MANY):
+        world.client().publish(b"S.a", b"")
+    world.advance()
+    assert _status(got) == ["404 No Messages"] * _MANY
+
+
+def test_request_is_found_behind_many_that_wait_for_an_overflow(filled: World) -> None:
+    filled.consumer(
+        priority_policy="overflow", priority_groups=["g"], deliver_policy="new", max_waiting=1000
+    )
+    others = _pull_many(filled, {"group": "g", "min_pending": 9})
+    got = filled.pull({"group": "g"})
+    filled.publish("S.a", b"x")
+    assert ([message.payload for message in got], others) == ([b"x"], [])
+    # the search for a request ends, too, if there is none
+    filled.publish("S.a", b"y")
+    assert others == []
+
+
+def test_requests_without_subscriptions_are_dropped_part_by_part(filled: World) -> None:
+    filled.consumer(deliver_policy="new", max_waiting=_MANY)
+    sid = filled.client().subscribe(b"gone", lambda _: None)
+    for _ in range(_MANY):
+        filled.client().publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", b"1", b"gone")
+    filled.advance()
+    filled.client().unsubscribe(sid)
+    counts = [filled.request("CONSUMER.INFO.S.c")["num_waiting"] for _ in range(2)]
+    assert counts == [_MANY - 512, 0]

@@ -274,3 +274,18 @@ def test_a_schedule_fires_once_wherever_the_server_crashes() -> None:
         if not crashed:
             break
     assert calls > 3
+
+
+def test_schedules_keep_their_times_when_those_of_replaced_ones_are_dropped(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scheduler, "_MANY", 5)
+    monkeypatch.setattr(scheduler, "_READ", 2)
+    world.stream(allow_msg_schedules=True)
+    for number in range(3):
+        schedule(world, moment(10 + number), subject=f"S.once.{number}")
+    for _ in range(30):
+        schedule(world, moment(20))
+    for seconds, count in ((9.5, 0), (1, 1), (1, 2), (1, 3), (7, 3), (1, 4), (100, 4)):
+        world.advance(seconds)
+        assert published(world) == count

@@ -1,0 +1,188 @@
+"""The pull requests that wait for messages of a consumer.
+
+A client chooses ``max_waiting``, so there may be a hundred thousand. No operation here looks at all
+of them.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections import OrderedDict
+from itertools import chain, count, islice
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.consumers.pull import PullBody
+
+__all__ = ["LAST_RANK", "WaitingPull", "WaitingPulls"]
+
+_SECOND = 1_000_000_000
+#: The highest priority number, and the rank of all requests of a consumer without priorities.
+LAST_RANK = 9
+#: The number of postponed heartbeats that one call of ``next_time`` puts in their new places.
+_MOST_POSTPONED = 256
+_NUMBERS = count()
+
+#: a time, a unique number so that requests are never compared, and the request
+_Planned = tuple[float, int, "WaitingPull"]
+
+
+class WaitingPull:
+    """A request that is waiting for messages."""
+
+    __slots__ = (
+        "body",
+        "delivered",
+        "expires",
+        "heartbeat",
+        "left",
+        "pin",
+        "planned",
+        "rank",
+        "reply",
+        "size",
+    )
+
+    def __init__(self, reply: bytes, body: PullBody, now: float) -> None:
+        self.reply = reply
+        self.body = body
+        #: the id of the pinned client that the request contains or was given
+        self.pin = body.id
+        #: how many messages and bytes the request may still get
+        self.left = max(body.batch, 1)
+        self.size = body.max_bytes
+        self.delivered = 0
+        #: seconds of the reactor's clock; 0.0 for never
+        self.expires = now + body.expires / _SECOND if body.expires else 0.0
+        self.heartbeat = 0.0
+        self.postpone_heartbeat(now)
+        #: requests with a lower rank are served first
+        self.rank = LAST_RANK
+        self.planned: _Planned | None = None
+
+    def postpone_heartbeat(self, now: float) -> None:
+        """Begin a new interval, if the request has heartbeats."""
+        if self.body.idle_heartbeat > 0:
+            self.heartbeat = now + self.body.idle_heartbeat / _SECOND
+
+    @property
+    def due(self) -> float:
+        """When it expires or gets a heartbeat; 0.0 for never."""
+        if self.expires and self.heartbeat:
+            return min(self.expires, self.heartbeat)
+        return self.expires or self.heartbeat
+
+
+class WaitingPulls:
+    """The requests of one consumer, in the order in which they are served.
+
+    :ivar wanted: the number of messages that they can still get.
+    """
+
+    __slots__ = ("_all", "_ranks", "_satisfied", "_times", "wanted")
+
+    def __init__(self) -> None:
+        #: in the order of :meth:`least_checked`
+        self._all: OrderedDict[WaitingPull, None] = OrderedDict()
+        #: the requests of each rank, the lowest rank first
+        self._ranks: dict[int, OrderedDict[WaitingPull, None]] = {}
+        #: sorted; a heartbeat may have been postponed since its entry was made
+        self._times: list[_Planned] = []
+        self._satisfied: OrderedDict[WaitingPull, None] = OrderedDict()
+        self.wanted = 0
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    def add(self, pull: WaitingPull, rank: int) -> None:
+        """Add a request after those with the same or a lower rank."""
+        self._all[pull] = None
+        self.wanted += pull.left
+        self._append(pull, rank)
+        self._plan(pull)
+        if pull.body.no_wait and not pull.expires:
+            self._satisfied[pull] = None
+
+    def _append(self, pull: WaitingPull, rank: int) -> None:
+        if rank not in self._ranks:
+            self._ranks = dict(sorted({**self._ranks, rank: OrderedDict()}.items()))
+        self._ranks[rank][pull] = None
+        pull.rank = rank
+
+    def remove(self, pull: WaitingPull) -> bool:
+        """Remove a request, and return whether it was still there.
+
+        A client in this process gets its messages at once, and may end the requests meanwhile.
+        """
+        if pull not in self._all:
+            return False
+        del self._all[pull], self._ranks[pull.rank][pull]
+        self._satisfied.pop(pull, None)
+        self.wanted -= pull.left
+        self._cancel(pull)
+        return True
+
+    # order
+
+    def first(self, most: int) -> list[WaitingPull]:
+        """The requests that are served next."""
+        return [*islice(chain.from_iterable(self._ranks.values()), most)]
+
+    def move_back(self, pull: WaitingPull, rank: int) -> None:
+        """Move a request behind those with the same or a lower rank, if it is still there."""
+        if pull in self._all:
+            del self._ranks[pull.rank][pull]
+            self._append(pull, rank)
+
+    def served(self, pull: WaitingPull, messages: int, now: float) -> bool:
+        """Count messages that a request got; return whether it is still there."""
+        if pull not in self._all:
+            return False
+        pull.delivered += messages
+        pull.left -= messages
+        self.wanted -= messages
+        pull.postpone_heartbeat(now)
+        if pull.body.no_wait:
+            self._satisfied[pull] = None
+        return True
+
+    def satisfied(self, most: int) -> list[WaitingPull]:
+        """Requests with ``no_wait`` that end when there are no further messages."""
+        return [*islice(self._satisfied, most)]
+
+    def least_checked(self, most: int) -> list[WaitingPull]:
+        """Return some requests; further calls return the others."""
+        found = [*islice(self._all, most)]
+        if len(self._all) > most:
+            for pull in found:
+                self._all.move_to_end(pull)
+        return found
+
+    # times
+
+    def _plan(self, pull: WaitingPull) -> None:
+        if due := pull.due:
+            pull.planned = due, next(_NUMBERS), pull
+            insort(self._times, pull.planned)
+
+    def _cancel(self, pull: WaitingPull) -> None:
+        if pull.planned is not None:
+            del self._times[bisect_left(self._times, pull.planned)]
+            pull.planned = None
+
+    def next_time(self) -> float | None:
+        """When the next request expires or gets a heartbeat, or earlier; ``None`` for never."""
+        times = self._times
+        for _ in range(_MOST_POSTPONED):
+            if not times:
+                return None
+            time, _number, pull = times[0]
+            if time == pull.due:
+                break
+            self._cancel(pull)
+            self._plan(pull)
+        return times[0][0]
+
+    def overdue(self, now: float, most: int) -> list[WaitingPull]:
+        """Requests whose time had come when they were planned last, the earliest first."""
+        return [pull for time, _, pull in self._times[:most] if time <= now]
