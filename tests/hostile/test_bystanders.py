@@ -48,6 +48,8 @@ PYTHON = {
     "publishing to subscribers that do not read": 100.0,
     "a hundred publish at once": 60.0,
     "large messages replace small ones": 40.0,
+    # Each delivery has a time of its own, so that a new file begins with 3 MB of progress.
+    "new files next to a million pending messages": 60.0,
 }
 
 

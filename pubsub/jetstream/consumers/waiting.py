@@ -7,11 +7,12 @@ of them.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections import OrderedDict
 from itertools import chain, count, islice
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from pubsub.jetstream.consumers.pull import PullBody
 
 __all__ = ["LAST_RANK", "WaitingPull", "WaitingPulls"]
@@ -21,6 +22,8 @@ _SECOND = 1_000_000_000
 LAST_RANK = 9
 #: The number of postponed heartbeats that one call of ``next_time`` puts in their new places.
 _MOST_POSTPONED = 256
+#: The tickets in one part of a :class:`_Line` differ only in this number of low bits.
+_PART_BITS = 8
 _NUMBERS = count()
 
 #: a time, a unique number so that requests are never compared, and the request
@@ -35,7 +38,11 @@ class WaitingPull:
         "delivered",
         "expires",
         "heartbeat",
+        "in_checked",
+        "in_rank",
+        "in_satisfied",
         "left",
+        "owner",
         "pin",
         "planned",
         "rank",
@@ -58,6 +65,9 @@ class WaitingPull:
         self.postpone_heartbeat(now)
         #: requests with a lower rank are served first
         self.rank = LAST_RANK
+        #: the requests that it belongs to, and its tickets in their lines
+        self.owner: WaitingPulls | None = None
+        self.in_checked = self.in_rank = self.in_satisfied = 0
         self.planned: _Planned | None = None
 
     def postpone_heartbeat(self, now: float) -> None:
@@ -73,51 +83,82 @@ class WaitingPull:
         return self.expires or self.heartbeat
 
 
+class _Line:
+    """Requests in the order in which they were added; each has a ticket for its removal.
+
+    It consists of small dictionaries, since enlarging one with 100,000 keys takes 20 ms.
+    """
+
+    __slots__ = ("_parts", "_ticket")
+
+    def __init__(self) -> None:
+        self._parts: dict[int, dict[int, WaitingPull]] = {}
+        self._ticket = 0
+
+    def __iter__(self) -> Iterator[WaitingPull]:
+        return chain.from_iterable(map(dict.values, self._parts.values()))
+
+    def append(self, pull: WaitingPull) -> int:
+        ticket = self._ticket = self._ticket + 1
+        self._parts.setdefault(ticket >> _PART_BITS, {})[ticket] = pull
+        return ticket
+
+    def remove(self, ticket: int) -> None:
+        part = self._parts[ticket >> _PART_BITS]
+        del part[ticket]
+        if not part:
+            del self._parts[ticket >> _PART_BITS]
+
+
 class WaitingPulls:
     """The requests of one consumer, in the order in which they are served.
 
     :ivar wanted: the number of messages that they can still get.
     """
 
-    __slots__ = ("_all", "_ranks", "_satisfied", "_times", "wanted")
+    __slots__ = ("_checked", "_count", "_ranks", "_satisfied", "_times", "wanted")
 
     def __init__(self) -> None:
-        #: in the order of :meth:`least_checked`
-        self._all: OrderedDict[WaitingPull, None] = OrderedDict()
+        #: all requests, in the order of :meth:`least_checked`
+        self._checked = _Line()
         #: the requests of each rank, the lowest rank first
-        self._ranks: dict[int, OrderedDict[WaitingPull, None]] = {}
+        self._ranks: dict[int, _Line] = {}
         #: sorted; a heartbeat may have been postponed since its entry was made
         self._times: list[_Planned] = []
-        self._satisfied: OrderedDict[WaitingPull, None] = OrderedDict()
-        self.wanted = 0
+        self._satisfied = _Line()
+        self._count = self.wanted = 0
 
     def __len__(self) -> int:
-        return len(self._all)
+        return self._count
 
     def add(self, pull: WaitingPull, rank: int) -> None:
         """Add a request after those with the same or a lower rank."""
-        self._all[pull] = None
+        pull.owner, pull.in_checked = self, self._checked.append(pull)
+        self._count += 1
         self.wanted += pull.left
         self._append(pull, rank)
         self._plan(pull)
         if pull.body.no_wait and not pull.expires:
-            self._satisfied[pull] = None
+            pull.in_satisfied = self._satisfied.append(pull)
 
     def _append(self, pull: WaitingPull, rank: int) -> None:
         if rank not in self._ranks:
-            self._ranks = dict(sorted({**self._ranks, rank: OrderedDict()}.items()))
-        self._ranks[rank][pull] = None
-        pull.rank = rank
+            self._ranks = dict(sorted({**self._ranks, rank: _Line()}.items()))
+        pull.rank, pull.in_rank = rank, self._ranks[rank].append(pull)
 
     def remove(self, pull: WaitingPull) -> bool:
         """Remove a request, and return whether it was still there.
 
         A client in this process gets its messages at once, and may end the requests meanwhile.
         """
-        if pull not in self._all:
+        if pull.owner is not self:
             return False
-        del self._all[pull], self._ranks[pull.rank][pull]
-        self._satisfied.pop(pull, None)
+        pull.owner = None
+        self._checked.remove(pull.in_checked)
+        self._ranks[pull.rank].remove(pull.in_rank)
+        if pull.in_satisfied:
+            self._satisfied.remove(pull.in_satisfied)
+        self._count -= 1
         self.wanted -= pull.left
         self._cancel(pull)
         return True
@@ -130,20 +171,20 @@ class WaitingPulls:
 
     def move_back(self, pull: WaitingPull, rank: int) -> None:
         """Move a request behind those with the same or a lower rank, if it is still there."""
-        if pull in self._all:
-            del self._ranks[pull.rank][pull]
+        if pull.owner is self:
+            self._ranks[pull.rank].remove(pull.in_rank)
             self._append(pull, rank)
 
     def served(self, pull: WaitingPull, messages: int, now: float) -> bool:
         """Count messages that a request got; return whether it is still there."""
-        if pull not in self._all:
+        if pull.owner is not self:
             return False
         pull.delivered += messages
         pull.left -= messages
         self.wanted -= messages
         pull.postpone_heartbeat(now)
-        if pull.body.no_wait:
-            self._satisfied[pull] = None
+        if pull.body.no_wait and not pull.in_satisfied:
+            pull.in_satisfied = self._satisfied.append(pull)
         return True
 
     def satisfied(self, most: int) -> list[WaitingPull]:
@@ -152,10 +193,11 @@ class WaitingPulls:
 
     def least_checked(self, most: int) -> list[WaitingPull]:
         """Return some requests; further calls return the others."""
-        found = [*islice(self._all, most)]
-        if len(self._all) > most:
+        found = [*islice(self._checked, most)]
+        if self._count > most:
             for pull in found:
-                self._all.move_to_end(pull)
+                self._checked.remove(pull.in_checked)
+                pull.in_checked = self._checked.append(pull)
         return found
 
     # times

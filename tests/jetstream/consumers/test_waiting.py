@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pubsub.jetstream.consumers import waiting
 from pubsub.jetstream.consumers.pull import PullBody
 from pubsub.jetstream.consumers.waiting import LAST_RANK, WaitingPull, WaitingPulls
 
@@ -24,7 +26,8 @@ _CHANGES = st.lists(
 )
 
 
-def test_order_times_and_sums_are_those_of_a_list() -> None:
+def test_order_times_and_sums_are_those_of_a_list(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "_PART_BITS", 2)
     # not as a decorator, which does not work with the parameters of this folder's tests
     given(_CHANGES)(_compare)()
 

@@ -21,6 +21,7 @@ from pubsub.jetstream.store.files.erase import Erased
 from pubsub.jetstream.store.files.log import Segment, remove_segments
 from pubsub.jetstream.store.files.placed import place_at
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -44,8 +45,9 @@ _LITTLE = 4096
 _MOST = 64 * 1024 * 1024
 #: The number of segments of similar size that are joined.
 _MANY = 8
-#: The number of messages whose places are updated in one reactor turn: a millisecond.
-_SLICE = 2000
+#: The most messages whose places are updated in one reactor turn, and between two looks at the
+#: clock. A message takes much longer if its block of the index is frozen.
+_SLICE, _TOGETHER = 2000, 50
 #: The number of entries to copy before other threads may run.
 _REST_AFTER = 256
 
@@ -249,11 +251,7 @@ class Reclaimer:
         while joined.moved:
             while self._index().can_revert:
                 yield self._later(0.01)
-            # removed from the list now, since to free it later would take too long at once
-            moved = joined.moved[-_SLICE:]
-            del joined.moved[-_SLICE:]
-            removed = self._index().move(moved, segment.key)
-            self._eraser.copied(Erased(seq, place_at(segment.key, at)) for seq, at in removed)
+            self._move_some(joined.moved, segment.key)
             yield self._later(0)
         segment.fixed = segment.size - self._index().live[segment.key]
         self._forget(run)
@@ -264,6 +262,17 @@ class Reclaimer:
         self._write_hint(segment)
         yield self._in_thread(disk.sync_directory, log.directory)
         yield self._in_thread(remove_segments, disk, log.directory, paths[1:])
+
+    def _move_some(self, moved: list[tuple[int, int]], segment: int) -> None:
+        """Update the places of the last messages in the list for one turn, and remove them."""
+        end = self._clock.seconds() + TURN
+        for _ in range(0, _SLICE, _TOGETHER):
+            removed = self._index().move(moved[-_TOGETHER:], segment)
+            # removed from the list now, since to free it later would take too long at once
+            del moved[-_TOGETHER:]
+            self._eraser.copied(Erased(seq, place_at(segment, at)) for seq, at in removed)
+            if not moved or self._clock.seconds() >= end:
+                return
 
     def _later(self, seconds: float) -> Deferred[None]:
         return deferLater(self._clock, seconds)

@@ -31,6 +31,7 @@ def small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 500)
     monkeypatch.setattr(reclaim, "_LITTLE", 100)
     monkeypatch.setattr(reclaim, "_SLICE", 2)
+    monkeypatch.setattr(reclaim, "_TOGETHER", 2)
 
 
 def lives(seed: int) -> int:
