@@ -255,6 +255,7 @@ class RegisteredClient(Connection):
     def leave(self, state: ClosedState) -> None:
         """Remove the client from its account, and store its description for /connz."""
         context = self.context
+        # checked here, too, so that the text is not built for each of many connections
         if context.options.debug:
             self.debug(f"Client connection closed: {state.value}")
         facts = self._describe(ConnectionFacts)

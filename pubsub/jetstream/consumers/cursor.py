@@ -274,7 +274,14 @@ class Cursor:
         self.recount()
 
     def _keep_remaining(self) -> None:
-        """Move the few messages that a purge has left to a new list: the old one may be long."""
+        """Drop the messages that a purge has removed.
+
+        This looks at the cursor's messages or at those of the stream, whichever are fewer: a cursor
+        may have a million, and a stream may have thousands of cursors with one.
+        """
+        if len(self._only) <= self._store.messages:
+            self._remove_missing()
+            return
         before, self._only = self._only, SequenceDict()
         seq = self._store.next_seq(None, self._store.first_seq)
         while 0 < seq < self.seq:
@@ -283,13 +290,15 @@ class Cursor:
             seq = self._store.next_seq(None, seq + 1)
         self._dropped.append(before)
 
+    def _remove_missing(self) -> None:
+        for seq in [seq for seq in self._only if not self._store.subject_of(seq)]:
+            self._remove(seq)
+
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again."""
         self._searched = 0
-        exists = self._store.subject_of
-        for seq in [seq for seq in self._only if not exists(seq)]:
-            self._remove(seq)
-        if back := [*filter(exists, chain(self._removed, *self._dropped))]:
+        self._remove_missing()
+        if back := [*filter(self._store.subject_of, chain(self._removed, *self._dropped))]:
             self._removed, self._dropped = array("Q"), []
             self._only = SequenceDict(dict.fromkeys(sorted([*self._only, *back])))
         self._purged = self._counting

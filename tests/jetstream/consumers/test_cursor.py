@@ -103,6 +103,17 @@ def test_purge_does_not_look_at_each_removed_subject(monkeypatch: pytest.MonkeyP
     assert (cursor.left, asked) == (2, [])
 
 
+def test_purge_does_not_look_at_each_remaining_message(monkeypatch: pytest.MonkeyPatch) -> None:
+    stream = _stream(b"a", *[b"b"] * 1000)
+    cursor = _watching(stream)
+    stream.remove_before(2)
+    asked: list[int] = []
+    with monkeypatch.context() as patch:
+        patch.setattr(MemoryStream, "next_seq", lambda _, selected, seq: asked.append(seq) or 0)
+        cursor.purged()
+    assert (asked, _all(cursor, 2000)) == ([], [(1001, 1)])
+
+
 def test_last_messages_return_when_a_purge_is_reverted() -> None:
     files = Files()
     stream = files.create()

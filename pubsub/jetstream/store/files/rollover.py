@@ -43,6 +43,8 @@ class Rollover:
     ) -> bool:
         """Whether to begin a new segment now; called after each commit that has written data.
 
+        If the segment is full, each call also encodes a part of the progress of the consumers.
+
         :param size: the bytes of the stream's messages.
         """
         largest = max(min(max(size, SMALLEST_SEGMENT), LARGEST_SEGMENT), _STATES * segment.state)
