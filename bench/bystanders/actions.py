@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from bench.bystanders.action import Action, Client, Prepare, Server
+from bench.bystanders.consumers import CROWDS
 from bench.bystanders.streams import STREAMS
 from bench.bystanders.timers import TIMERS
 
@@ -282,4 +283,5 @@ ACTIONS = (
     Action("pages with 300,000 subscriptions", _listing),
     *STREAMS,
     *TIMERS,
+    *CROWDS,
 )

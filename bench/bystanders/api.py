@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from typing import Any
 
 from bench.bystanders.action import STORE, Client
 
-__all__ = ["CONFIG", "call_api", "consumer_request"]
+__all__ = ["CONFIG", "call_api", "consumer_request", "publish"]
 
 CONFIG = f'jetstream {{ store_dir: "{STORE}" }}\n'
 
@@ -36,3 +37,11 @@ def consumer_request(name: str, **config: Any) -> tuple[str, dict[str, Any]]:
     """The request to create a consumer."""
     fields = {"name": name, "ack_policy": "explicit", **config}
     return f"CONSUMER.CREATE.S.{name}", {"stream_name": "S", "config": fields}
+
+
+def publish(client: Client, count: int, subject: Callable[[int], bytes]) -> None:
+    """Store messages in a stream."""
+    for start in range(0, count, 10_000):
+        numbers = range(start, min(start + 10_000, count))
+        client.send(b"".join(b"PUB %b 5\r\nhello\r\n" % subject(number) for number in numbers))
+        client.ping()

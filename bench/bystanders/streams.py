@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from bench.bystanders.action import Action, Client, Prepare, Server
-from bench.bystanders.api import CONFIG, call_api, consumer_request
+from bench.bystanders.api import CONFIG, call_api, consumer_request, publish
 
 __all__ = ["STREAMS"]
 
@@ -40,14 +40,6 @@ def _get(client: Client, **fields: Any) -> None:
     client.send(b"UNSUB 2\r\n")
 
 
-def _publish(client: Client, count: int, subject: Callable[[int], bytes]) -> None:
-    """Store messages in a stream."""
-    for start in range(0, count, 10_000):
-        numbers = range(start, min(start + 10_000, count))
-        client.send(b"".join(b"PUB %b 5\r\nhello\r\n" % subject(number) for number in numbers))
-        client.ping()
-
-
 def _publish_ids(client: Client, first: int, end: int) -> None:
     """Store messages on the subject ``s``, whose ids are the numbers of a range."""
     head = b"HPUB s %d %d\r\nNATS/1.0\r\nNats-Msg-Id: %07d\r\n\r\n\r\n"
@@ -62,7 +54,7 @@ def _filled(server: Server, scale: int, **config: Any) -> Client:
     """Create the stream S with one half of the messages on ``s.*``, the other half on ``t.*``."""
     client, subjects = server.client(headers=True), SUBJECTS // scale
     call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>", "t.>"], **config)
-    _publish(
+    publish(
         client,
         MESSAGES // scale,
         lambda number: b"%c.%d" % (b"st"[number % 2], number % subjects),
@@ -133,7 +125,7 @@ def _copying_from_sources(server: Server, scale: int) -> Callable[[], None]:
     """Create a stream with 900 sources, wait until it has copied from each, and delete it."""
     client, count = server.client(headers=True), 900 // scale
     call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
-    _publish(client, count, lambda number: b"s.%d" % number)
+    publish(client, count, lambda number: b"s.%d" % number)
 
     def wait_for_copies(each: int) -> None:
         """Wait until a message of each source was copied ``each`` times."""
@@ -144,7 +136,7 @@ def _copying_from_sources(server: Server, scale: int) -> Callable[[], None]:
         sources = [{"name": "S", "filter_subject": f"s.{number}"} for number in range(count)]
         call_api(client, "STREAM.CREATE.T", name="T", sources=sources)
         wait_for_copies(1)
-        _publish(client, count, lambda number: b"s.%d" % number)
+        publish(client, count, lambda number: b"s.%d" % number)
         wait_for_copies(2)
         call_api(client, "STREAM.DELETE.T")
 
@@ -187,11 +179,11 @@ def _publishing_to_a_full_stream(server: Server, scale: int) -> Callable[[], Non
     client = _filled(server, scale, max_bytes=40_000_000 // scale)
     message = b"PUB s.big 1000000\r\n" + b"x" * 1_000_000 + b"\r\n"
 
-    def publish() -> None:
+    def send() -> None:
         client.send(message * 8)
         client.ping()
 
-    return publish
+    return send
 
 
 def _publishing_tiny_messages(**limits: Any) -> Prepare:
@@ -201,11 +193,11 @@ def _publishing_tiny_messages(**limits: Any) -> Prepare:
         client = _filled(server, scale * 10, **limits)
         lines = b"PUB s.1 0\r\n\r\n" * (MESSAGES // scale)
 
-        def publish() -> None:
+        def send() -> None:
             client.send(lines)
             client.ping()
 
-        return publish
+        return send
 
     return prepare
 
@@ -271,7 +263,7 @@ def _storing_subjects(server: Server, scale: int) -> Callable[[], None]:
     def store() -> None:
         # each subject is used again after 5,000 messages
         count = 2 * MESSAGES // scale
-        _publish(client, count, lambda number: b"s.%d.%d" % (number // 10_000, number % 5_000))
+        publish(client, count, lambda number: b"s.%d.%d" % (number // 10_000, number % 5_000))
         call_api(client, "STREAM.DELETE.S")
 
     return store
@@ -281,7 +273,7 @@ def _watching_subjects(server: Server, scale: int) -> Callable[[], None]:
     """Delete a consumer of the last messages of a million subjects, and purge those of another."""
     client = server.client()
     call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
-    _publish(client, MESSAGES // scale, lambda number: b"s.%d" % number)
+    publish(client, MESSAGES // scale, lambda number: b"s.%d" % number)
     for name in "cd":
         last = {"deliver_policy": "last_per_subject", "filter_subject": "s.>"}
         subject, fields = consumer_request(name, durable_name=name, **last)
@@ -297,7 +289,7 @@ def _beginning_files(server: Server, scale: int) -> Callable[[], None]:
     )
     call_api(client, subject, **fields)
     _pull(client, count)
-    return partial(_publish, client, 2 * count, lambda number: b"s.0")
+    return partial(publish, client, 2 * count, lambda number: b"s.0")
 
 
 def _storing_ids(server: Server, scale: int) -> Callable[[], None]:

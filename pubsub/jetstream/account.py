@@ -339,7 +339,7 @@ class JetStreamAccount:
         self._apply_compression(config, store)
         stream = Stream(config, store, self, self.client, self.clock, self.now)
         make_sink = partial(MessageSink, self._router, self.name, self.clock, self.slices)
-        sink = make_sink(stream.receive, stream.traces.watch)
+        sink = make_sink(stream.context.notices.paced(stream.receive), stream.traces.watch)
         origins = StreamOrigins(stream, self.client, make_sink, self.interest)
         hosted = HostedStream(stream, self.client, sink, self._inbox, self.advisories, origins)
         self.streams[config.name] = hosted

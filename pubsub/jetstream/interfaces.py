@@ -128,13 +128,16 @@ class IStreamCatalog(Interface):
 class IStreamObserver(Interface):
     """The position of a consumer, which its stream notifies of removed messages."""
 
+    needs_subjects = Attribute("bool: whether ``removing`` may call its argument ``subjects``")
+
     def removed(seq: int, subject: bytes) -> None:
         """A message was removed."""
 
     def removing(
         seqs: Sequence[int], subjects: Callable[[], Mapping[bytes, Sequence[int]]]
     ) -> None:
-        """These messages, which are in the order of the stream, will be removed now.
+        """These messages, which are in the order of the stream, are being removed. The store may or
+        may not have them any more.
 
         :param subjects: returns their sequences by their subjects.
         """
@@ -149,6 +152,8 @@ class IStreamObserver(Interface):
 class IStreamReader(Interface):
     """A consumer, which its stream notifies of changes."""
 
+    config = Attribute("ConsumerConfig: the current configuration")
+
     def added() -> bool:
         """More messages can be delivered now; return False to be called again in another step."""
 
@@ -159,8 +164,8 @@ class IStreamReader(Interface):
             for no advisories.
         """
 
-    def purged() -> None:
-        """All messages but a few were removed."""
+    def purged() -> Steps[None]:
+        """Forget the missing messages in steps, after all but a few were removed."""
 
     def reverted() -> None:
         """The store has lost changes: removed messages may exist again."""

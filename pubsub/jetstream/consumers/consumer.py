@@ -98,8 +98,7 @@ class Consumer:
         cursor: Cursor,
         progress: Progress,
     ) -> None:
-        self.name = name
-        self.config = config
+        self.name, self.config = name, config
         self.created, self.store = created, store
         self._stream, self._retention, self._outlet = stream, retention, outlet
         self._events = ConsumerEvents(advisories, stream.config.name, name)
@@ -155,15 +154,14 @@ class Consumer:
             return
         self._busy = True
         try:
-            more = self._deliver()
+            self._removed.update(self, self._cursor)
+            more = not self.is_paused and self._deliver()
         finally:
             self._busy = False
         self._plan(soon=more)
 
     def _deliver(self) -> bool:
         """Deliver some messages; return whether more messages may be ready."""
-        if self.is_paused:
-            return False
         left, end = _AT_ONCE, self._seconds() + TURN / 2
         while left == _AT_ONCE or (left > 0 and self._seconds() < end):
             if not (self.push.active if self.push is not None else self.pulls):
@@ -488,9 +486,10 @@ class Consumer:
             self._events.removed(dropped, reason)
             self._plan(soon=True)
 
-    def purged(self) -> None:
-        """All messages but a few were removed from the stream."""
-        self._stream.work.run(self._removed.drop_missing).addCallback(lambda _: self.wake())
+    def purged(self) -> Steps[None]:
+        """Forget the missing messages in steps, after all but a few were removed."""
+        yield from self._removed.drop_missing()
+        self.wake()
 
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again."""
@@ -527,8 +526,9 @@ class Consumer:
         """Apply a new configuration, which is complete and valid."""
         if self.config.filters != config.filters:
             yield from self._move(self._cursor.with_filters(config, self._progress.next_seq))
-            self._retention.release()
         before, self.config = self.config, config
+        if before.filters != config.filters:
+            self._retention.release()
         self.pulls.config = self._pinned.config = config
         if self.push is not None:
             self.push.configure(config)

@@ -73,7 +73,8 @@ class Cursor:
     def __init__(self, config: ConsumerConfig, stream: StreamContext, start: int) -> None:
         self._stream = stream
         self._store = stream.store
-        stream.observers[self] = None
+        self._notices = stream.notices
+        self._notices.add_observer(self)
         #: messages to deliver before ``seq``, for ``deliver_policy: last_per_subject``
         self._only: SequenceDict[None] = SequenceDict()
         #: the removed ones, which a failed commit can bring back
@@ -81,6 +82,7 @@ class Cursor:
         #: the same for those that purges have removed
         self._dropped: list[SequenceDict[None]] = []
         self.selected: SubjectFilter | None = make_filter(config.filters)
+        self.needs_subjects = self.selected is not None
         self.seq = start
         self.left = 0
         self.is_searching = False
@@ -110,7 +112,8 @@ class Cursor:
         """Create a cursor that begins with the last message of each subject."""
         cursor = cls(config, stream, stream.store.last_seq + 1)
         yield from cursor._prepare()
-        yield from cursor._begin_with_last(start)
+        with stream.notices.promptly(cursor):
+            yield from cursor._begin_with_last(start)
         while not cursor.advance(stream.visible):
             yield
         return cursor
@@ -139,6 +142,7 @@ class Cursor:
 
         :param next_seq: follows the last delivered sequence.
         """
+        self.update()
         if self.in_order:
             return self.at(config, self._stream, self.seq)
         return self._with_last(config, self._stream, next_seq)
@@ -146,14 +150,14 @@ class Cursor:
     def replace(self, begin: Steps[Cursor]) -> Steps[Cursor]:
         """Create the next cursor in steps, and close this one. Until then, this one keeps its
         position, but ignores the changes of the stream."""
-        self._stream.observers.pop(self, None)
+        self._notices.remove_observer(self)
         following = yield from begin
         self.close()
         return following
 
     def close(self) -> None:
         """End the notifications, and free the lists of messages in steps."""
-        self._stream.observers.pop(self, None)
+        self._notices.remove_observer(self)
         for seqs in (self._only, *self._dropped):
             self._stream.account.slices.empty(seqs)
 
@@ -179,10 +183,14 @@ class Cursor:
 
     def _count(self) -> Steps[None]:
         """Count the messages to deliver in steps."""
-        store, selected = self._store, self.selected
-        if selected is None:
-            self.recount()
-            return
+        with self._notices.promptly(self):
+            if self.selected is None:
+                self.recount()
+            else:
+                yield from self._count_selected(self.selected)
+
+    def _count_selected(self, selected: SubjectFilter) -> Steps[None]:
+        store = self._store
         self._counting, self.left, self._last = True, 0, 0
         if self.seq <= store.first_seq:
             self.counted = self._last = store.last_seq
@@ -213,8 +221,14 @@ class Cursor:
         self.counted = max(self._store.last_seq, self.seq - 1)
         self.left = len(self._only) + self._store.count(self.selected, self.seq)
 
+    def update(self) -> None:
+        """Take account of the removals that the stream has not passed to this cursor yet."""
+        if self._notices.backlog:
+            self._notices.update_observer(self)
+
     def advance(self, visible: int) -> bool:
         """Count a part of the new messages up to ``visible``; return whether all are counted."""
+        self.update()
         store, first = self._store, self.counted + 1
         if first > visible:
             return True
@@ -253,7 +267,7 @@ class Cursor:
     def removing(
         self, seqs: Sequence[int], subjects: Callable[[], Mapping[bytes, Sequence[int]]]
     ) -> None:
-        """Several messages will be removed from the stream now."""
+        """Several messages are being removed from the stream."""
         if self._only:
             for seq in filter(self._only.__contains__, seqs):
                 self._remove(seq)
@@ -264,7 +278,10 @@ class Cursor:
             chosen = {only: subjects().get(only, ())} if only else subjects()
             for subject, own in chosen.items():
                 if self.selected.matches(subject):
-                    self.left -= sum(self._has_counted(seq, subject) for seq in own)
+                    # while it counts, the cursor knows the older messages of only some subjects
+                    known = not self._last or subject in self._subjects
+                    first = self.seq if known else max(self.seq, self._last + 1)
+                    self.left -= max(bisect_right(own, self.counted) - bisect_left(own, first), 0)
 
     def purged(self) -> None:
         """All messages but a few were removed from the stream."""
@@ -332,6 +349,7 @@ class Cursor:
 
     def peek(self, visible: int) -> int:
         """The next message to deliver; 0 if there is none up to the sequence ``visible``."""
+        self.update()
         if self._only:
             return self._only.first()
         seq, store = max(self.seq, self._searched), self._store

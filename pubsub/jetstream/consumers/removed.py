@@ -21,8 +21,10 @@ if TYPE_CHECKING:
 
     from twisted.internet.interfaces import IDelayedCall
 
+    from pubsub.jetstream.consumers.cursor import Cursor
     from pubsub.jetstream.consumers.progress import Dropped, Progress
     from pubsub.jetstream.filters import SubjectFilter
+    from pubsub.jetstream.interfaces import IStreamReader
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.retention import Retention
     from pubsub.steps import Steps
@@ -79,6 +81,12 @@ class RemovedMessages:
         self._stream.commits.changed()
         self._wake()
 
+    def update(self, reader: IStreamReader, cursor: Cursor) -> None:
+        """Read the removals that the stream has not passed to the consumer and its cursor yet."""
+        if (notices := self._stream.notices).backlog:
+            notices.update_observer(cursor)
+            notices.update_reader(reader)
+
     def drop(self, seqs: Sequence[int]) -> Sequence[Dropped]:
         """Forget messages that were removed from the stream; return what was known of them."""
         dropped = self._progress.drop(seqs)
@@ -87,6 +95,8 @@ class RemovedMessages:
             self._again += dropped
 
         if dropped:
+            # the commit of the removal may have begun already
+            self._stream.commits.touched()
             self._stream.commits.after(lambda: None, failed)
         return dropped
 

@@ -117,7 +117,7 @@ class OriginReader:
         self._required = required
         self._caught_up = caught_up
         self._seconds: Callable[[], float] = stream.clock.seconds
-        self._sink = make_sink(self.receive)
+        self._sink = make_sink(stream.notices.paced(self.receive))
         self._state = _State.WAITING
         self._timer: IDelayedCall | None = None
         #: the subscription for the answer to the request

@@ -6,12 +6,13 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.streams.commits import Commits
+from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.work import StreamWork
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-    from pubsub.jetstream.interfaces import IStreamAccount, IStreamObserver, IStreamReader
+    from pubsub.jetstream.interfaces import IStreamAccount, IStreamReader
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
@@ -60,8 +61,7 @@ class StreamContext:
         self._unlisted: set[str] = set()
         #: increases whenever consumers may select other subjects than before
         self.selection = 0
-        #: the positions of the consumers, also of those that are being created
-        self.observers: dict[IStreamObserver, None] = {}
+        self.notices = Notices(account.slices)
         self.work = StreamWork(account.slices)
         #: the last durable sequence: consumers may deliver messages up to here
         self.visible = store.last_seq
@@ -76,13 +76,16 @@ class StreamContext:
             out.
         """
         self.readers[name] = reader
+        self.notices.add_reader(reader)
         self.selection += 1
         if not listed:
             self._unlisted.add(name)
 
     def remove_reader(self, name: str) -> None:
         """Remove a consumer, if it was not removed already."""
-        self.readers.pop(name, None)
+        if (reader := self.readers.pop(name, None)) is not None:
+            self.notices.remove_reader(reader)
+            self.selection += 1
         self._unlisted.discard(name)
 
     @property
@@ -123,7 +126,7 @@ class StreamContext:
                 for number, reader in enumerate(list(self.readers.values()), 1):
                     while not reader.added():
                         yield
-                    if number % _READERS == 0:
+                    if number % _READERS == 0 or self.notices.backlog:
                         yield
         finally:
             self._announcing = False
@@ -138,10 +141,7 @@ class StreamContext:
             self.commits.touched()
         else:
             self.commits.changed()
-        for observer in self.observers:
-            observer.removed(seq, subject)
-        for reader in list(self.readers.values()):
-            reader.removed((seq,), reason)
+        self.notices.removed(seq, subject, reason)
         return True
 
     def remove_all(
@@ -166,15 +166,14 @@ class StreamContext:
                 found.setdefault(self.store.subject_of(seq), []).append(seq)
             return found
 
-        for observer in self.observers:
-            observer.removing(seqs, subjects)
-        (remove or self.store.remove_all)(seqs)
-        if awaited:
-            self.commits.changed()
-        else:
-            self.commits.touched()
-        for reader in list(self.readers.values()):
-            reader.removed(seqs, reason)
+        def remove_from_store() -> None:
+            (remove or self.store.remove_all)(seqs)
+            if awaited:
+                self.commits.changed()
+            else:
+                self.commits.touched()
+
+        self.notices.remove_all(seqs, subjects, reason, remove_from_store)
 
     def remove_before(self, seq: int) -> int:
         """Remove all messages below a sequence, and return their number. Only a few messages may
@@ -182,11 +181,18 @@ class StreamContext:
         removed = self.store.remove_before(seq)
         if removed:
             self.commits.changed()
-            for observer in self.observers:
-                observer.purged()
-            for reader in list(self.readers.values()):
-                reader.purged()
+            self.notices.purged()
+            if self.readers:
+                self.work.run(self._announce_purge)
         return removed
+
+    def _announce_purge(self) -> Steps[None]:
+        """Let the consumers forget purged messages, in steps that later requests wait for."""
+        for name in list(self.readers):
+            if (reader := self.readers.get(name)) is not None:
+                self.notices.update_reader(reader)
+                yield from reader.purged()
+                yield
 
     def close(self) -> None:
         """Cancel all callbacks, and release the storage of the account."""

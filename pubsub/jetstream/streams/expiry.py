@@ -25,6 +25,8 @@ __all__ = ["Expiry"]
 _SECOND = 1_000_000_000
 #: The shortest interval between two checks in seconds, as many messages expire together.
 _SHORTEST = 0.25
+#: Seconds until the next check if some consumers have not seen the last expired messages yet.
+_BEHIND = 0.005
 #: The maximum number of messages to remove in one turn of the reactor.
 _AT_ONCE = 500
 #: The number of messages to read at once.
@@ -50,6 +52,8 @@ class Expiry:
         self._kept: SequenceDict[None] = SequenceDict()
         #: all earlier messages are removed or kept
         self._aging = 0
+        #: the end of the stream's backlog of removals after the last ones that expired
+        self._noticed = 0
 
     def recall(self) -> Steps[None]:
         """Find the messages with a TTL in the store, in steps."""
@@ -120,14 +124,18 @@ class Expiry:
 
     def _expire(self) -> None:
         self._timer = None
-        now = self._stream.now()
-        left = max(_AT_ONCE // (1 + len(self._stream.readers)), 1)
+        now, notices = self._stream.now(), self._stream.notices
+        if not notices.has_passed(self._noticed):
+            self._timer = self._stream.clock.callLater(_BEHIND, self._expire)
+            return
+        left = _AT_ONCE if notices.defers(1) else _AT_ONCE // (1 + len(self._stream.readers))
         while left and self._ends and self._ends[0][0] <= now:
             self._remove(heapq.heappop(self._ends)[1])
             left -= 1
         if left and self._stream.config.max_age:
             left -= self._expire_oldest(now, left)
         self._stream.count()
+        self._noticed = notices.end
         if left:
             self.plan()
         else:

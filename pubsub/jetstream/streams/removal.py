@@ -85,7 +85,7 @@ def remove_selected(stream: StreamContext, selected: SubjectFilter | None, end: 
         if is_sparse:
             for subject in chosen:
                 removed += yield from _remove_of(stream, subject, end)
-                yield
+                yield from stream.notices.pause()
         yield from discard(chosen)
         if is_sparse:
             return removed
@@ -100,12 +100,11 @@ def _remove_in_order(stream: StreamContext, selected: SubjectFilter | None, end:
     """Remove the messages that a filter selects in their order."""
     removed, seq, begun = 0, stream.store.first_seq, stream.commits.begun
     while 0 < seq < end and not stream.commits.failure_since(begun):
-        most = max(_TOGETHER // (1 + len(stream.readers)), 1)
-        found, seq = stream.store.search(selected, seq, most)
+        found, seq = stream.store.search(selected, seq, _TOGETHER)
         found = found[: bisect_left(found, end)]
         stream.remove_all(found)
         removed += len(found)
-        yield
+        yield from stream.notices.pause()
     return removed
 
 
@@ -120,5 +119,5 @@ def _remove_of(stream: StreamContext, subject: bytes, end: int) -> Steps[int]:
         stream.commits.changed()
         removed += 1
         if removed % _SINGLE == 0:
-            yield
+            yield from stream.notices.pause()
     return removed

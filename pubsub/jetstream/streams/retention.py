@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, TypeGuard
@@ -15,6 +16,7 @@ from pubsub.jetstream.streams.config import INTEREST, LIMITS, NEW
 from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.search import each_subject
+from pubsub.jetstream.streams.selection import Selection
 
 if TYPE_CHECKING:
     from typing import TypeGuard
@@ -33,6 +35,8 @@ _BLOCK = 4096
 _FEW = 32
 #: The number of subjects from which on compiled code saves time.
 _SEVERAL = 4
+#: How often consumers are asked at once whether they need acknowledged messages: about 2 ms.
+_QUESTIONS = 2048
 
 
 class Retention:
@@ -49,6 +53,11 @@ class Retention:
         self._crowded: dict[bytes, None] = {}
         #: whether messages are removed in steps, or will be
         self._trimming = self._releasing = False
+        self._selection = Selection(stream)
+        #: how often consumers were asked whether they need a message
+        self._asked = 0
+        #: acknowledged messages that are examined later, since other consumers may need them
+        self._acknowledged = array("Q")
 
     def admit(self, subject: bytes, size: int, *, rollup: bool = False) -> None:
         """Check whether a message may be stored.
@@ -194,12 +203,12 @@ class Retention:
         while self._crowded and continues():
             subject, _ = self._crowded.popitem()
             while continues() and self._keep_last(subject, stream.config.max_msgs_per_subject):
-                yield
-            yield
+                yield from stream.notices.pause()
+            yield from stream.notices.pause()
         while self._is_full() and continues():
             self._trim_oldest(_TOGETHER)
             stream.count()
-            yield
+            yield from stream.notices.pause()
         self._trimming = False
 
     def roll_up(self, subject: bytes) -> None:
@@ -235,8 +244,7 @@ class Retention:
         """Whether to store a new message: with ``interest`` only if a consumer selects it."""
         if self._stream.config.retention != INTEREST:
             return True
-        seq = self._stream.store.last_seq + 1
-        return any(reader.needs(seq, subject) for reader in self._stream.readers.values())
+        return self._is_needed(self._stream.store.last_seq + 1, subject)
 
     @property
     def follows_consumers(self) -> bool:
@@ -253,18 +261,50 @@ class Retention:
             self._stream.count()
 
     def acknowledged_all(self, seqs: Sequence[int]) -> None:
-        """A consumer acknowledged these messages: remove those that no other consumer needs."""
+        """A consumer acknowledged these messages: remove those that no other consumer needs.
+
+        If many consumers have to be asked, the rest is done in steps, which later requests wait
+        for.
+        """
         if not self.follows_consumers or not seqs:
             return
-        stream, store = self._stream, self._stream.store
-        alone = len(stream.readers) == 1
-        existing = [(seq, store.subject_of(seq)) for seq in sorted({*seqs})]
-        done = [
-            seq for seq, subject in existing
-            if subject and (alone or not self._is_needed(seq, subject))
-        ]  # fmt: skip
-        stream.remove_all(done, BY_INTEREST, self._remover(), awaited=False)
-        stream.count()
+        stream, ordered = self._stream, sorted({*seqs})
+        if len(stream.readers) == 1:
+            self._remove_done([*filter(stream.store.subject_of, ordered)])
+        elif rest := self._remove_if_unneeded(ordered):
+            is_planned = bool(self._acknowledged)
+            self._acknowledged.extend(rest)
+            if not is_planned:
+                stream.work.run(self._examine_acknowledged)
+
+    def _remove_if_unneeded(self, seqs: list[int]) -> list[int]:
+        """Remove the messages that no consumer needs; return those for which there was no time.
+
+        :param seqs: in the order of the stream, and each only once.
+        """
+        subject_of, most = self._stream.store.subject_of, self._asked + _QUESTIONS
+        done, rest = [], iter(seqs)
+        for seq in rest:
+            if (subject := subject_of(seq)) and not self._is_needed(seq, subject):
+                done.append(seq)
+            if self._asked >= most:
+                break
+        self._remove_done(done)
+        return [*rest]
+
+    def _remove_done(self, seqs: Sequence[int]) -> None:
+        self._stream.remove_all(seqs, BY_INTEREST, self._remover(), awaited=False)
+        self._stream.count()
+
+    def _examine_acknowledged(self) -> Steps[None]:
+        """Remove the acknowledged messages that were not examined yet, in steps."""
+        yield
+        seqs, self._acknowledged = self._acknowledged, array("Q")
+        for start in range(0, len(seqs), _TOGETHER):
+            rest = sorted({*seqs[start : start + _TOGETHER]})
+            while rest and self.follows_consumers and not self._stream.closed:
+                rest = self._remove_if_unneeded(rest)
+                yield from self._stream.notices.pause()
 
     def _remover(self) -> Callable[[Sequence[int]], object] | None:
         """The fastest way to remove some of the oldest messages; ``None`` for the usual one."""
@@ -301,7 +341,11 @@ class Retention:
         stream.count()
 
     def _is_needed(self, seq: int, subject: bytes) -> bool:
-        return any(reader.needs(seq, subject) for reader in self._stream.readers.values())
+        for reader in self._selection.candidates(subject):
+            self._asked += 1
+            if reader.needs(seq, subject):
+                return True
+        return False
 
 
 def _removes_each(store: IStreamStore) -> TypeGuard[IndexedStream]:

@@ -87,11 +87,12 @@ class Scheduler:
         self._times: list[tuple[int, int]] = []
         self._record: IConsumerStore | None = None
         self._number = self._marked = 0
+        self.needs_subjects = False
 
     def configure(self) -> None:
         """Apply a new configuration."""
         if self._stream.config.allow_msg_schedules:
-            self._stream.observers[self] = None
+            self._stream.notices.add_observer(self, prompt=True)
 
     # changes
 
@@ -325,7 +326,7 @@ class Scheduler:
     def removing(
         self, seqs: Sequence[int], subjects: Callable[[], Mapping[bytes, Sequence[int]]]
     ) -> None:
-        """These messages will be removed now."""
+        """These messages are being removed."""
         if self._schedules:
             for seq in self._schedules.keys() & seqs:
                 self._forget(seq)

@@ -263,10 +263,7 @@ class Stream:
         self._expiry.stop()
         self.context.work.run(self._expiry.recall)
         self.context.count()
-        for observer in self.context.observers:
-            observer.reverted()
-        for reader in list(self.context.readers.values()):
-            reader.reverted()
+        self.context.notices.reverted(self.store.subject_of)
         self.on_lost()
 
     def close(self) -> Deferred[None]:

@@ -11,6 +11,7 @@ import pytest
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.jetstream.streams.notices import Notices
 from pubsub.store_interfaces import StoreFailed
 from tests.finished import finished
 from tests.jetstream.store.stores import Files
@@ -37,7 +38,7 @@ def _all(cursor: Cursor, visible: int = 100) -> list[tuple[int, int]]:
 def _cursor(stream: MemoryStream, slices: Any = None, **config: Any) -> Cursor:
     account = SimpleNamespace(slices=slices)
     context: Any = SimpleNamespace(
-        store=stream, observers={}, visible=stream.last_seq, account=account
+        store=stream, notices=Notices(slices), visible=stream.last_seq, account=account
     )
     return finished(Cursor.begin(ConsumerConfig.from_json(config), context))
 

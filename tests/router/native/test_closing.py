@@ -31,6 +31,11 @@ class Reactor:
     def _doReadOrWrite(self, selectable: Any, descriptor: int, event: int) -> None:
         closing.hang_up(descriptor)
 
+    def serve_briefly(self, events: list[tuple[int, int]]) -> None:
+        """On a busy machine, the turn ends before all connections were served."""
+        for descriptor, _ in events:
+            closing.hang_up(descriptor)
+
 
 class Reader:
     """A connection that Twisted reads."""

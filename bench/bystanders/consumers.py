@@ -1,0 +1,111 @@
+"""The actions of a hostile client that gives one stream as many consumers as it may have."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from bench.bystanders.action import Action, Client, Prepare, Server
+from bench.bystanders.api import CONFIG, call_api, consumer_request, publish
+
+__all__ = ["CROWDS"]
+
+#: The default of ``default_max_consumers``.
+CONSUMERS = 1_000
+MESSAGES = 1_000
+
+
+def _crowded(
+    server: Server, scale: int, consumer: Callable[[int], dict[str, Any]], **stream: Any
+) -> Client:
+    """Create the stream S with messages on ``s.0.*``, and its consumers.
+
+    :param consumer: returns the configuration of each, given its number.
+    """
+    client = server.client(headers=True)
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"], **stream)
+    is_kept = "retention" not in stream
+    if is_kept:
+        _publish(client, MESSAGES)
+    for number in range(CONSUMERS // scale):
+        own = consumer(number)
+        subject, fields = consumer_request(f"c{number}", durable_name=f"c{number}", **own)
+        call_api(client, subject, **fields)
+    if not is_kept:
+        _publish(client, MESSAGES)
+    return client
+
+
+def _publish(client: Client, count: int) -> None:
+    publish(client, count, lambda number: b"s.0.%d" % (number % MESSAGES))
+
+
+def _changing_a_bucket(server: Server, scale: int) -> Callable[[], None]:
+    """Replace and purge values that no watcher has received, and delete the bucket."""
+    watcher = {"deliver_policy": "last_per_subject", "filter_subject": "s.>"}
+    client = _crowded(server, scale, lambda _: watcher, max_msgs_per_subject=1)
+
+    def change() -> None:
+        call_api(client, "STREAM.PURGE.S", keep=MESSAGES * 9 // 10)
+        _publish(client, 5 * MESSAGES)
+        call_api(client, "STREAM.PURGE.S", filter="s.0.*", keep=MESSAGES // 2)
+        for subject in ("STREAM.PURGE.S", "CONSUMER.LIST.S", "STREAM.DELETE.S"):
+            call_api(client, subject)
+
+    return change
+
+
+def _beginning_files(server: Server, scale: int) -> Callable[[], None]:
+    """Let a stream begin new files, which repeat the state of all consumers."""
+    client = _crowded(server, scale, lambda _: {"filter_subject": "s.x"})
+    return partial(_publish, client, 300_000 // scale)
+
+
+def _acknowledge(client: Client, name: bytes) -> None:
+    """Pull all messages of a consumer, and acknowledge them together."""
+    body = b"%d" % MESSAGES
+    client.send(b"PUB $JS.API.CONSUMER.MSG.NEXT.S.%b pulled %d\r\n%b\r\n" % (name, len(body), body))
+    data = b""
+    while len(replies := re.findall(rb"MSG \S+ 3 (\$JS\.ACK\.\S+) ", data)) < MESSAGES:
+        data += client.sock.recv(1 << 20)
+    client.send(b"".join(b"PUB %b 0\r\n\r\n" % reply for reply in replies))
+    client.ping()
+
+
+def _acknowledging(retention: str, filters: int) -> Prepare:
+    """Acknowledge the messages of one consumer, which none of the others needs."""
+
+    def prepare(server: Server, scale: int) -> Callable[[], None]:
+        def config(number: int) -> dict[str, Any]:
+            rest = (f"s.{number}.x.{each}" for each in range(1, filters))
+            return {"filter_subjects": [f"s.{number}.*", *rest]}
+
+        client = _crowded(server, scale, config, retention=retention)
+        client.send(b"SUB pulled 3\r\n")
+
+        def acknowledge() -> None:
+            _acknowledge(client, b"c0")
+            assert b'"messages":0,' in call_api(client, "STREAM.INFO.S")
+
+        return acknowledge
+
+    return prepare
+
+
+CROWDS = (
+    Action("a bucket with 1,000 watchers changes", _changing_a_bucket, CONFIG),
+    Action("new files next to 1,000 consumers", _beginning_files, CONFIG),
+    Action(
+        "acknowledgements next to 1,000 queues",
+        _acknowledging("workqueue", 1),
+        CONFIG,
+    ),
+    # the server has no index of long lists of filters, and asks each consumer
+    Action(
+        "acknowledgements next to 1,000 lists of filters",
+        _acknowledging("interest", 5),
+        CONFIG,
+    ),
+)

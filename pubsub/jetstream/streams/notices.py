@@ -1,0 +1,287 @@
+"""Notifies the consumers of a stream that messages were removed.
+
+Each consumer has to look at each removed message: a thousand watchers of a bucket and a thousand
+replaced values are seconds of work. So a stream with many consumers appends its removals to a
+backlog, which the consumers read in steps. A consumer reads its part at once before it moves or
+reports its state, so clients see no difference. Publishers and purges wait while the backlog is
+long, which keeps that part short.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.interfaces import IStreamObserver, IStreamReader
+    from pubsub.router_interfaces import Batch
+    from pubsub.steps import Slices, Steps
+
+    Receiver = Callable[[Batch, float], Steps[None] | None]
+
+__all__ = ["Notices", "Subjects"]
+
+#: The sequences of removed messages, by their subjects.
+Subjects = Mapping[bytes, Sequence[int]]
+
+#: Consumers are notified at once if their number times that of the messages is at most this. A
+#: removal counts as ``_EACH`` more messages, because one turn can have hundreds of small ones.
+_AT_ONCE, _EACH = 8192, 256
+#: The number of messages in the backlog from which on publishers wait.
+_LONG = 512
+#: The number of removals that the backlog can hold. Acknowledgements and requests to delete a
+#: message do not wait, so above this number the oldest removal is passed to all consumers at once.
+_MOST = 2048
+
+
+class _Removal(NamedTuple):
+    """Messages that were removed together; none for a purge."""
+
+    seqs: Sequence[int]
+    subjects: Subjects
+    reason: str
+
+    def by_subject(self) -> Subjects:
+        return self.subjects
+
+
+_PURGE = _Removal((), {}, "")
+#: A purge makes each consumer count its messages again, which takes as long as removing so many.
+_PURGE_SIZE = 2048
+
+
+class Notices:
+    """The observers and readers of one stream, and the removals that they have not seen yet.
+
+    :param slices: runs the steps in which they read the backlog.
+    :ivar backlog: the removals that some have not seen; empty if all are up to date.
+    """
+
+    def __init__(self, slices: Slices) -> None:
+        self._slices = slices
+        self.backlog: list[_Removal] = []
+        #: the number of the first removal in the backlog, and the messages of all
+        self._first = self._size = 0
+        #: the number of the first removal that each has not seen
+        self._observers: dict[IStreamObserver, int] = {}
+        self._readers: dict[IStreamReader, int] = {}
+        self._prompt: dict[IStreamObserver, None] = {}
+        self._spreading = False
+
+    @property
+    def end(self) -> int:
+        """The number of removals that were ever added to the backlog."""
+        return self._first + len(self.backlog)
+
+    # recipients
+
+    def add_observer(self, observer: IStreamObserver, *, prompt: bool = False) -> None:
+        """Notify an observer of later removals.
+
+        :param prompt: notify it at once of each. Only a few observers may need this.
+        """
+        self._observers[observer] = self.end
+        if prompt:
+            self._prompt[observer] = None
+
+    def remove_observer(self, observer: IStreamObserver) -> None:
+        """End the notifications of an observer, if they have not ended already."""
+        self._observers.pop(observer, None)
+        self._prompt.pop(observer, None)
+
+    def add_reader(self, reader: IStreamReader) -> None:
+        """Notify a consumer of later removals."""
+        self._readers[reader] = self.end
+
+    def remove_reader(self, reader: IStreamReader) -> None:
+        """End the notifications of a consumer."""
+        del self._readers[reader]
+
+    @contextmanager
+    def promptly(self, observer: IStreamObserver) -> Iterator[None]:
+        """Notify an observer at once while it reads the stream in steps."""
+        self.update_observer(observer)
+        self._prompt[observer] = None
+        try:
+            yield
+        finally:
+            self._prompt.pop(observer, None)
+
+    # changes of the stream
+
+    def defers(self, messages: int) -> bool:
+        """Whether a removal of so many messages goes to the backlog."""
+        consumers = len(self._readers)
+        return bool(self.backlog) or (consumers > 1 and consumers * (messages + _EACH) > _AT_ONCE)
+
+    def removed(self, seq: int, subject: bytes, reason: str) -> None:
+        """One message was removed."""
+        seqs = (seq,)
+        if self.defers(1):
+            self._append(_Removal(seqs, {subject: seqs}, reason))
+            return
+        for observer in self._observers:
+            observer.removed(seq, subject)
+        for reader in list(self._readers):
+            reader.removed(seqs, reason)
+
+    def remove_all(
+        self,
+        seqs: Sequence[int],
+        subjects: Callable[[], Subjects],
+        reason: str,
+        remove: Callable[[], object],
+    ) -> None:
+        """Remove messages, and notify the consumers.
+
+        :param subjects: reads their subjects from the store, which only works before ``remove``.
+        """
+        if self.defers(len(seqs)):
+            wanted = any(observer.needs_subjects for observer in self._observers)
+            removal = _Removal(tuple(seqs), subjects() if wanted else {}, reason)
+            remove()
+            self._append(removal)
+            return
+        for observer in self._observers:
+            observer.removing(seqs, subjects)
+        remove()
+        for reader in list(self._readers):
+            reader.removed(seqs, reason)
+
+    def purged(self) -> None:
+        """All messages but a few were removed. This concerns only the observers."""
+        if self.defers(_PURGE_SIZE):
+            self._append(_PURGE)
+            return
+        for observer in self._observers:
+            observer.purged()
+
+    def reverted(self, exists: Callable[[int], object]) -> None:
+        """The store has lost changes: removed messages may exist again.
+
+        :param exists: whether the store has the message with a sequence.
+        """
+        for observer in self._observers:
+            self.update_observer(observer)
+        # a consumer must not forget that it waits for the acknowledgements of these messages
+        self.backlog[:] = [_still_missing(removal, exists) for removal in self.backlog]
+        self._size = sum(map(_size, self.backlog))
+        for reader in list(self._readers):
+            self.update_reader(reader)
+        for observer in self._observers:
+            observer.reverted()
+        for reader in list(self._readers):
+            reader.reverted()
+
+    # the backlog
+
+    def has_passed(self, end: int) -> bool:
+        """Whether all consumers have seen the removals up to an earlier value of :attr:`end`."""
+        return end <= self._first
+
+    def pause(self) -> Steps[None]:
+        """End a step that has removed messages; if the backlog is long, pass it on first."""
+        yield
+        if self._size >= _LONG:
+            yield from self._pass_all()
+
+    def paced(self, receive: Receiver) -> Receiver:
+        """Wrap a function that stores messages, so that it waits if the backlog is long.
+
+        It waits only once for each call, as a purge could otherwise hold it up until its end.
+        """
+        has_waited = False
+
+        def paced(batch: Batch, end: float) -> Steps[None] | None:
+            nonlocal has_waited
+            has_waited = self._size >= _LONG and not has_waited
+            return self._pass_all() if has_waited else receive(batch, end)
+
+        return paced
+
+    def _append(self, removal: _Removal) -> None:
+        self.backlog.append(removal)
+        self._size += _size(removal)
+        for observer in self._prompt:
+            self.update_observer(observer)
+        if len(self.backlog) > _MOST:
+            self._pass_oldest()
+        if not self._spreading:
+            self._spreading = True
+            self._slices.run(self._spread())
+
+    def update_observer(self, observer: IStreamObserver, end: int = 0) -> None:
+        """Pass an observer the removals that it has not seen.
+
+        :param end: the number of the first removal to leave out; 0 for none.
+        """
+        first, end = self._observers.get(observer, self.end), end or self.end
+        if first >= end:
+            return
+        unseen = self.backlog[first - self._first : end - self._first]
+        if purged := _PURGE in unseen:
+            # the observer counts what the store has now, so it must have seen all removals by then
+            unseen, end = self.backlog[first - self._first :], self.end
+        self._observers[observer] = end
+        for removal in unseen:
+            if removal.seqs:
+                observer.removing(removal.seqs, removal.by_subject)
+        if purged:
+            observer.purged()
+
+    def update_reader(self, reader: IStreamReader, end: int = 0) -> None:
+        """The same as :meth:`update_observer` for a consumer."""
+        first, end = self._readers.get(reader, self.end), end or self.end
+        if first >= end:
+            return
+        unseen = self.backlog[first - self._first : end - self._first]
+        self._readers[reader] = end
+        for removal in unseen:
+            if removal.seqs:
+                reader.removed(removal.seqs, removal.reason)
+
+    def _pass_oldest(self) -> None:
+        end = self._first + 1
+        for observer in self._observers:
+            self.update_observer(observer, end)
+        for reader in list(self._readers):
+            self.update_reader(reader, end)
+        self._forget(end)
+
+    def _pass_all(self) -> Steps[None]:
+        """Pass the present backlog to all consumers, in steps."""
+        end = self.end
+        for observer in list(self._observers):
+            if self.has_passed(end):
+                return
+            self.update_observer(observer)
+            yield
+        for reader in list(self._readers):
+            if self.has_passed(end):
+                return
+            self.update_reader(reader)
+            yield
+        self._forget(end)
+
+    def _spread(self) -> Steps[None]:
+        while self.backlog:
+            yield from self._pass_all()
+        self._spreading = False
+
+    def _forget(self, end: int) -> None:
+        """Drop the removals before ``end``, which all have seen."""
+        seen = max(end - self._first, 0)
+        self._size -= sum(map(_size, self.backlog[:seen]))
+        del self.backlog[:seen]
+        self._first += seen
+
+
+def _size(removal: _Removal) -> int:
+    return _PURGE_SIZE if removal is _PURGE else len(removal.seqs)
+
+
+def _still_missing(removal: _Removal, exists: Callable[[int], object]) -> _Removal:
+    if removal is _PURGE:
+        return removal
+    return removal._replace(seqs=[seq for seq in removal.seqs if not exists(seq)])

@@ -1,0 +1,128 @@
+"""Streams that follow many consumers ask only those that may select a message."""
+
+from __future__ import annotations
+
+import pytest
+from twisted.internet.defer import Deferred
+
+from pubsub import steps
+from pubsub.jetstream.consumers.consumer import Consumer
+from pubsub.jetstream.streams import retention
+from tests.jetstream.world import World
+
+MANY = 12
+
+
+@pytest.fixture
+def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The names of the consumers that were asked whether they need a message."""
+    names: list[str] = []
+    needs = Consumer.needs
+
+    def record(self: Consumer, seq: int, subject: bytes) -> bool:
+        names.append(self.name)
+        return needs(self, seq, subject)
+
+    monkeypatch.setattr(Consumer, "needs", record)
+    return names
+
+
+@pytest.fixture
+def queues(world: World) -> World:
+    """A stream with the retention ``interest``, and a consumer for each ``S.<number>.*``."""
+    world.stream(retention="interest")
+    for number in range(MANY):
+        world.consumer(f"c{number}", filter_subject=f"S.{number}.*")
+    return world
+
+
+def messages(world: World) -> int:
+    count: int = world.request("STREAM.INFO.S")["state"]["messages"]
+    return count
+
+
+def acknowledge(world: World, name: str) -> None:
+    (message,) = world.pull(name=name)
+    world.send(message.reply)
+
+
+def test_other_consumers_are_not_asked(queues: World, asked: list[str]) -> None:
+    queues.publish("S.3.a")
+    queues.publish("S.x.a")
+    assert messages(queues) == 1
+    acknowledge(queues, "c3")
+    assert (messages(queues), {*asked}) == (0, {"c3"})
+
+
+@pytest.mark.parametrize(
+    ("filters", "subject"),
+    [
+        ([], "S.3.a"),
+        ([">"], "S.3.a"),
+        (["*.*.a"], "S.3.a"),
+        (["S.x", "S.3.a"], "S.3.a"),
+        (["S.3.a", *(f"S.x.{number}" for number in range(9))], "S.3.a"),
+        (["S.3.ä"], "S.3.ä"),
+        (["S.*.*"], "S.3.ä"),
+        (["S.3." + "a" * 300], "S.3." + "a" * 300),
+    ],
+)
+def test_message_stays_for_a_second_consumer(
+    queues: World, filters: list[str], subject: str
+) -> None:
+    queues.publish("S.x.y.z")
+    queues.consumer("second", filter_subjects=filters)
+    queues.publish(subject)
+    acknowledge(queues, "c3")
+    assert messages(queues) == 1
+    acknowledge(queues, "second")
+    assert messages(queues) == 0
+
+
+def test_index_follows_updates_and_deletions(queues: World, asked: list[str]) -> None:
+    queues.publish("S.x.a")
+    queues.consumer("c3", filter_subject="S.x.*")
+    assert queues.request("CONSUMER.DELETE.S.c4")["success"]
+    for subject in ("S.3.a", "S.4.a"):
+        queues.publish(subject)
+    assert (messages(queues), asked) == (0, [])
+    queues.publish("S.x.a")
+    assert messages(queues) == 1
+
+
+def test_many_questions_are_asked_in_steps(
+    queues: World, asked: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queues.consumer("all", ack_policy="all")
+    for _ in range(20):
+        queues.publish("S.x.a")
+    queues.publish("S.3.a")
+    last = queues.pull({"batch": 21}, "all")[-1]
+    monkeypatch.setattr(retention, "_QUESTIONS", 2)
+    monkeypatch.setattr(steps, "TURN", 0.0)
+    asked.clear()
+    queues.begin(last.reply)
+    while not asked:
+        queues.turn()
+    assert len(asked) < 5
+    # the request waits for the steps
+    assert messages(queues) == 1
+
+
+def test_message_stays_for_the_only_consumer_that_is_left(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The consumer that has acknowledged it is deleted before the message is examined."""
+    world.stream(retention="interest")
+    world.consumer("fast", ack_policy="all")
+    world.consumer("slow")
+    for _ in range(5):
+        world.publish("S.a")
+    last = world.pull({"batch": 5}, "fast")[-1]
+    monkeypatch.setattr(retention, "_QUESTIONS", 1)
+    work, held = world.jetstream.accounts["A"].streams["S"].stream.context.work, Deferred[None]()
+    work.run(steps.awaited, held)
+    deleted = world.send("$JS.API.CONSUMER.DELETE.S.fast")
+    world.send(last.reply)
+    held.callback(None)
+    assert (messages(world), deleted[0].json["success"]) == (5, True)
