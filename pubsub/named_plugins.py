@@ -70,9 +70,7 @@ class NamedPlugins:
         if name in points:
             return self._load(points[name])
         names = ", ".join(sorted({*self._found, *points})) or "none"
-        raise BackendUnavailable(
-            f"no {self._noun} plugin is called {name!r}; those installed are: {names}"
-        )
+        raise BackendUnavailable(f"no {self._noun} plugin is called {name!r}; installed: {names}")
 
     def _entry_points(self) -> dict[str, EntryPoint]:
         # imported here, because searching the installed packages takes as long as starting the

@@ -105,7 +105,7 @@ def _work(options: argparse.Namespace) -> list[str]:
     if algorithm is not None and not options.nkey:
         raise CredentialsError("--algorithm applies only to --nkey")
     if algorithm is not None and (algorithm is Algorithm.XWING) != (options.nkey == "curve"):
-        raise CredentialsError("X-Wing is the algorithm of curve keys, ML-DSA that of all others")
+        raise CredentialsError("use X-Wing for curve keys and ML-DSA for all other keys")
     if options.nkey:
         pair = KeyPair.generate(_KINDS[options.nkey], algorithm)
         return [pair.seed, pair.public_key]
@@ -129,7 +129,7 @@ def _hash(password: str, options: argparse.Namespace) -> str:
         raise CredentialsError(f"the cost must be between {_MIN_COST} and {_MAX_COST}")
     if len(encoded) > _BCRYPT_BYTES:
         raise CredentialsError(
-            f"bcrypt uses only {_BCRYPT_BYTES} bytes: take a shorter password, or --argon2"
+            f"bcrypt uses only {_BCRYPT_BYTES} bytes: use a shorter password, or --argon2"
         )
     import bcrypt
 

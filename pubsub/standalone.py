@@ -66,7 +66,7 @@ def run(
     raise_descriptor_limit()
     server_log.begin()
     if early.ending_signal():
-        _log.info("{signal} came before the start: exiting", signal=early.ending_signal())
+        _log.info("{signal} received during startup: exiting", signal=early.ending_signal())
         server_log.close()
         return 0
     outcome = Outcome(reactor)

@@ -352,8 +352,7 @@ class ICompressingStore(IStore):
 
 
 class IStoreBackend(Interface):
-    """A plugin that opens stores. Found with ``twisted.plugin.getPlugins`` and under the entry
-    point group ``pubsub.stores``."""
+    """A plugin that opens stores. Found with ``twisted.plugin.getPlugins``."""
 
     name = Attribute("str: the value of ``storage`` that selects it")
 

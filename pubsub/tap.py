@@ -52,7 +52,7 @@ class TwistdOptions(usage.Options):
             raise usage.UsageError(str(error)) from error
         action = self.command_line.action
         if action is Action.SIGNAL:
-            raise usage.UsageError("pubsub-server --signal sends signals, twistd does not")
+            raise usage.UsageError("twistd cannot send signals: use pubsub-server --signal")
         if action is Action.TEST:
             self._try_out()
         if action is not Action.RUN:

@@ -87,7 +87,7 @@ class TestTryingOut:
             ),
             (
                 "jetstream {\n backend: nowhere }",
-                "f:2:2: jetstream: there is no store 'nowhere'; installed are: ",
+                "f:2:2: jetstream: there is no store 'nowhere'; installed: ",
             ),
             (
                 'jetstream {\n store_dir: "/dev/null/streams" }',

@@ -146,8 +146,8 @@ class TestKeys:
         ("arguments", "problem"),
         [
             (("--generate", "--algorithm", "ML-DSA-44"), "--algorithm applies only to --nkey"),
-            (("--nkey", "curve", "--algorithm", "ML-DSA-44"), "X-Wing is the algorithm of curve"),
-            (("--nkey", "user", "--algorithm", "X-Wing"), "X-Wing is the algorithm of curve"),
+            (("--nkey", "curve", "--algorithm", "ML-DSA-44"), "use X-Wing for curve keys"),
+            (("--nkey", "user", "--algorithm", "X-Wing"), "use X-Wing for curve keys"),
         ],
     )
     def test_algorithm_has_to_fit_the_key(self, run, arguments, problem):

@@ -153,7 +153,7 @@ def test_signal_during_the_imports_ends_the_process_with_one_log_line(
     output, log = server.communicate()
     assert (server.returncode, output) == (0, "")
     (line,) = log.splitlines()
-    assert f"{name} came before the start" in line
+    assert f"{name} received during startup" in line
 
 
 def test_signal_before_the_reactor_runs_ends_the_server(start: Start) -> None:

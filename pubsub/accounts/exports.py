@@ -172,7 +172,7 @@ def _wrong(export: Export) -> str:
     if position:
         row = export.subject.split(".")
         if not 0 < position <= len(row) or row[position - 1] != "*":
-            return "invalid subject: account_token_position is not that of a * wildcard"
+            return "invalid subject: account_token_position must point to a * wildcard"
     return ""
 
 

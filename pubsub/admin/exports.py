@@ -52,7 +52,5 @@ def export_streams(
             os.sync()
             unfinished.rename(directory)
             consumers = sum(not is_record(name) for name in stream.consumers())
-            faults = (
-                (f"damaged messages that are missing: {len(stream.lost)}",) if stream.lost else ()
-            )
+            faults = (f"damaged messages left out: {len(stream.lost)}",) if stream.lost else ()
             yield Transferred(account, stream.name, count, consumers, "", faults)

@@ -75,7 +75,9 @@ def import_streams(
     try:
         for each in streams:
             if (each.account, each.name) in known:
-                yield Transferred(each.account, each.name, error="there is a stream of this name")
+                yield Transferred(
+                    each.account, each.name, error="a stream with this name already exists"
+                )
             else:
                 yield _Import(each, store, clock, place).run(partial(progress, each.name))
     finally:

@@ -53,7 +53,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog=_PROGRAM,
         description="Work on the streams in a store directory while no server uses it.",
-        epilog="Exit codes: 0 everything is in order, 1 the command has failed, 2 wrong arguments, "
+        epilog="Exit codes: 0 success, 1 the command failed, 2 wrong arguments, "
         "3 messages are damaged or lost.",
     )
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
@@ -169,7 +169,7 @@ def _verify(options: argparse.Namespace) -> int:
     messages = sum(stream.messages for stream in found.streams)
     summary = f"{_counted(len(found.streams), 'stream')} with {messages} readable messages"
     if not found.faults:
-        sys.stdout.write(f"{summary}: everything is in order\n")
+        sys.stdout.write(f"{summary}: no damage found\n")
         return 0
     if any(stream.damaged for stream in found.streams):
         summary += f"; repair the damage with: {_PROGRAM} repair"
@@ -212,11 +212,11 @@ def _repair(options: argparse.Namespace) -> int:
 def _both_places(options: argparse.Namespace) -> tuple[Path, StorePlace]:
     """The directory of nats-server, and that of this server."""
     if options.theirs and not options.directory and not options.config:
-        raise UsageError("give the directory of this server, too, or -c with its configuration")
+        raise UsageError("specify this server's directory too, or its configuration file with -c")
     place = find_place(options.config, options.directory)
     theirs = options.theirs or place.options.store_dir
     if not theirs:
-        raise UsageError("the configuration file has no store_dir: give the directory")
+        raise UsageError("the configuration file has no store_dir: specify the directory")
     return Path(theirs), place
 
 

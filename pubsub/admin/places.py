@@ -39,7 +39,7 @@ class StorePlace:
         :raises ConfigError: there is none.
         """
         if self.options.backend != "file":
-            raise ConfigError(f"the store {self.options.backend!r} has tools of its own")
+            raise ConfigError(f"only the store 'file' is supported, not {self.options.backend!r}")
         if not self.exists:
             raise ConfigError(f"there are no streams of pubsub in {self.directory}")
 
@@ -52,7 +52,7 @@ def check_owner(directory: Path) -> None:
     existing = next(path for path in (directory, *directory.parents) if path.exists())
     owner = existing.stat().st_uid
     if os.geteuid() == 0 != owner:
-        raise UsageError(f"{existing} does not belong to root: add sudo -u '#{owner}' before this")
+        raise UsageError(f"{existing} does not belong to root: run this with sudo -u '#{owner}'")
 
 
 def find_place(config: str, directory: str) -> StorePlace:
@@ -65,7 +65,7 @@ def find_place(config: str, directory: str) -> StorePlace:
     :raises ConfigError: the configuration file is invalid.
     """
     if not config and not directory:
-        raise UsageError("give a directory, or -c with the configuration file of the server")
+        raise UsageError("specify a directory, or the server's configuration file with -c")
     loaded = configure(
         path=config, read_file=lambda path: Path(path).read_bytes(), environ=os.environ
     )

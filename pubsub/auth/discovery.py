@@ -99,9 +99,7 @@ def _find(
     if name in points:
         return _load(points[name])
     names = ", ".join(sorted({*found, *points})) or "none"
-    raise BackendUnavailable(
-        f"no authenticator plugin is called {name!r}; those installed are: {names}"
-    )
+    raise BackendUnavailable(f"no authenticator plugin is called {name!r}; installed: {names}")
 
 
 def _entry_points() -> dict[str, EntryPoint]:
@@ -123,7 +121,7 @@ def _load(point: EntryPoint) -> IAuthenticatorPlugin:
         ) from error
     if not IAuthenticatorPlugin.providedBy(plugin):
         raise BackendUnavailable(
-            f"authenticator {point.name!r}: {point.value} is no IAuthenticatorPlugin"
+            f"authenticator {point.name!r}: {point.value} does not provide IAuthenticatorPlugin"
         )
     return plugin
 

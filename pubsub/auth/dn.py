@@ -92,12 +92,12 @@ class _Reader:
         """Read the character after a backslash; return how many bytes it takes."""
         self._blanks = 0
         if not following:
-            raise ValueError("nothing is escaped")
+            raise ValueError("the name ends with a backslash")
         if following[:1] in _ESCAPABLE:
             self._buffer += following[:1]
             return 1
         if len(following) < 2 or any(byte not in _HEXADECIMAL for byte in following):
-            raise ValueError("neither a special character nor a byte")
+            raise ValueError("a backslash needs a special character or two hex digits after it")
         self._buffer.append(int(following, 16))
         return 2
 

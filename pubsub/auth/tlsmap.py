@@ -101,7 +101,7 @@ class TlsMapAuthenticator:
             user = self._named(name, attempt)
             if user is not None:
                 return user
-        raise AuthenticationFailed(f"the certificate of {names.subject!r} names no user")
+        raise AuthenticationFailed(f"the certificate of {names.subject!r} matches no user")
 
     def _named(self, name: str, attempt: ConnectionAttempt) -> UserOptions | None:
         user = self._users.list.users.by_name(name)

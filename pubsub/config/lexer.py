@@ -143,9 +143,7 @@ class Lexer:
         try:
             self._text.encode("utf-8", "surrogateescape")
         except UnicodeEncodeError as error:
-            self._fail(
-                "a character that Unicode does not have; save the file as UTF-8", error.start
-            )
+            self._fail("invalid Unicode character; save the file as UTF-8", error.start)
 
     def _position(self, offset: int) -> tuple[int, int]:
         line = bisect_right(self._lines, offset)

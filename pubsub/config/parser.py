@@ -154,7 +154,7 @@ class _Parser:
         if suffix:
             number *= (1000 if len(suffix) == 1 else 1024) ** _POWERS[suffix[0]]
         if len(match[1]) >= _MANY_DIGITS or not -_LARGEST - 1 <= number <= _LARGEST:
-            self._fail(f"the number {item.text[:40]} is out of range: it needs 64 bits", item)
+            self._fail(f"the number {item.text[:40]} is out of range: it must fit in 64 bits", item)
         return number
 
     def _float(self, item: Item) -> float:

@@ -33,6 +33,9 @@ class ValueKind(enum.Enum):
     CHOICE = "one of"
     MAP = "map"
     LIST = "list of maps"
+    #: unlike ``STRINGS``, always a list
+    STRING_LIST = "list of strings"
+    DURATION_LIST = "list of durations"
     #: a block whose keys are rows of their own
     BLOCK = "block"
     #: any value, passed on unchanged

@@ -549,7 +549,7 @@ class JetStreamAccount:
     def _consumer_ended(self, hosted: HostedStream, consumer: Consumer) -> None:
         """Delete a consumer that has been inactive for its ``inactive_threshold``."""
         self._log.debug(
-            "Consumer {stream} > {name} was not used, and is removed",
+            "Consumer {stream} > {name} was deleted because it was inactive",
             stream=hosted.stream.name,
             name=consumer.name,
         )

@@ -130,7 +130,7 @@ class JetStream:
             account = self.accounts.get(name)
             if account is None:
                 self._log.warn(
-                    "Stream {stream} stays closed: account {account} has no JetStream",
+                    "Stream {stream} was not opened: account {account} has no JetStream",
                     stream=stream.name,
                     account=name,
                 )
@@ -140,7 +140,7 @@ class JetStream:
             except (ApiError, InvalidField, InvalidJson) as error:
                 self.closed.append((name, stream.name, str(error)))
                 self._log.error(
-                    "Stream {account} > {stream} stays closed: {error}",
+                    "Stream {account} > {stream} was not opened: {error}",
                     account=name,
                     stream=stream.name,
                     error=str(error),

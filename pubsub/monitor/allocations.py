@@ -43,7 +43,7 @@ def allocations(clock: IReactorTime, seconds: float) -> Steps[tuple[float, Lines
     :raises PubSubError: this is not possible now.
     """
     if tracemalloc.is_tracing():
-        raise PubSubError("memory is being measured already")
+        raise PubSubError("memory is already being measured")
     start = clock.seconds()
     tracemalloc.start()
     try:

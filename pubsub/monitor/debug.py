@@ -53,7 +53,7 @@ class DebugOptions:
         """
         options = cls(query.integer("cpu"), query.integer("memory"))
         if not (0 <= options.cpu <= LONGEST and 0 <= options.memory <= LONGEST):
-            raise BadMonitorQuery(f"cpu and memory are numbers of seconds, up to {LONGEST}")
+            raise BadMonitorQuery(f"cpu and memory must be seconds from 0 to {LONGEST}")
         return options
 
 

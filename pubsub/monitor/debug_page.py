@@ -49,7 +49,7 @@ _SECTIONS = (
     (
         "stalls",
         "Stalls",
-        "All clients waited meanwhile. The latest is first, with its innermost call at the top.",
+        "All clients waited during these. The latest is first, innermost call at the top.",
     ),
     ("delayed_calls", "Delayed calls", "What the server will do, and the seconds until then."),
     ("descriptors", "Descriptors", "What the reactor reads from and writes to."),

@@ -34,7 +34,7 @@ def live_objects(*, recent: bool) -> Steps[dict[tuple[Call, ...], list[int]]]:
     """
     blocks = sys.getallocatedblocks()
     if not recent and blocks > MAX_BLOCKS:
-        raise PubSubError(f"{blocks} blocks of memory are too many; allocs counts recent objects")
+        raise PubSubError(f"too many memory blocks ({blocks}); use the allocs profile instead")
     objects: list[object] = []
     if recent:
         for generation in _RECENT:

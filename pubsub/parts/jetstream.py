@@ -104,7 +104,7 @@ class Streams(ServerPart):
         if len(stores) == 1:
             return SharedStreams(stores[0], self._begin_turn, self._end_turn)
         if not options.cluster.port:
-            raise ConfigError("jetstream: shards need a cluster, through which clients reach them")
+            raise ConfigError("jetstream: shards need a cluster so that clients can reach them")
         return SharedShards(
             cast("Sequence[IShard]", stores),
             self._access.clock,

@@ -94,7 +94,7 @@ def find_store(name: str) -> IStoreBackend:
         shared = [backend.name for backend in installed(ISharedStoreBackend)]
         known = ", ".join(sorted([*backends, *shared]))
         with concerning("jetstream", "backend"):
-            raise ConfigError(f"jetstream: there is no store {name!r}; installed are: {known}")
+            raise ConfigError(f"jetstream: there is no store {name!r}; installed: {known}")
     return backends[name]
 
 
@@ -228,10 +228,10 @@ def store_extras(options: JetStreamOptions) -> StoreExtras:
     if options.key_source is not None:
         source = options.key_source
         with concerning("jetstream", "key_source"):
-            plugin = _find_plugin(IEncryptionKeyPlugin, "source of keys", source.plugin)
+            plugin = _find_plugin(IEncryptionKeyPlugin, "key source", source.plugin)
             current, previous = plugin.keys(source.options)
             if not current:
-                raise ConfigError(f"jetstream: {source.plugin!r} has returned no key")
+                raise ConfigError(f"jetstream: {source.plugin!r} returned no key")
     keys = None
     if current:
         keys = EncryptionKeys(current, previous, options.cipher)
@@ -248,7 +248,7 @@ def _find_plugin(interface: Any, noun: str, name: str) -> Any:
     plugins = {plugin.name: plugin for plugin in installed(interface)}
     if name not in plugins:
         known = ", ".join(sorted(plugins))
-        raise ConfigError(f"jetstream: there is no {noun} {name!r}; installed are: {known}")
+        raise ConfigError(f"jetstream: there is no {noun} {name!r}; installed: {known}")
     return plugins[name]
 
 

@@ -83,7 +83,7 @@ def _endpoint(text: str) -> str:
     """Return the URL for spans; the path may be left out."""
     url = urlsplit(text)
     if url.scheme not in ("http", "https") or not url.netloc:
-        raise InvalidOption(f"opentelemetry: endpoint is {text!r}; it must be a URL with http")
+        raise InvalidOption(f"opentelemetry: endpoint is {text!r}; it must be an http or https URL")
     return url._replace(path=_PATH).geturl() if url.path in ("", "/") else text
 
 
@@ -94,7 +94,9 @@ def _slow(text: str) -> float:
         seconds = 0.0
     if seconds < NOTICEABLE:
         least = f"{NOTICEABLE * 1000:g}ms"
-        raise InvalidOption(f"opentelemetry: slow is {text!r}; it must be a time from {least}")
+        raise InvalidOption(
+            f"opentelemetry: slow is {text!r}; it must be a duration of at least {least}"
+        )
     return seconds
 
 

@@ -169,7 +169,7 @@ class ChildServer:
         # so a failure in a test shows only the line that starts the server, and the message
         __tracebackhide__ = True
         if self.running:
-            raise ServerFailed("the server is running already")
+            raise ServerFailed("the server is already running")
         with self.log_path.open("ab") as log:
             self._process = self._launch(log)
         self._ending = False

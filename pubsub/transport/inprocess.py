@@ -146,7 +146,7 @@ class PipeTransport:
         :raises RuntimeError: there is already a producer.
         """
         if self._producer is not None:
-            raise RuntimeError(f"{self._producer!r} is registered already")
+            raise RuntimeError(f"{self._producer!r} is already registered")
         if not self.connected:
             producer.stopProducing()
             return

@@ -205,7 +205,7 @@ class S2Reader:
             if not self._started and kind != _IDENTIFIER:
                 raise InvalidS2("no S2 stream")
             if kind not in (_COMPRESSED, _PLAIN, _IDENTIFIER):
-                raise InvalidS2(f"a chunk of type {kind}")
+                raise InvalidS2(f"unsupported chunk type {kind}")
             if size > _longest(self.largest):
                 raise InvalidS2("a chunk is too large")
             if len(buffer) < 4 + size:
@@ -225,7 +225,7 @@ class S2Reader:
         if len(content) > self.largest:
             raise InvalidS2("a chunk is too large")
         if _checksum(content) != int.from_bytes(chunk[:4], "little"):
-            raise InvalidS2("a chunk has another checksum")
+            raise InvalidS2("a chunk has a wrong checksum")
         return content
 
     @property

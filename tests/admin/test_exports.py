@@ -31,7 +31,7 @@ def test_streams_are_exported_once(tmp_path: Path) -> None:
 def test_damaged_messages_are_left_out(tmp_path: Path) -> None:
     damage(fill(tmp_path), b"payload 4")
     (exported,) = _export(tmp_path)
-    assert (exported.messages, exported.faults) == (9, ("damaged messages that are missing: 1",))
+    assert (exported.messages, exported.faults) == (9, ("damaged messages left out: 1",))
 
 
 def test_an_unfinished_export_is_replaced(tmp_path: Path) -> None:

@@ -42,7 +42,7 @@ def test_streams_are_imported_once(tmp_path: Path) -> None:
     assert _import(tmp_path) == [Transferred("A", "S", 5, 0)]
     write_stream(tmp_path, "T", num_replicas=3)
     first, second = _import(tmp_path)
-    assert first == Transferred("A", "S", error="there is a stream of this name")
+    assert first == Transferred("A", "S", error="a stream with this name already exists")
     assert second == Transferred("A", "T", 5, 0, notes=("num_replicas is 1, not 3",))
     found = survey(find_place("", str(tmp_path)), thorough=True)
     assert [(each.name, each.last_seq) for each in found.streams] == [("S", 5), ("T", 5)]

@@ -16,9 +16,7 @@ def test_damage_is_found_and_repaired(tmp_path: Path, capsys: pytest.CaptureFixt
     place = str(tmp_path)
     path = fill(tmp_path)
     assert main(["verify", place]) == 0
-    assert capsys.readouterr().out == (
-        "1 stream with 10 readable messages: everything is in order\n"
-    )
+    assert capsys.readouterr().out == "1 stream with 10 readable messages: no damage found\n"
     damage(path, b"payload 4")
     damage(path, b"payload 5")
     damage(path, b"payload 9")
@@ -79,14 +77,14 @@ def test_the_configuration_is_enough_for_an_import(
     assert main(["import", "-c", str(config)]) == 0
     assert capsys.readouterr().out == "A > S: 5 messages, 0 consumers\n"
     assert main(["import", "-c", str(config)]) == 1
-    assert "A > S is left out: there is a stream of this name" in capsys.readouterr().err
+    assert "A > S is left out: a stream with this name already exists" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
     ("arguments", "code", "reason"),
     [
-        (["verify"], 2, "give a directory, or -c"),
-        (["import", "/nowhere"], 2, "give the directory of this server, too"),
+        (["verify"], 2, "specify a directory, or"),
+        (["import", "/nowhere"], 2, "specify this server's directory too"),
         (["list", "/nowhere"], 1, "there are no streams of pubsub in /nowhere/pubsub"),
         (["list", "-c", "/nowhere/server.conf"], 1, "/nowhere/server.conf"),
     ],

@@ -41,17 +41,17 @@ def test_root_does_not_write_for_another_user(tmp_path: Path) -> None:
         mock.patch.object(os, "geteuid", return_value=0),
         mock.patch.object(Path, "exists", lambda path: path == tmp_path),
         mock.patch.object(Path, "stat", return_value=owner),
-        pytest.raises(UsageError, match="does not belong to root: add sudo -u '#1000'"),
+        pytest.raises(UsageError, match="does not belong to root: run this with sudo -u '#1000'"),
     ):
         check_owner(new)
 
 
 def test_other_places_are_refused(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="give a directory, or -c"):
+    with pytest.raises(UsageError, match="specify a directory, or"):
         find_place("", "")
     with pytest.raises(ConfigError, match="there are no streams of pubsub in"):
         find_place("", str(tmp_path)).check_existing()
     config = tmp_path / "server.conf"
     config.write_text(f'jetstream {{ store_dir: "{tmp_path}", backend: sqlite }}')
-    with pytest.raises(ConfigError, match="the store 'sqlite' has tools of its own"):
+    with pytest.raises(ConfigError, match="only the store 'file' is supported, not 'sqlite'"):
         find_place(str(config), "").check_existing()

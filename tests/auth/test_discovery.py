@@ -91,9 +91,9 @@ def test_first_of_two_plugins_with_one_name_is_used():
 
 
 def test_unknown_plugin_is_an_error_that_lists_installed_ones():
-    with pytest.raises(BackendUnavailable, match=r"'x'; those installed are: anonymous, "):
+    with pytest.raises(BackendUnavailable, match=r"'x'; installed: anonymous, "):
         made(BUILT_IN, plugin="x")
-    with pytest.raises(BackendUnavailable, match="'x'; those installed are: none"):
+    with pytest.raises(BackendUnavailable, match="'x'; installed: none"):
         made([], plugins=(PluginOptions("x"),))
 
 
@@ -159,7 +159,7 @@ class TestEntryPoints:
             ("no.such.module:Plugin", "ModuleNotFoundError"),
             (f"{__name__}:Plugout", "AttributeError"),
             (f"{__name__}:names", "TypeError|IAuthenticatorPlugin"),
-            ("builtins:list", "is no IAuthenticatorPlugin"),
+            ("builtins:list", "does not provide IAuthenticatorPlugin"),
         ],
     )
     def test_broken_entry_point_is_an_error(self, installed, value, match):
@@ -169,5 +169,5 @@ class TestEntryPoints:
 
     def test_error_lists_entry_points_and_plugins(self, installed):
         installed["other"] = "x:Y"
-        with pytest.raises(BackendUnavailable, match=r"'x'; those installed are: .*other.*token"):
+        with pytest.raises(BackendUnavailable, match=r"'x'; installed: .*other.*token"):
             self.names("x")

@@ -210,7 +210,7 @@ def test_lines_and_columns_count_from_one() -> None:
         ("include [", 1, 9, "expected the path of a file after include, but found '['"),
         ("include 'a", 1, 9, "the path of this include is not closed; add a '"),
         ("a = b\0", 1, 6, "a NUL character: this is not a text file"),
-        ("a = \ud800", 1, 5, "a character that Unicode does not have; save the file as UTF-8"),
+        ("a = \ud800", 1, 5, "invalid Unicode character; save the file as UTF-8"),
     ],
 )
 def test_syntax_error_has_line_and_column(text: str, line: int, column: int, message: str) -> None:

@@ -100,7 +100,10 @@ def test_tokens_have_the_place_of_their_key_or_value() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("9223372036854775808", "the number 9223372036854775808 is out of range: it needs 64"),
+        (
+            "9223372036854775808",
+            "the number 9223372036854775808 is out of range: it must fit in 64",
+        ),
         ("1" * 5000, "the number " + "1" * 40 + " is out of range"),
         ("99eb", "the number 99eb is out of range"),
         ("1kbb", "'1kbb' is not a size; write for example 64k, 64kb or 64kib"),

@@ -166,7 +166,7 @@ INVALID = [
     ("authorization { foo: 1 }", 'f:1:17: unknown field "foo"'),
     ("authorization: true", "f:1:1: authorization must be a block, { … }"),
     ("authorization { options: {} , options: 5 }", "f:1:31: authorization.options must be a map"),
-    ("authorization { options: { a: 1 } }", "f:1:1: authorization.options are for a plugin"),
+    ("authorization { options: { a: 1 } }", "f:1:1: authorization.options requires"),
     ('http: "localhost"', 'f:1:1: could not parse address string "localhost"'),
     ("http_base_path: /a/../b", "f:1:1: http_base_path must not contain .."),
     ("max_control_line: 3000000000", "f:1:1: max_control_line value is too big"),

@@ -219,7 +219,7 @@ INVALID = [
     ),
     (
         f"operator: [ {OPJWT}, 5 ]; resolver: MEMORY",
-        "f:1:391: error parsing operators: a JWT or a file is a string",
+        "f:1:391: error parsing operators: each JWT or path must be a string",
     ),
     (
         f"operator: {OPJWT}; resolver: MEMORY; resolver_pinned_accounts: 5",

@@ -86,7 +86,7 @@ INVALID = [
     ),
     (
         users("{user: a, allowed_connection_types: [ mqtt, 5 ]}"),
-        "f:1:70: error parsing allowed connection types: a name is a string",
+        "f:1:70: error parsing allowed connection types: each must be a string",
     ),
     (
         users("{user: a, clients: 5}"),

@@ -153,11 +153,11 @@ def test_broken_entry_point_is_an_error_with_the_reason(
 
 def test_unknown_name_is_an_error_that_lists_installed_plugins(points: list[Point]) -> None:
     points.append(Point("theirs", Plugin))
-    with pytest.raises(BackendUnavailable, match=r"'missing'; those installed are: .*rate_limit"):
+    with pytest.raises(BackendUnavailable, match=r"'missing'; installed: .*rate_limit"):
         make_hooks([PluginOptions("missing")], SERVER)
     with pytest.raises(BackendUnavailable, match="theirs"):
         make_hooks([PluginOptions("missing")], SERVER)
-    with pytest.raises(BackendUnavailable, match="those installed are: none"):
+    with pytest.raises(BackendUnavailable, match="installed: none"):
         make_hooks([PluginOptions("missing")], SERVER, [])
 
 

@@ -64,6 +64,6 @@ def test_recent_objects_are_those_since_the_latest_collections() -> None:
 
 def test_too_many_objects_are_not_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_BLOCKS", 1000)
-    with pytest.raises(PubSubError, match="too many; allocs counts"):
+    with pytest.raises(PubSubError, match=r"too many memory blocks .* use the allocs"):
         finished(live_objects(recent=False))
     assert finished(live_objects(recent=True))

@@ -165,7 +165,7 @@ async def test_part_that_cannot_open_prevents_the_start(events: list[str]) -> No
 @pytest.mark.parametrize(
     ("entry", "reason"),
     [
-        (PluginOptions("absent"), "no part plugin is called 'absent'; those installed are: bad, d"),
+        (PluginOptions("absent"), "no part plugin is called 'absent'; installed: bad, d"),
         (PluginOptions("bad"), "part 'bad'"),
         (PluginOptions("diary"), "part 'diary' cannot be created: KeyError"),
     ],

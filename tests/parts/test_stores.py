@@ -26,7 +26,7 @@ def test_server_does_not_start_without_its_directory(tmp_path: Path) -> Any:
 
 
 def test_unknown_store_is_refused_with_the_installed_ones(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match=r"no store 'cloud'; installed are: .*files?"):
+    with pytest.raises(ConfigError, match=r"no store 'cloud'; installed: .*files?"):
         server(f'jetstream {{ store_dir: "{tmp_path}", backend: cloud }}')
 
 
@@ -105,7 +105,7 @@ def test_store_without_encryption_and_archive_is_refused(tmp_path: Path, option:
 @pytest_twisted.inlineCallbacks
 def test_archive_must_be_installed_and_writable(tmp_path: Path) -> Any:
     for text, error in (
-        ("plugin: cloud", "no archive 'cloud'; installed are: .*directory"),
+        ("plugin: cloud", "no archive 'cloud'; installed: .*directory"),
         ('options { path: "/does/not/exist" }', "not a writable directory"),
     ):
         one = server(f'jetstream {{ store_dir: "{tmp_path}", archive {{ {text} }} }}')

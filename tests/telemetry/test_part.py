@@ -41,10 +41,10 @@ def test_options_are_read(written: dict[str, Any], options: TelemetryOptions) ->
     ("written", "complaint"),
     [
         ({"endpiont": "x"}, "opentelemetry: unknown option 'endpiont'; try endpoint"),
-        ({"endpoint": "collector:4318"}, "it must be a URL with http"),
+        ({"endpoint": "collector:4318"}, "it must be an http or https URL"),
         ({"endpoint": 5}, "opentelemetry: endpoint must be a string, not 5"),
-        ({"slow": "1ms"}, "opentelemetry: slow is '1ms'; it must be a time from 20ms"),
-        ({"slow": "soon"}, "it must be a time from 20ms"),
+        ({"slow": "1ms"}, "opentelemetry: slow is '1ms'; it must be a duration of at least 20ms"),
+        ({"slow": "soon"}, "it must be a duration of at least 20ms"),
     ],
 )
 def test_invalid_options_are_refused(written: dict[str, Any], complaint: str) -> None:

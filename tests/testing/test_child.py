@@ -89,7 +89,7 @@ def test_killed_server_can_be_started_again(tmp_path: Path) -> None:
 
 
 def test_second_start_is_refused(tmp_path: Path) -> None:
-    with ChildServer(tmp_path) as server, pytest.raises(ServerFailed, match="running already"):
+    with ChildServer(tmp_path) as server, pytest.raises(ServerFailed, match="already running"):
         server.start()
 
 

@@ -84,7 +84,7 @@ def test_input_may_arrive_one_byte_at_a_time(end: End) -> None:
     ("data", "reason"),
     [
         (b"PING\r\n", "no S2 stream"),
-        (frames(b"PING\r\n", first=True)[:-1] + b"x", "a chunk has another checksum"),
+        (frames(b"PING\r\n", first=True)[:-1] + b"x", "a chunk has a wrong checksum"),
         (_START + b"\x00\x05\x00\x00abcd\x80", "a block is damaged"),
     ],
 )

@@ -177,7 +177,7 @@ def test_pull_producer_is_called_once_a_turn(ends) -> None:
 
 def test_second_producer_is_refused(ends) -> None:
     ends.near.registerProducer(Push(), True)
-    with pytest.raises(RuntimeError, match="is registered already"):
+    with pytest.raises(RuntimeError, match="is already registered"):
         ends.near.registerProducer(Push(), True)
     ends.near.unregisterProducer()
     ends.near.registerProducer(Push(), True)

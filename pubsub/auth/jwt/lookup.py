@@ -268,7 +268,7 @@ class AccountBook:
         same = current is not None and current.token == token
         claims = verify_account(token, self.trust, self._wall(), same)
         if claims.subject != name:
-            raise CredentialsError("account JWT is that of another account")
+            raise CredentialsError("account JWT belongs to another account")
         return claims
 
     def _claims(self, name: str) -> AccountClaims | None:

@@ -250,7 +250,9 @@ class DirectoryRequests:
     def _is_busy(self, message: InternalMessage, account: str = "") -> bool:
         busy = len(self._lock.waiting) >= _MAX_WAITING
         if busy:
-            self.responder.answer(message.reply, account, "request refused", "too many at a time")
+            self.responder.answer(
+                message.reply, account, "request refused", "too many requests are waiting"
+            )
         return busy
 
     def _update(self, message: InternalMessage, account: str) -> None:

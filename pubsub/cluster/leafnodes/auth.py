@@ -133,4 +133,4 @@ class LeafUsers:
         for name in (*names.alternative(), *names.written()):
             if name in self._users:
                 return name
-        raise AuthenticationFailed(f"the certificate of {names.subject!r} names no user")
+        raise AuthenticationFailed(f"the certificate of {names.subject!r} matches no user")

@@ -355,7 +355,7 @@ class SolicitedLeaf(LeafProtocol):
 
 def _too_late(leaf: SolicitedLeaf) -> None:
     leaf.auth_deadline = None
-    leaf.debug("INFO did not come in time")
+    leaf.debug("Timed out waiting for INFO")
     leaf.close(ClosedState.READ_ERROR)
 
 

@@ -52,5 +52,5 @@ def listener_rows(
         row("authorization.password", K.STRING, "Password", "pass", secret=True),
         row("authorization.token", K.STRING, "Token", secret=True),
         row("authorization.timeout", K.SECONDS, "Time limit for CONNECT"),
-        *tls_rows(f"{path}.tls", feature),
+        *tls_rows(f"{path}.tls", "TLS for the clients of this listener", feature),
     )

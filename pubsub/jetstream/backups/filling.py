@@ -119,7 +119,7 @@ class StreamFiller:
         seq, time, subject, headers, payload = message
         store = self.store or self._begin(seq)
         if not self._next <= seq <= self._last:
-            raise InvalidArchive(f"message {seq} does not belong here")
+            raise InvalidArchive(f"message {seq} is out of order or out of range")
         if not _is_publishable(subject):
             raise InvalidArchive(f"message {seq} has an invalid subject")
         self._check_space(store.size + store.size_of(subject, headers, payload))

@@ -41,7 +41,7 @@ def _seq(value: Any) -> int:
     """
     number = int(value)
     if not 0 <= number <= MAX_SEQ:
-        raise ValueError(f"{number} is no sequence")
+        raise ValueError(f"{number} is not a valid sequence")
     return number
 
 
@@ -168,12 +168,12 @@ def store_progress(
         yield from for_each((state.get("pending") or {}).items(), add_pending)
         yield from for_each((state.get("redelivered") or {}).items(), add_again)
     except (KeyError, TypeError, ValueError, OverflowError, AttributeError) as error:
-        raise InvalidJson(f"no state of a consumer: {error}") from None
+        raise InvalidJson(f"invalid consumer state: {error}") from None
     store.replace(ConsumerProgress(floor, floor))
     for at in range(0, len(pending), 3):
         seq, consumer_seq, time = pending[at : at + 3]
         if seq < 0 or consumer_seq < 0:
-            raise InvalidJson(f"no state of a consumer: message {seq}, delivery {consumer_seq}")
+            raise InvalidJson(f"invalid consumer state: message {seq}, delivery {consumer_seq}")
         store.delivered(consumer_seq, seq, max(time, 0), again.pop(seq, 1))
         if at % _STEP == 0:
             yield

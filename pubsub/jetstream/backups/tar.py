@@ -91,10 +91,10 @@ class TarReader:
         try:
             file = tarfile.TarInfo.frombuf(head, "utf-8", "replace")
         except tarfile.HeaderError:
-            raise InvalidArchive("the backup is damaged, or is none") from None
+            raise InvalidArchive("the data is damaged or is not a backup") from None
         extra = file.type == tarfile.XHDTYPE
         if not extra and file.type not in (tarfile.REGTYPE, tarfile.AREGTYPE):
-            raise InvalidArchive("the backup contains something else than files")
+            raise InvalidArchive("the backup contains an entry that is not a regular file")
         if not 0 <= file.size <= (_LONGEST_FIELDS if extra else _LARGEST):
             raise InvalidArchive(f"a file in the backup is too large: {file.size} bytes")
         return file

@@ -47,7 +47,7 @@ class ConsumerEvents:
     def skipped(self, seq: int, error: StoreFailed) -> None:
         """A message is not delivered, because the store cannot read it."""
         self._log.error(
-            "Consumer {stream} > {consumer} leaves out message {seq}: {error}",
+            "Consumer {stream} > {consumer} skipped message {seq}: {error}",
             **self._names,
             seq=seq,
             error=str(error),

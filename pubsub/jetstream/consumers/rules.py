@@ -232,7 +232,7 @@ _DEAD_LETTERS: tuple[_Rule, ...] = (
             or is_reserved(c.metadata[SUBJECT].encode())
         ),
         errors.STREAM_INVALID_CONFIG,
-        (f"{SUBJECT} must be a subject without wildcards, and none of the server's own",),
+        (f"{SUBJECT} must be a subject that has no wildcards and is not reserved",),
     ),
     _Rule(
         lambda c, s: any(is_subset(c.metadata[SUBJECT].encode(), o.encode()) for o in s.subjects),

@@ -63,7 +63,7 @@ def decompress(data: bytes) -> tuple[bytes, bool]:
         return data, True
     size = Numbers(data, len(_COMPRESSED)).unsigned()
     if size > _LARGEST_FILE:
-        raise InvalidArchive(f"{size} bytes are too many for one file with messages")
+        raise InvalidArchive(f"a message file is too large: {size} bytes")
     found = bytearray()
     reader = S2Reader()
     try:

@@ -32,7 +32,7 @@ def consumer_state(data: bytes) -> bytes:
     numbers = Numbers(data or bytes((_MAGIC, _VERSION, 0, 0, 0, 0, 0, 0)))
     magic, version = numbers.take(2)
     if magic != _MAGIC or version != _VERSION:
-        raise InvalidArchive("no state of a consumer, or of another version")
+        raise InvalidArchive("invalid consumer state, or unsupported version")
     floor = numbers.unsigned(), numbers.unsigned()
     delivered = numbers.unsigned(), numbers.unsigned()
     pairs = {

@@ -66,7 +66,7 @@ class StreamDirectory:
             yield from files.add(known, self._decrypt(name, raw))
             progress(stamp[0])
         if any(_stamp(self.path / name) != stamp for name, stamp in self._stamps.items()):
-            raise InvalidArchive(f"{self.path} has changed meanwhile: stop nats-server first")
+            raise InvalidArchive(f"{self.path} changed while being read: stop nats-server first")
         yield from files.end()
 
     def _check_config(self, name: str, data: bytes) -> None:
@@ -119,7 +119,7 @@ class StreamDirectory:
             )
         key = open_key(self._keys, self.account, name, data)
         if key is None:
-            raise InvalidArchive(f"{path} is damaged, or the encryption key is another one")
+            raise InvalidArchive(f"{path} is damaged, or the encryption key is wrong")
         return key
 
 

@@ -65,13 +65,13 @@ class SequenceSet:
         magic, version = numbers.take(2)
         size = _NODE_BYTES.get(version)
         if magic != _SET_MAGIC or size is None:
-            raise InvalidArchive("no set of sequences")
+            raise InvalidArchive("invalid sequence set")
         count = int.from_bytes(numbers.take(8)[:4], "little")
         for _ in range(count):
             node = numbers.take(8 + size + 2)
             number, odd = divmod(int.from_bytes(node[:8], "little"), _PART)
             if odd:
-                raise InvalidArchive("no set of sequences")
+                raise InvalidArchive("invalid sequence set")
             for start in range(8, 8 + size, _PART // 8):
                 bits = int.from_bytes(node[start : start + _PART // 8], "little")
                 if bits:
@@ -163,7 +163,7 @@ def read_stream_index(stream: str, data: bytes) -> StreamIndex:
     numbers = Numbers(data)
     magic, version = numbers.take(2)
     if magic != _STREAM_MAGIC or version not in _STREAM_VERSIONS:
-        raise InvalidArchive("no index, or of a newer version of nats-server")
+        raise InvalidArchive("the index is invalid, or was written by a newer nats-server")
     for _ in range(3):
         numbers.unsigned()
     numbers.signed()

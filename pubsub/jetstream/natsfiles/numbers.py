@@ -46,7 +46,7 @@ class Numbers:
         """Read the number of the following items, each of which has at least ``size`` bytes."""
         number = self.unsigned()
         if number > (len(self.data) - self.at) // size:
-            raise InvalidArchive(f"{number} items are more than there are")
+            raise InvalidArchive(f"{number} items do not fit in the remaining data")
         return number
 
     def take(self, size: int) -> bytes:

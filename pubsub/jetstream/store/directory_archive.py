@@ -79,7 +79,9 @@ class DirectoryArchivePlugin:
         unknown = sorted(options.keys() - {"path"})
         path = options.get("path")
         if unknown or not isinstance(path, str):
-            raise ConfigError("the archive has one option: path, a directory")
+            raise ConfigError(
+                "the archive needs the option path (a directory) and accepts no others"
+            )
         # it must exist: an empty directory would replace a disk that is not mounted
         if not Path(path).is_dir() or not os.access(path, os.W_OK | os.X_OK):
             raise ConfigError(f"the archive {path} is not a writable directory")

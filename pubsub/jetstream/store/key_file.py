@@ -29,7 +29,7 @@ class KeyFilePlugin:
         :raises ConfigError: a file cannot be read, or is empty.
         """
         if "path" not in options or not options.keys() <= {*_OPTIONS}:
-            raise ConfigError("the key source 'file' has these options: path, previous_path")
+            raise ConfigError("the key source 'file' needs path and also accepts previous_path")
         current, previous = (_read(options[name]) if name in options else "" for name in _OPTIONS)
         return current, previous
 

@@ -143,9 +143,9 @@ class S3ArchivePlugin:
         except ClientError as error:
             if error.response["ResponseMetadata"]["HTTPStatusCode"] < 500:
                 raise ConfigError(f"the archive s3 is not usable: {error}") from None
-            self._log.warn("The archive does not work at present: {error}", error=error)
+            self._log.warn("The archive is currently unavailable: {error}", error=error)
         except BotoCoreError as error:
-            self._log.warn("The archive does not work at present: {error}", error=error)
+            self._log.warn("The archive is currently unavailable: {error}", error=error)
         return archive
 
 
@@ -155,7 +155,7 @@ def _check(options: Mapping[str, Any]) -> None:
     wrong = [name for name, value in options.items() if not isinstance(value, str)]
     if unknown or missing or wrong:
         known = ", ".join(_OPTIONS)
-        raise ConfigError(f"the archive s3 needs a bucket, and its options are texts: {known}")
+        raise ConfigError(f"the archive s3 needs a bucket and accepts only these strings: {known}")
     if bool(options.get("access_key")) != bool(options.get("secret_key")):
         raise ConfigError("the archive s3 needs both access_key and secret_key, or none of them")
 

@@ -76,7 +76,7 @@ def _read_value(text: str, field: _Field) -> int:
 
 def _read_number(text: str) -> int:
     if not _NUMBER.fullmatch(text):
-        raise ValueError(f"this is no number: {text!r}")
+        raise ValueError(f"not a number: {text!r}")
     return int(text)
 
 

@@ -109,7 +109,7 @@ class Stream:
         except ApiError as error:
             if self.context.may_log():
                 self._log.warn(
-                    "Stream {stream}: no marker for {subject}: {error}",
+                    "Stream {stream}: cannot store the delete marker for {subject}: {error}",
                     stream=self.name,
                     subject=subject.decode(errors="replace"),
                     error=error.text,

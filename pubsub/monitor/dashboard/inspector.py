@@ -48,7 +48,7 @@ def read_subject(text: str) -> str:
     :raises BadMonitorQuery: it is empty or has spaces.
     """
     if not text or _INVALID.search(text):
-        raise BadMonitorQuery("a subject is one word")
+        raise BadMonitorQuery("a subject must not be empty or contain spaces or control characters")
     return text
 
 

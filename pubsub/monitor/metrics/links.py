@@ -63,7 +63,7 @@ def _rtt(name: str) -> Metric:
 
 
 def _pending(name: str) -> Metric:
-    return Metric(name, "Bytes that wait to be sent.", lambda link: link.counters.pending_bytes)
+    return Metric(name, "Bytes waiting to be sent.", lambda link: link.counters.pending_bytes)
 
 
 def _routes(scrape: Scrape) -> Rows:

@@ -127,7 +127,7 @@ PAUSES = MetricGroup(
     (
         Metric(
             "pubsub_event_loop_lag_seconds",
-            "By how much timers were late: how long a client may have waited.",
+            "How late timers ran: how long a client may have waited.",
             lambda pauses: pauses.lag,
             HISTOGRAM,
         ),

@@ -81,8 +81,8 @@ JETSTREAM = MetricGroup(
         _server("total_consumers", "Consumers.", "consumers"),
         _server("total_messages", "Messages of all streams.", "messages"),
         _server("total_message_bytes", "Bytes of all streams.", "bytes"),
-        _server("max_memory", "Most bytes that streams may have in memory.", "memory"),
-        _server("max_storage", "Most bytes that streams may have on disk.", "file"),
+        _server("max_memory", "Memory limit for streams in bytes.", "memory"),
+        _server("max_storage", "Disk limit for streams in bytes.", "file"),
     ),
     _jetstream,
 )
@@ -136,12 +136,12 @@ JETSTREAM_ACCOUNTS = MetricGroup(
         ),
         Metric(
             "jetstream_account_max_memory",
-            "Most bytes that the streams may have in memory; -1 for no limit.",
+            "Memory limit for the streams in bytes; -1 for no limit.",
             lambda account: account.limits.max_memory,
         ),
         Metric(
             "jetstream_account_max_storage",
-            "Most bytes that the streams may have on disk; -1 for no limit.",
+            "Disk limit for the streams in bytes; -1 for no limit.",
             lambda account: account.limits.max_storage,
         ),
     ),

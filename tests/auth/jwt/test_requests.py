@@ -226,7 +226,7 @@ def test_excess_requests_are_refused(s):
     for subject in (ANY, DELETE):
         requester.publish(subject.encode(), s.world.account_jwt().encode(), b"_INBOX.x")
     refused = [answer["error"]["description"] for answer in answers]
-    assert set(refused) == {"request refused - too many at a time"}
+    assert set(refused) == {"request refused - too many requests are waiting"}
     # one is being answered, 1024 wait
     assert len(refused) == 1100 + 2 - 1025
     s.server.go()

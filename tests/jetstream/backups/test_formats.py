@@ -52,6 +52,6 @@ def test_archives_of_files_are_read() -> None:
 
 
 def test_another_file_is_refused() -> None:
-    with pytest.raises(InvalidArchive, match="the backup is damaged, or is none"):
+    with pytest.raises(InvalidArchive, match="the data is damaged or is not a backup"):
         _read(frames(b"text " * 200, first=True))
     assert _read(frames(b"text", first=True)) == ([], False)

@@ -92,8 +92,8 @@ def test_sequences_without_messages_stay_free() -> None:
         ((), "the backup is not complete"),
         ((ArchiveEntry(b"S.a", 0, 1),), "expected state.json first"),
         ((ArchiveEntry(b"state.json", payload=b'{"first_seq":9,"last_seq":1}'),), "inconsistent"),
-        ((_STATE, ArchiveEntry(b"S.a", 0, 2)), "message 2 does not belong here"),
-        ((_STATE, ArchiveEntry(b"S.a", 0, 7)), "message 7 does not belong here"),
+        ((_STATE, ArchiveEntry(b"S.a", 0, 2)), "message 2 is out of order or out of range"),
+        ((_STATE, ArchiveEntry(b"S.a", 0, 7)), "message 7 is out of order or out of range"),
         ((ArchiveEntry(b"state.json", payload=b'{"first_seq":-1,"last_seq":1}'),), "inconsistent"),
         (
             (ArchiveEntry(b"state.json", payload=b'{"first_seq":1,"last_seq":%d}' % 2**63),),
@@ -102,15 +102,15 @@ def test_sequences_without_messages_stay_free() -> None:
         # subscribers of the restored stream would take the rest for lines of the server
         ((_STATE, ArchiveEntry(b"S.a 1 0\r\n\r\nPING", 0, 3)), "message 3 has an invalid subject"),
         ((_STATE, ArchiveEntry(b"S.*", 0, 3)), "message 3 has an invalid subject"),
-        ((_STATE, ArchiveEntry(b"consumers/c", payload=b"{}"), END), "no state of a consumer"),
+        ((_STATE, ArchiveEntry(b"consumers/c", payload=b"{}"), END), "invalid consumer state"),
         ((_STATE, _consumer(b"../c"), END), "invalid name of a consumer: '../c'"),
         ((_STATE, _consumer(b""), END), "invalid name of a consumer"),
         ((_STATE, _consumer(), _consumer(), END), "invalid name of a consumer"),
         (
             (_STATE, _consumer(state={"ack_floor": {"consumer_seq": -1, "stream_seq": 0}}), END),
-            "-1 is no sequence",
+            "-1 is not a valid sequence",
         ),
-        ((_STATE, _consumer(state={"redelivered": {"3": 2**70}}), END), "is no sequence"),
+        ((_STATE, _consumer(state={"redelivered": {"3": 2**70}}), END), "is not a valid sequence"),
         (
             (_STATE, _consumer(state={"pending": {"3": {"Sequence": -1, "Timestamp": 0}}}), END),
             "message 3, delivery -1",

@@ -75,8 +75,8 @@ def test_an_archive_without_its_end_is_not_complete() -> None:
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"x" * 512, "damaged, or is none"),
-        (make_tar({"a": b""}, tarfile.SYMTYPE), "something else than files"),
+        (b"x" * 512, "damaged or is not a backup"),
+        (make_tar({"a": b""}, tarfile.SYMTYPE), "an entry that is not a regular file"),
     ],
 )
 def test_other_data_is_refused(data: bytes, reason: str) -> None:

@@ -94,7 +94,7 @@ def test_damage_in_a_compressed_file_keeps_what_is_before_it() -> None:
 
 def test_compressed_files_have_a_maximum_size() -> None:
     huge = b"cmp\x01" + number(2**40) + b"\xff\x06\x00\x00S2sTwO"
-    with pytest.raises(InvalidArchive, match="too many for one file"):
+    with pytest.raises(InvalidArchive, match="a message file is too large"):
         decompress(huge)
     # more data than its size says
     data = bytes(100_000)

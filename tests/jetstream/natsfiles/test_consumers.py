@@ -57,5 +57,5 @@ def test_other_data_is_refused(data: bytes, headed: bool) -> None:
 
 
 def test_a_newer_version_is_refused() -> None:
-    with pytest.raises(InvalidArchive, match="of another version"):
+    with pytest.raises(InvalidArchive, match="unsupported version"):
         consumer_state(b"\x16\x03" + bytes(8))

@@ -73,7 +73,7 @@ def test_changed_files_are_refused(stream: Path, tmp_path: Path) -> None:
     (found,) = find_streams(tmp_path / "jetstream")
     with (stream / "msgs/10.blk").open("ab") as file:
         file.write(make_block([_message(11)], block=10))
-    with pytest.raises(InvalidArchive, match="has changed meanwhile: stop nats-server first"):
+    with pytest.raises(InvalidArchive, match="changed while being read: stop nats-server first"):
         _read(found)
 
 

@@ -32,5 +32,5 @@ def test_counts_and_sizes_are_within_the_data() -> None:
     assert numbers.take(4) == b"abcd"
     with pytest.raises(InvalidArchive, match="cut off"):
         numbers.take(1)
-    with pytest.raises(InvalidArchive, match="2 items are more than there are"):
+    with pytest.raises(InvalidArchive, match="2 items do not fit in the remaining data"):
         Numbers(b"\x02abc").count(2)

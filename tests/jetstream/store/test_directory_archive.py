@@ -36,7 +36,7 @@ def test_incomplete_copy_of_a_crash_is_replaced(tmp_path: Path) -> None:
 @pytest.mark.parametrize("options", [{}, {"path": 5}, {"path": "/", "size": 1}])
 def test_wrong_options_are_refused(options: dict[str, object]) -> None:
     verifyObject(ISegmentArchivePlugin, DirectoryArchivePlugin())
-    with pytest.raises(ConfigError, match="has one option: path"):
+    with pytest.raises(ConfigError, match="needs the option path"):
         DirectoryArchivePlugin().open(options)
 
 

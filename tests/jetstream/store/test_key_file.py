@@ -33,5 +33,5 @@ def test_missing_and_empty_files_are_refused(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("options", [{}, {"path": "x", "key": "y"}])
 def test_wrong_options_are_refused(options: dict[str, object]) -> None:
-    with pytest.raises(ConfigError, match="has these options"):
+    with pytest.raises(ConfigError, match="needs path and also accepts"):
         KeyFilePlugin().keys(options)

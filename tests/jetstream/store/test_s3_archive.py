@@ -67,7 +67,7 @@ def test_archive_can_be_opened_while_the_service_does_not_answer(
 )
 def test_wrong_options_are_refused(options: dict[str, object]) -> None:
     verifyObject(ISegmentArchivePlugin, S3ArchivePlugin())
-    with pytest.raises(ConfigError, match="needs a bucket, and its options are texts"):
+    with pytest.raises(ConfigError, match="needs a bucket and accepts only these strings"):
         S3ArchivePlugin().open(options)
 
 

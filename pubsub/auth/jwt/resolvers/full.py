@@ -99,7 +99,7 @@ class DirectoryResolver:
 
     def log_failure(self, failure: Failure) -> None:
         """Log the failure of work in the background."""
-        self._log.failure("The directory {path} failed", failure, path=str(self.directory.path))
+        self._log.failure("Error in JWT directory {path}", failure, path=str(self.directory.path))
 
     def _reload(self, token: str, account: str) -> None:
         assert self._requests is not None

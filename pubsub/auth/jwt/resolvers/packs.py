@@ -177,7 +177,7 @@ class PackExchange:
     def _delete(self, account: str, request: str) -> bool:
         """Delete an account that another server has deleted; return whether it existed."""
         if account not in self._deleted_by(request):
-            raise CredentialsError("the request to delete an account is for others")
+            raise CredentialsError("the delete request does not list this account")
         if self._directory.deletion is Deletion.REFUSED:
             return False
         try:

@@ -67,7 +67,7 @@ class UrlResolver:
         except ValueError:
             right = False
         if not right:
-            raise InvalidOption("resolver: the URL is not one of http or https")
+            raise InvalidOption("resolver: the URL must be a valid http or https URL")
         if parts.username is not None:
             pair = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
             encoded = base64.b64encode(pair.encode("utf-8")).decode("ascii")

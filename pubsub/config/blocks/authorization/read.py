@@ -42,9 +42,9 @@ def finish_authorization(token: Token, settings: Settings) -> None:
             raise invalid("Can not have a token and a users array", token)
     plugin = settings.get("authorization.plugin")
     if settings.get("authorization.options") and not plugin:
-        raise invalid("authorization.options are for a plugin; name it with plugin", token)
+        raise invalid("authorization.options requires authorization.plugin", token)
     if plugin and settings.get("authorization.plugins"):
-        raise invalid("Cannot have a plugin and plugins; add it to the list", token)
+        raise invalid("Cannot have both plugin and plugins; add the plugin to the list", token)
 
 
 def _users(row: Option, token: Token, settings: Settings, warn: Warn) -> None:

@@ -18,10 +18,15 @@ def _part(path: str, kind: K, description: str, *aliases: str, **keywords: Any) 
 
 
 def permissions_rows(
-    path: str, *aliases: str, unsupported: str = "", attribute: str | None = None
+    path: str,
+    *aliases: str,
+    description: str = "What a user may publish and subscribe to",
+    unsupported: str = "",
+    attribute: str | None = None,
 ) -> tuple[Option, ...]:
     """The rows of a permissions block at ``path``.
 
+    :param description: describes the block itself.
     :param attribute: see :class:`~pubsub.config.row.Option`.
     """
 
@@ -29,16 +34,15 @@ def permissions_rows(
         return _part(f"{path}.{name}", kind, description, *aliases, unsupported=unsupported)
 
     return (
-        _part(path, K.BLOCK, "What a user may publish and subscribe to", *aliases,
-              attribute=attribute, unsupported=unsupported),
+        _part(path, K.BLOCK, description, *aliases, attribute=attribute, unsupported=unsupported),
         row("publish", K.ANY, "Subjects, or allow and deny lists", "pub", "import"),
         row("publish.allow", K.STRINGS, "Allowed subjects; an empty list allows all"),
         row("publish.deny", K.STRINGS, "Denied subjects"),
         row("subscribe", K.ANY, "Subjects and queue groups, or allow and deny lists",
             "sub", "export"),
         row("subscribe.allow", K.STRINGS,
-            'Only these: "subject" or "subject queue"; an empty list allows all'),
-        row("subscribe.deny", K.STRINGS, 'Not these: "subject" or "subject queue"'),
+            'Allowed subscriptions, as "subject" or "subject queue"; an empty list allows all'),
+        row("subscribe.deny", K.STRINGS, 'Denied subscriptions, as "subject" or "subject queue"'),
         row("allow_responses", K.ANY,
             "Allow answers to the reply subjects of received messages: true, or a block",
             "publish_allow_responses"),
@@ -46,7 +50,8 @@ def permissions_rows(
             "Maximum number of answers to each request, 1 by default; negative for no limit",
             "max_msgs", "max_messages", "max_responses"),
         row("allow_responses.expires", K.STRICT_DURATION,
-            'Time to answer: "2m" by default, negative for ever', "expiration", "ttl"),
+            'Time limit for answers, "2m" by default; negative for no limit',
+            "expiration", "ttl"),
     )  # fmt: skip
 
 
@@ -141,6 +146,7 @@ _AUTHORIZATION = (
         "authorization.default_permissions",
         "default_permission",
         "permissions",
+        description="Permissions of users that have none of their own",
         attribute="default_permissions",
     ),
     Option(
@@ -167,12 +173,12 @@ _CALLOUT = (
           reloadable=False),
     _part("authorization.auth_callout.account", K.STRING, "Account of the service", "acc",
           default="$G", reloadable=False),
-    _part("authorization.auth_callout.auth_users", K.LIST,
+    _part("authorization.auth_callout.auth_users", K.STRING_LIST,
           "Names or keys of users that the service does not authenticate, such as its own", "users",
           reloadable=False),
     _part("authorization.auth_callout.xkey", K.STRING,
           "Public curve key of the service, to encrypt requests", "key", reloadable=False),
-    _part("authorization.auth_callout.allowed_accounts", K.LIST,
+    _part("authorization.auth_callout.allowed_accounts", K.STRING_LIST,
           "Accounts that the service authenticates; all by default", since="2.12",
           reloadable=False),
 )  # fmt: skip

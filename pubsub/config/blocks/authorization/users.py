@@ -91,7 +91,7 @@ def _connection_types(token: Token) -> frozenset[ConnectionType]:
             names.append(element.value.upper())
         else:
             problems.add(
-                invalid("error parsing allowed connection types: a name is a string", element)
+                invalid("error parsing allowed connection types: each must be a string", element)
             )
     unknown = [f'"{name}"' for name in names if name not in ConnectionType.__members__]
     if unknown:

@@ -74,7 +74,7 @@ def _permissions(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
         raise invalid("Cluster permissions do not support dynamic responses", token)
     subjects = (*(permissions.subscribe_allow or ()), *permissions.subscribe_deny)
     if any(" " in subject for subject in subjects):
-        raise invalid("Cluster permissions are about subjects, not about queue groups", token)
+        raise invalid("Cluster permissions do not support queue groups", token)
     fields["permissions"] = permissions
 
 

@@ -31,7 +31,7 @@ ROWS = (
     _row("authorization.token", K.STRING, "Not supported for routes", secret=True),
     _row("authorization.users", K.LIST, "Not supported for routes"),
     _row("authorization.permissions", K.ANY, "Deprecated: use permissions of cluster"),
-    *tls_rows("cluster.tls"),
+    *tls_rows("cluster.tls", "TLS for routes, inbound and outbound"),
     _row("name", K.STRING, "Name of the cluster", reloadable=True,
          flag=Flag(("cluster_name",), "<string>", "Cluster",
                    "Cluster Name, if not set one will be dynamically generated")),
@@ -53,17 +53,19 @@ ROWS = (
          since="2.12", reloadable=True),
     *(
         row.with_changes(reloadable=True)
-        for row in permissions_rows("cluster.permissions")
+        for row in permissions_rows(
+            "cluster.permissions", description="Subjects that routes may import and export"
+        )
     ),
-    _row("pool_size", K.INTEGER, "Connections to each server; -1 for one without a pool",
+    _row("pool_size", K.INTEGER, "Connections to each server; -1 for a single one, no pool",
          default=3, since="2.10", reloadable=True),
     _row("accounts", K.STRINGS, "Accounts with a separate connection", since="2.10",
          reloadable=True),
     _row("compression", K.ANY, "Compression: a mode, or a block", since="2.10", reloadable=True),
     _row("compression.mode", K.STRING,
          "off, accept, s2_auto, s2_fast, s2_better or s2_best", reloadable=True),
-    _row("compression.rtt_thresholds", K.LIST,
-         "For s2_auto: the longest round trip of each level", "thresholds", "rtts", "rtt",
+    _row("compression.rtt_thresholds", K.DURATION_LIST,
+         "For s2_auto: maximum round-trip time for each level", "thresholds", "rtts", "rtt",
          reloadable=True),
     _row("ping_interval", K.DURATION, "Time between PINGs, at most 30 seconds", unit="seconds",
          reloadable=True),

@@ -41,8 +41,8 @@ ROWS = (
     Option(
         "max_connect_line",
         K.SIZE,
-        "Maximum length of CONNECT; by default 64 KiB with operators or auth callout, otherwise "
-        "max_control_line",
+        "Maximum length of CONNECT; by default 64 KiB with operators, auth callout or "
+        "post-quantum keys, otherwise max_control_line",
         unit="bytes",
         minimum=0,
         maximum=_INT32,
@@ -52,7 +52,7 @@ ROWS = (
     Option(
         "max_pending",
         K.SIZE,
-        "Output that may wait for a client; above that it is closed as a slow consumer",
+        "Maximum unsent data per client; a client with more is closed as a slow consumer",
         unit="bytes",
         minimum=0,
         zero_is_default=True,

@@ -12,7 +12,7 @@ ROWS = (
     Option(
         "listen",
         K.ADDRESS,
-        "Address for clients; also a list, and Twisted endpoints such as unix:/run/pubsub.sock",
+        "Address for clients, a Twisted endpoint such as unix:/run/pubsub.sock, or a list of these",
         go_name="Listen",
     ),
     Option(
@@ -88,7 +88,7 @@ ROWS = (
     Option(
         "parts",
         K.LIST,
-        "Server parts of other packages, names or blocks { plugin, options }, in this order",
+        "Server parts from other packages, in this order: names or blocks { plugin, options }",
         since="pubsub 0.2",
         go_name="Parts",
     ),
@@ -103,7 +103,7 @@ ROWS = (
     Option(
         "parts.options",
         K.ANY,
-        "Handed to that plugin",
+        "Options of the plugin",
         since="pubsub 0.2",
         attribute=None,
         secret=True,

@@ -127,7 +127,7 @@ ROWS = (
     Option(
         "log_stalls",
         K.DURATION,
-        "Log which function has delayed all clients for this time, or longer; 0 for none",
+        "Log any function that delays all clients for at least this time; 0 to disable",
         unit="seconds",
         since="pubsub 0.2",
         reloadable=True,

@@ -69,7 +69,7 @@ ROWS = (
     Option(
         "lame_duck_grace_period",
         K.STRICT_DURATION,
-        "Waiting time before lame duck mode closes the first client",
+        "Delay before lame duck mode closes the first client",
         unit="seconds",
         minimum=0,
         zero_is_default=True,
@@ -116,18 +116,18 @@ ROWS = (
     Option(
         "feature_flags.js_raft_delete_range",
         K.BOOL,
-        "Without effect: it concerns only replicas of streams",
+        "No effect: it applies only to replicated streams",
         default=True,
         attribute=None,
     ),
     Option(
         "feature_flags.js_snapshot_sources",
         K.BOOL,
-        "Without effect: it concerns only replicas of streams",
+        "No effect: it applies only to replicated streams",
         default=False,
         attribute=None,
     ),
-    Option("feature_flags.*", K.BOOL, "Any other flag: the log names it", attribute=None),
+    Option("feature_flags.*", K.BOOL, "Unknown flags are logged and ignored", attribute=None),
     Option(
         "prof_port",
         K.PORT,

@@ -26,7 +26,7 @@ def validate_gateway(options: Options, places: Places) -> None:
     if options.leafnodes.port and options.no_system_account:
         raise places.error(LINKS_NEED_SYSTEM_ACCOUNT, "no_system_account")
     if not gateway.name:
-        raise places.error("gateway has no name: add that of this cluster, name: NAME", "gateway")
+        raise places.error("gateway has no name: set name to this cluster's name", "gateway")
     if " " in gateway.name:
         raise places.error("gateway name cannot contain spaces", "gateway.name")
     if cluster_name_fault(gateway.name):

@@ -33,7 +33,7 @@ _REMOTES = (
     _row("gateways.name", K.STRING, "Name of a cluster"),
     _row("gateways.url", K.STRING, "URL of one of its servers: nats://user:password@host:7222"),
     _row("gateways.urls", K.STRINGS, "URLs of several of its servers"),
-    *tls_rows("gateway.gateways.tls"),
+    *tls_rows("gateway.gateways.tls", "TLS for connecting to this cluster, instead of gateway.tls"),
 )  # fmt: skip
 
 ROWS = (
@@ -44,7 +44,7 @@ ROWS = (
     _row("host", K.STRING, "Host to listen on", "net"),
     _row("port", K.PORT, "Port to listen on; usually 7222"),
     *_AUTHORIZATION,
-    *tls_rows("gateway.tls"),
+    *tls_rows("gateway.tls", "TLS for gateway connections, inbound and outbound"),
     _row("advertise", K.STRING, "host:port to advertise to other clusters"),
     _row("connect_retries", K.INTEGER,
          "Number of further attempts to connect to a cluster that other servers announced",

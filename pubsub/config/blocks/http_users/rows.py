@@ -26,13 +26,13 @@ ROWS = (
     Option(
         "http_users",
         K.LIST,
-        "Users of the monitoring port, and of prof_port; everybody without this list",
+        "Users of the monitoring port and prof_port; without this list, anyone has access",
         since=_SINCE,
         reloadable=True,
     ),
     _row("user", K.STRING, "User for basic authentication", "username"),
-    _row("password", K.STRING, "Password, also as a bcrypt or argon2 string", "pass", secret=True),
-    _row("token", K.STRING, "Bearer token, also as a bcrypt or argon2 string", secret=True),
+    _row("password", K.STRING, "Password, may be a bcrypt or argon2 hash", "pass", secret=True),
+    _row("token", K.STRING, "Bearer token, may be a bcrypt or argon2 hash", secret=True),
     _row("certificate", K.STRING, "Subject, e-mail address, DNS name or URI in a certificate"),
-    _row("read_only", K.BOOL, "The user may not close connections nor stop the server"),
+    _row("read_only", K.BOOL, "The user may not close connections or stop the server"),
 )

@@ -22,8 +22,9 @@ def _remote(name: str, kind: K, description: str, *aliases: str, **keywords: Any
     return _row(f"remotes.{name}", kind, description, *aliases, **keywords)
 
 
-def _tls(path: str) -> tuple[Option, ...]:
-    return tuple(row.with_changes(reloadable=not row.unsupported) for row in tls_rows(path))
+def _tls(path: str, description: str) -> tuple[Option, ...]:
+    rows = tls_rows(path, description)
+    return tuple(row.with_changes(reloadable=not row.unsupported) for row in rows)
 
 
 _AUTHORIZATION = (
@@ -48,10 +49,10 @@ _REMOTES = (
     _row("remotes", K.LIST, "Servers to connect to as a leaf node"),
     _remote("urls", K.STRINGS, "URLs of the hub: nats-leaf://user:password@host:7422", "url"),
     _remote("no_randomize", K.BOOL, "Try the URLs in the given order", "dont_randomize"),
-    _remote("account", K.STRING, "Account at this server", "local"),
+    _remote("account", K.STRING, "Local account of the connection", "local"),
     _remote("credentials", K.STRING, "Credentials file", "creds"),
     _remote("nkey", K.STRING, "Seed of an nkey", "seed", secret=True),
-    *_tls("leafnodes.remotes.tls"),
+    *_tls("leafnodes.remotes.tls", "TLS for connecting to this remote"),
     _remote("hub", K.BOOL, "This server is the hub"),
     _remote("deny_imports", K.STRINGS, "Subjects that are not received from the hub",
             "deny_import"),
@@ -89,7 +90,7 @@ ROWS = (
     _row("host", K.STRING, "Host to listen on", "net", reloadable=False),
     _row("port", K.PORT, "Port to listen on; usually 7422", reloadable=False),
     *_AUTHORIZATION,
-    *_tls("leafnodes.tls"),
+    *_tls("leafnodes.tls", "TLS for leaf nodes that connect to this server"),
     _row("reconnect", K.DURATION, "Time between two attempts to connect", "reconnect_delay",
          "reconnect_interval", default=1.0, unit="seconds"),
     _row("dial_timeout", K.DURATION, "Time limit for connecting", default=1.0, unit="seconds"),
@@ -101,8 +102,8 @@ ROWS = (
     _row("compression", K.ANY, "Compression: a mode, or a block", since="2.10"),
     _row("compression.mode", K.STRING,
          "off, accept, s2_auto, s2_fast, s2_better or s2_best"),
-    _row("compression.rtt_thresholds", K.LIST,
-         "For s2_auto: the longest round trip of each level", "thresholds", "rtts", "rtt"),
+    _row("compression.rtt_thresholds", K.DURATION_LIST,
+         "For s2_auto: maximum round-trip time for each level", "thresholds", "rtts", "rtt"),
     _row("isolate_leafnode_interest", K.BOOL,
          "Hide the subscriptions of leaf nodes from other leaf nodes", "isolate", default=False,
          reloadable=False),

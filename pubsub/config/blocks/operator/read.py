@@ -41,7 +41,7 @@ def _operator(row: Option, token: Token, settings: Settings, warn: Warn) -> None
     elements = value if isinstance(value, list) else [token]
     for element in elements:
         if not isinstance(element.value, str):
-            raise invalid("error parsing operators: a JWT or a file is a string", element)
+            raise invalid("error parsing operators: each JWT or path must be a string", element)
     settings["operator.tokens"] = elements
 
 

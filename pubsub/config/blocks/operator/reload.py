@@ -60,7 +60,7 @@ def check_operators(old: Options, new: Options) -> None:
     except CredentialsError as error:  # an embedding program can pass anything
         raise _refused(str(error)) from None
     if before.keys() != after.keys() or len(old.operator) != len(new.operator):
-        raise _refused("other operators require a restart of the server")
+        raise _refused("adding or removing an operator requires a restart")
     for subject, operator in after.items():
         if operator.system_account != before[subject].system_account:
             raise _refused(f"system_account changed for operator {subject}")

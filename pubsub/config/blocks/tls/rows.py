@@ -61,7 +61,7 @@ _TLS_BLOCK = (
     _tls(
         "handshake_first",
         K.ANY,
-        'Handshake before INFO: true, false, "auto" or the time after which INFO goes first',
+        'Handshake before INFO: true, false, "auto", or how long to wait for it before INFO',
         aliases=("first", "immediate"),
         since="2.10",
     ),
@@ -123,7 +123,7 @@ _TLS_BLOCK = (
     *(
         _tls(f"ocsp_peer.{name}", kind, description, default=default, attribute=None, **more)
         for name, kind, description, default, more in (
-            ("verify", K.BOOL, "Turn it on", False, {}),
+            ("verify", K.BOOL, "Enable the OCSP check", False, {}),
             ("ca_timeout", K.SECONDS, "Time limit for a responder", 2, _SECONDS),
             (
                 "allowed_clockskew",
@@ -163,14 +163,16 @@ _TLS_BLOCK = (
 )
 
 
-def tls_rows(path: str, feature: str = "") -> tuple[Option, ...]:
+def tls_rows(path: str, description: str, feature: str = "") -> tuple[Option, ...]:
     """The rows of the tls block at ``path``, for any listener but the clients'.
 
+    :param description: describes the block itself.
     :param feature: the feature that the block belongs to, if that is not built yet.
     """
     return tuple(
         row.with_changes(
             path=path + row.path.removeprefix("tls"),
+            description=description if row.path == "tls" else row.description,
             unsupported=feature or row.unsupported,
             attribute=None,
             reloadable=not feature,
@@ -195,16 +197,17 @@ ROWS = (
            choices=("auto", "always", "must", "never")),
     Option("ocsp.urls", K.STRINGS, "Responders to use instead of those in the certificate",
            aliases=("url",), attribute=None),
-    Option("ocsp.allowed_clockskew", K.SECONDS, "Time that the clock of a responder may be ahead",
+    Option("ocsp.allowed_clockskew", K.SECONDS, "How far a responder's clock may be ahead",
            since="2.15", default=30, unit="seconds", attribute=None),
     Option("ocsp_cache", K.ANY, "Cache of OCSP responses for ocsp_peer: true, false or a block",
            since="2.10", default=True, reloadable=True),
-    Option("ocsp_cache.type", K.CHOICE, "Cache in memory and a file, or none", default="local",
+    Option("ocsp_cache.type", K.CHOICE, "Cache in memory and in a file, or not at all",
+           default="local",
            choices=("none", "local"), attribute=None),
-    Option("ocsp_cache.local_store", K.STRING, "Directory of the file", default="_rc_",
+    Option("ocsp_cache.local_store", K.STRING, "Directory of the cache file", default="_rc_",
            attribute=None),
     Option("ocsp_cache.preserve_revoked", K.BOOL, "Keep revocations permanently", default=False,
            attribute=None),
-    Option("ocsp_cache.save_interval", K.SECONDS, "Time between two writes of the file",
+    Option("ocsp_cache.save_interval", K.SECONDS, "Time between writes of the cache file",
            default=300, unit="seconds", attribute=None),
 )  # fmt: skip

@@ -154,7 +154,7 @@ class FramedDisk(Disk):
         start = self.inner.read(descriptor, LARGEST, 0)
         if is_reference(start):
             if self.archive is None:
-                raise OSError(None, f"{path} is in an archive, and none is configured")
+                raise OSError(None, f"{path} is archived, but no archive is configured")
             found.archived = parse_reference(self.inner, descriptor, path, found.framing)
             if not self._use_index(found, found.archived.frame_index):
                 raise OSError(None, f"{path} should refer to an archive, but is damaged")

@@ -86,7 +86,7 @@ def load_secret(disk: Disk, directory: str, keys: EncryptionKeys, *, create: boo
                     _log.info("The keys in {path} were encrypted again", path=path)
                 return found
     if not any(copy.startswith(_MAGIC) for copy in copies):
-        raise StoreFailed(f"{path} is damaged, or of a newer version of this server")
+        raise StoreFailed(f"{path} is damaged, or was written by a newer version of pubsub")
     tried = "neither encryption_key nor prev_encryption_key" if keys.previous else "encryption_key"
     raise StoreFailed(f"{tried} {'is' if keys.previous else 'is not'} the key of the streams there")
 

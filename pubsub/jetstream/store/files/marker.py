@@ -45,7 +45,9 @@ class Marker:
         found = disk.read(self._file, _SIZE, 0)
         if found and not found.startswith(_FORMATS):
             self.release()
-            raise StoreFailed(f"{path} is of a newer version of this server, or not its file")
+            raise StoreFailed(
+                f"{path} was written by a newer version of pubsub or by another program"
+            )
         lines = found.splitlines(keepends=True)
         self.crashed = _OPEN in lines
         self.framed = _FORMATS[1] in lines

@@ -84,7 +84,7 @@ def _remove_stream(disk: Disk, directory: str, stream_id: bytes, trash: str) -> 
         finally:
             disk.close(descriptor)
         if header is not None and header.stream_id != stream_id:
-            raise StoreFailed(f"{directory} has another stream now; it is not removed")
+            raise StoreFailed(f"{directory} was not removed: it now holds another stream")
     path = f"{trash}/{stream_id.hex()}"
     disk.rename(directory, path)
     disk.sync_directory(trash)
@@ -275,7 +275,7 @@ class FileStore:
         path = f"{self._lost}/{os.path.basename(directory)}"
         self._disk.rename(directory, path)
         self._log.error(
-            "{directory} is no longer a stream; it is in {path} now", directory=directory, path=path
+            "{directory} is not a valid stream; moved it to {path}", directory=directory, path=path
         )
 
     def create(

@@ -97,7 +97,7 @@ def check_shards(connection: Connection[Any], shards: int) -> None:
             if shards > 1:
                 _create(connection, shards)
     if existing != shards:
-        raise StoreFailed(f"the streams in the database have shards: {existing}, not {shards}")
+        raise StoreFailed(f"the database was created with shards: {existing}, not {shards}")
 
 
 def _create(connection: Connection[Any], shards: int) -> None:

@@ -347,8 +347,8 @@ class PostgresqlStreams:
     def _has_shown(self, wish: str, began: float) -> None:
         self._writer.contact = max(began, self._writer.contact)
         if wish:
-            self._report(f"{wish} has fewer shards, and will have this one")
-            self._lose(f"{wish} will have them")
+            self._report(f"{wish} has fewer shards and will take over this one")
+            self._lose(f"{wish} is taking them over")
 
     def _not_shown(self, failure: Failure) -> None:
         if failure.check(tables.Superseded):
@@ -439,7 +439,7 @@ class PostgresqlBackend:
         :raises ConfigError: one is invalid.
         """
         if not isinstance(options.get("url"), str) or not options.keys() <= _OPTIONS:
-            text = "jetstream: backend_options has url, and optionally takeover and shards"
+            text = "jetstream: backend_options requires url and also accepts takeover and shards"
             raise ConfigError(text)
         shards = options.get("shards", 1)
         if type(shards) is not int or not 0 < shards <= _MOST_SHARDS:

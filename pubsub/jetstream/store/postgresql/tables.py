@@ -154,7 +154,7 @@ def read_writer(connection: Connection[Any]) -> WriterRow:
     """
     ((written, *row),) = connection.execute(_WRITER).fetchall()
     if written != _FORMAT:
-        raise StoreFailed("the tables are of a newer version of this server")
+        raise StoreFailed("the tables were written by a newer version of pubsub")
     return WriterRow(*row)
 
 

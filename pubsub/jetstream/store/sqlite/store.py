@@ -62,7 +62,9 @@ def _open(path: str, full_sync: bool) -> sqlite3.Connection:
         ((version,),) = database.execute("PRAGMA user_version")
         new = not database.execute("SELECT 1 FROM sqlite_master").fetchall()
         if not new and (application, version) != (_APPLICATION, _VERSION):
-            raise StoreFailed(f"{path} is of a newer version of this server, or not its database")
+            raise StoreFailed(
+                f"{path} was written by a newer version of pubsub or by another program"
+            )
         if new:
             database.execute("PRAGMA auto_vacuum = INCREMENTAL")
         database.execute("PRAGMA journal_mode = WAL").fetchall()

@@ -134,7 +134,7 @@ def test_all_errors_in_users_are_reported_together() -> None:
         "Nkey users do not take usernames or passwords",
         "User entry requires a user",
         'invalid connection types ["X" "Y"]',
-        "error parsing allowed connection types: a name is a string",
+        "error parsing allowed connection types: each must be a string",
         'subject "e e" is not a valid subject',
         'subject "f f" is not a valid subject',
         'unknown field "nonsense"',

@@ -95,7 +95,7 @@ def test_certificates_of_other_servers_may_be_limited_to_known_urls(
         ("compression: zip", "unsupported compression mode"),
         ("advertise: 'a:b:c'", "write host or host:port"),
         ("permissions { import: a, allow_responses: true }", "do not support dynamic responses"),
-        ("permissions { export: 'a queue' }", "are about subjects, not about queue groups"),
+        ("permissions { export: 'a queue' }", "do not support queue groups"),
         ("write_timeout: never", "write_timeout must be 'default', 'close' or 'retry'"),
         ("nonsense: 1", 'unknown field "nonsense"'),
     ],

@@ -41,7 +41,7 @@ def test_valid_combinations_are_accepted(text: str) -> None:
     [
         (
             "gateway { port: -1 }",
-            "f:1:1: gateway has no name: add that of this cluster, name: NAME",
+            "f:1:1: gateway has no name: set name to this cluster's name",
         ),
         (
             "gateway { name: A }",

@@ -138,7 +138,9 @@ def test_operators_must_be_strings() -> None:
     assert refusal("operator: 5") == (
         "error parsing operators: write a JWT, a file, or a list of these"
     )
-    assert refusal("operator: [ 5 ]") == "error parsing operators: a JWT or a file is a string"
+    assert (
+        refusal("operator: [ 5 ]") == "error parsing operators: each JWT or path must be a string"
+    )
     assert USER not in refusal(f"operator: [ {jwt('user')} ]; resolver: MEM")
 
 

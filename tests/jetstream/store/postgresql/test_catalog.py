@@ -98,7 +98,7 @@ def test_deleted_streams_are_forgotten_after_many_changes() -> None:
 def test_number_of_shards_cannot_change(first: int, second: int) -> None:
     url = database().new_schema()
     connect(url, 0 if first > 1 else -1, first).close()
-    with pytest.raises(StoreFailed, match=f"have shards: {first}, not {second}"):
+    with pytest.raises(StoreFailed, match=f"created with shards: {first}, not {second}"):
         connect(url, 0 if second > 1 else -1, second)
     connect(url, 0 if first > 1 else -1, first).close()
 

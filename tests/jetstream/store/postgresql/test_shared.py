@@ -365,8 +365,8 @@ def test_store_provides_its_interfaces(servers: tuple[Server, Server]) -> None:
 @pytest.mark.parametrize(
     ("options", "error"),
     [
-        ({}, "has url, and optionally takeover"),
-        ({"url": "dbname=x", "other": 1}, "has url, and optionally takeover"),
+        ({}, "requires url and also accepts takeover"),
+        ({"url": "dbname=x", "other": 1}, "requires url and also accepts takeover"),
         ({"url": "dbname=x", "takeover": "soon"}, "error parsing takeover"),
         ({"url": "dbname=x", "takeover": "1s"}, "at least 3s"),
         ({"url": "password 'secret"}, "url is not a valid connection string"),
