@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import sys
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,7 +14,9 @@ from twisted.logger import Logger
 from pubsub.errors import PubSubError
 from pubsub.process.files import check_directory, check_files
 from pubsub.server import PubSubServer
-from pubsub.transport.listen import check_entries
+from pubsub.transport.bound import WILDCARDS
+from pubsub.transport.listen import check_entries, tcp_address
+from pubsub.values.addresses import host_port
 from pubsub.values.places import concerning
 
 if TYPE_CHECKING:
@@ -43,9 +47,11 @@ def make_server(options: Options, reactor: Any, **keywords: Any) -> PubSubServer
         in the file, or at least the block.
     """
     try:
-        return PubSubServer(options, reactor, **keywords)
+        server = PubSubServer(options, reactor, **keywords)
+        server.ocsp.check_issuers()
     except PubSubError as error:
         raise options.places.located(error) from error
+    return server
 
 
 def make_notifier(options: Options, reactor: Any, **keywords: Any) -> SystemdNotifier | None:
@@ -74,6 +80,7 @@ def try_out(options: Options) -> None:
 
     from twisted.internet import reactor
 
+    _check_addresses(options)
     try:
         check_entries(reactor, options.listen)
         check_files(options)
@@ -85,6 +92,52 @@ def try_out(options: Options) -> None:
         if resolver is not None and resolver.dir:
             options = replace(options, resolver=replace(resolver, dir=directory))
         make_server(replace(options, workers=1), reactor).close()
+
+
+def _tcp_listeners(options: Options) -> Iterator[tuple[str, str, int]]:
+    """Yield option, host and port of each TCP listener; the port is 0 if it is not configured."""
+    if not options.dont_listen:
+        yield "port", options.host, options.port
+    for address in filter(None, map(tcp_address, options.listen)):
+        yield "listen", *address
+    yield "http_port", options.http_host or options.host, options.http_port
+    yield "https_port", options.http_host or options.host, options.https_port
+    yield "prof_port", options.host, options.prof_port
+    yield "websocket", options.websocket.host, options.websocket.port
+    yield "cluster", options.cluster.host, options.cluster.port
+    yield "gateway", options.gateway.host, options.gateway.port
+    yield "leafnodes", options.leafnodes.host, options.leafnodes.port
+
+
+def _check_addresses(options: Options) -> None:
+    """Check that no two listeners have the same address. Host names are not resolved.
+
+    :raises pubsub.errors.InvalidOption: two have; the position is that of the second one.
+    """
+    earlier: list[tuple[str, str, int]] = []
+    for option, host, port in _tcp_listeners(options):
+        for other, other_host, other_port in earlier:
+            if port > 0 and port == other_port and _overlap(host, other_host):
+                address = host_port(host or "0.0.0.0", port)
+                raise options.places.error(
+                    f"{option}: {address} is already used by {other}",
+                    *_address_paths(option),
+                    *_address_paths(other),
+                )
+        earlier.append((option, host, port))
+
+
+def _overlap(host: str, other: str) -> bool:
+    """Whether listeners on these hosts cannot have the same port."""
+    wildcards = (host in WILDCARDS, other in WILDCARDS)
+    # other systems allow a listener on one address next to a listener on all
+    return host == other or (any(wildcards) if sys.platform == "linux" else all(wildcards))
+
+
+def _address_paths(option: str) -> tuple[str, ...]:
+    """Return the options that may contain the port of a listener."""
+    short = "listen" if option == "port" else option.removesuffix("_port")
+    return f"{option}.port", f"{option}.listen", option, short
 
 
 def _check_directories(options: Options) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import sys
 from pathlib import Path
 
 import pytest
@@ -15,11 +16,13 @@ from pubsub.config.flags import parse_command_line
 from pubsub.config.options import ClusterOptions, Options, TlsOptions
 from pubsub.configured import make_server, read_again, try_out
 from pubsub.errors import NotConfigured, PubSubError
+from tests.certs import Authority
 from tests.config.minted import ACCOUNT, jwt
 
 PAIR = 'cert_file: "/absent/c.pem", key_file: "/absent/k.pem"'
 LISTENING, OTHER = "name: a, port: -1", 'name: b, url: "nats://b:1"'
 ABSENT = "cannot read cert_file '/absent/c.pem': No such file or directory"
+WEBSOCKET = "websocket { no_tls: true"
 WITH_SYSTEM = f"operator: {jwt('operator', system_account=ACCOUNT)}"
 
 
@@ -45,6 +48,25 @@ class TestTryingOut:
             (
                 'leafnodes { remotes: [ { url: a }, { url: b\n tls { ca_file: "/absent/ca" } } ] }',
                 "f:2:2: leafnodes.remotes[1].tls: cannot read ca_file '/absent/ca': No such file",
+            ),
+            (f"websocket {{ port: -1\n tls {{ {PAIR} }} }}", f"f:2:2: websocket.tls: {ABSENT}"),
+            ("port: 5\nhttp_port: 5", "f:2:1: http_port: 0.0.0.0:5 is already used by port"),
+            ("port: 5\nprof_port: 5", "f:2:1: prof_port: 0.0.0.0:5 is already used by port"),
+            ('listen: "a:5"\nhttp: "a:5"', "f:2:1: http_port: a:5 is already used by port"),
+            ('debug: true\nlisten: [ "a:5", "a:5" ]', "f:2:1: listen: a:5 is already used by "),
+            ("cluster {\n port: 4222 }", "f:2:2: cluster: 0.0.0.0:4222 is already used by port"),
+            (
+                'cluster { listen: "a:5" }\nleafnodes { listen: "a:5" }',
+                "f:2:13: leafnodes: a:5 is already used by cluster",
+            ),
+            (
+                f"{WEBSOCKET}, port: 5 }}\ngateway {{ name: a, port: 5 }}",
+                "f:2:20: gateway: 0.0.0.0:5 is already used by websocket",
+            ),
+            pytest.param(
+                f'port: 5\n{WEBSOCKET}\n listen: "127.0.0.1:5" }}',
+                "f:3:2: websocket: 127.0.0.1:5 is already used by port",
+                marks=pytest.mark.skipif(sys.platform != "linux", reason="others allow this"),
             ),
             ("debug: true\nrouter: nowhere", "f:2:1: there is no router 'nowhere'"),
             ("hooks: [\n nowhere ]", "f:2:2: no hook plugin is called 'nowhere'"),
@@ -108,6 +130,43 @@ class TestTryingOut:
             try_out(configure(text=text, path="f").options)
         assert str(caught.value).startswith(expected)
 
+    @pytest.mark.parametrize(
+        "text",
+        [
+            'listen: "127.0.0.1:5"\nhttp: "127.0.0.2:5"',
+            "port: -1\nhttp_port: -1\ncluster { port: -1 }",
+        ],
+    )
+    def test_listeners_with_different_addresses_are_valid(self, text: str) -> None:
+        try_out(configure(text=text, path="f").options)
+
+    @pytest.mark.parametrize(
+        ("block", "text"),
+        [
+            ("tls", "\n TLS"),
+            ("websocket.tls", "websocket { port: -1\n TLS }"),
+            ("cluster.tls", "cluster { port: -1\n TLS }"),
+            ("gateway.tls", "gateway { name: a, port: -1\n TLS }"),
+        ],
+    )
+    @pytest.mark.parametrize("mode", ["always", "auto"])
+    def test_certificate_for_stapling_needs_its_issuer(
+        self, tmp_path: Path, block: str, text: str, mode: str
+    ) -> None:
+        authority = Authority(tmp_path)
+        issued = authority.issue("a", both=True, must_staple=mode == "auto")
+        pair = f'cert_file: "{issued.cert_file}", key_file: "{issued.key_file}"'
+
+        def options(tls: str, mode: str = mode) -> Options:
+            whole = f"ocsp {{ mode: {mode} }}\n" + text.replace("TLS", f"tls {{ {tls} }}")
+            return configure(text=whole, path="f").options
+
+        with pytest.raises(PubSubError) as caught:
+            try_out(options(pair))
+        assert str(caught.value).startswith(f"f:3:2: {block}: no issuers found: append")
+        try_out(options(f'{pair}, ca_file: "{authority.cert_file}"'))
+        try_out(options(pair, "never"))
+
     def test_options_are_checked_by_the_authenticator_itself(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -132,15 +191,14 @@ class TestTryingOut:
         assert str(caught.value) == f"cluster.tls: {ABSENT}"
 
     def test_try_out_opens_and_writes_nothing(self, tmp_path: Path) -> None:
-        with socket.socket() as taken:
-            taken.bind(("127.0.0.1", 0))
-            taken.listen()
-            port = taken.getsockname()[1]
+        anywhere = ("127.0.0.1", 0)
+        with socket.create_server(anywhere) as taken, socket.create_server(anywhere) as also_taken:
+            port, other = taken.getsockname()[1], also_taken.getsockname()[1]
             try_out(
                 Options(
                     host="127.0.0.1",
                     port=port,
-                    http_port=port,
+                    http_port=other,
                     log_file=str(tmp_path / "log"),
                     pid_file=str(tmp_path / "pid"),
                 )

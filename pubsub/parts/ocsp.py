@@ -17,6 +17,7 @@ from twisted.python.failure import Failure
 
 from pubsub.errors import PubSubError
 from pubsub.parts.part import ServerPart
+from pubsub.values.places import concerning
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from pubsub.ocsp.peers import PeerChecks, Report
     from pubsub.ocsp.staples import Staple, StapledCertificate
     from pubsub.part_interfaces import Reload
+    from pubsub.transport.certificates import LoadedCertificate
     from pubsub.transport.tls import ServerTls
 
 __all__ = ["Ocsp"]
@@ -35,13 +37,15 @@ __all__ = ["Ocsp"]
 _DIRECTORY = "ocsp"
 #: seconds until the next attempt to obtain a response for a new certificate
 _PAUSE = 120.0
+#: the blocks of the listeners for other servers, by the kind of connection
+_LINK_BLOCKS = {"Router": "cluster", "Gateway": "gateway"}
 
 
 class Ocsp(ServerPart):
     """``ocsp``, ``ocsp_cache`` and ``tls { ocsp_peer }``.
 
     :param context: of the server's clients.
-    :param clients: returns the TLS of the listeners for clients.
+    :param clients: returns the TLS of the listeners for clients: TCP and WebSocket.
     :param leafs: returns that of the listener for leaf nodes.
     :param links: returns those of the listeners for other servers, by the kind of connection.
     :param report: publishes events about refused certificates.
@@ -55,7 +59,7 @@ class Ocsp(ServerPart):
         self,
         reactor: Any,
         context: ClientContext,
-        clients: Callable[[], Sequence[ServerTls | None]],
+        clients: Callable[[], tuple[ServerTls | None, ServerTls | None]],
         leafs: Callable[[], ServerTls | None],
         links: Callable[[], Mapping[str, ServerTls | None]],
         report: Report,
@@ -127,17 +131,36 @@ class Ocsp(ServerPart):
 
     # stapling
 
+    def check_issuers(self) -> None:
+        """Check that each certificate that needs a response has its issuer, without a request.
+
+        :raises pubsub.errors.PubSubError: one has not; the error has the path of its block.
+        """
+        tcp, websocket = self._clients()
+        listeners = [(("tls",), tcp), (("websocket", "tls"), websocket)]
+        listeners += [((_LINK_BLOCKS[kind], "tls"), tls) for kind, tls in self._links().items()]
+        for path, tls in listeners:
+            if tls is not None:
+                with concerning(*path):
+                    for loaded in filter(self._needs_response, tls.certificates):
+                        _check_issuer(loaded, tls.options.ca_file)
+
+    def _needs_response(self, loaded: LoadedCertificate) -> bool:
+        from pubsub.transport.certificates import must_staple
+
+        mode = self._context.options.ocsp.mode
+        return mode == "always" or (mode != "never" and must_staple(loaded.certificate))
+
     def _subjects(self, kind: str, tls: ServerTls) -> Iterator[tuple[bytes, StapledCertificate]]:
         """Return the certificates of a listener that need a response, and their fingerprints."""
         from pubsub.transport.certificates import must_staple
 
         options = self._context.options.ocsp
         for loaded in tls.certificates:
-            required = must_staple(loaded.certificate)
-            if options.mode == "never" and required:
+            if options.mode == "never" and must_staple(loaded.certificate):
                 text = "Certificate at {where!r} has MustStaple but OCSP is disabled"
                 self._log.warn(text, where=loaded.cert_file)
-            if options.mode == "never" or not (required or options.mode == "always"):
+            if not self._needs_response(loaded):
                 continue
             # imported here, because few servers need it
             from pubsub.ocsp.responses import fingerprint
@@ -263,6 +286,17 @@ class Ocsp(ServerPart):
         if self._checks is not None:
             self._checks.cache.save()
         self._checks = None
+
+
+def _check_issuer(loaded: LoadedCertificate, ca_file: str) -> None:
+    # imported here, because few servers need it
+    from pubsub.ocsp.responses import OcspError
+    from pubsub.ocsp.staples import find_issuer
+
+    try:
+        find_issuer(loaded, ca_file)
+    except OcspError as error:
+        raise OcspError(f"tls: {error}") from None
 
 
 def _stopped(failure: Failure) -> Failure:
