@@ -1,10 +1,8 @@
 """The entry point of ``pubsub-server`` and ``python -m pubsub``, and the end of the process.
 
 A supervisor or a test suite may stop a server while it is still loading its modules. So this module
-first installs signal handlers, and imports almost nothing before that.
+first installs signal handlers, and loads only :mod:`pubsub.early` before that.
 """
-
-from __future__ import annotations
 
 import os
 import sys

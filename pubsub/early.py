@@ -1,17 +1,21 @@
-"""Signals that arrive while the process still loads its modules."""
+"""Signals that arrive while the process still loads its modules.
 
-from __future__ import annotations
+Until the handlers are installed, SIGINT causes a traceback. So this module imports only modules
+that Python has already loaded at its own start: not even ``__future__`` or ``typing``.
+"""
 
 import os
-import signal
-from typing import TYPE_CHECKING
 
+TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from types import FrameType
+    import signal
+else:
+    # the built-in part of signal, whose other part imports enum, functools and collections
+    import _signal as signal
 
 __all__ = ["EarlySignals"]
 
-_ENDING = ("SIGINT", "SIGTERM")
+_ENDING: dict[int, str] = {signal.SIGINT: "SIGINT", signal.SIGTERM: "SIGTERM"}
 _OTHERS = ("SIGHUP", "SIGUSR1", "SIGUSR2")
 
 
@@ -29,7 +33,7 @@ class EarlySignals:
 
     def install(self) -> None:
         """Install the signal handlers."""
-        for name in (*_ENDING, *_OTHERS):
+        for name in (*_ENDING.values(), *_OTHERS):
             number = getattr(signal, name, None)
             # some systems lack some of them
             if number is not None:
@@ -38,8 +42,7 @@ class EarlySignals:
 
     def ending_signal(self) -> str:
         """Return the name of a received signal that ends the process, or ``""``."""
-        ending = [signal.Signals(number).name for number in self._received]
-        return next((name for name in ending if name in _ENDING), "")
+        return next((_ENDING[number] for number in self._received if number in _ENDING), "")
 
     def pop_signals(self) -> list[int]:
         """Return the numbers of the received signals in order, and clear the record."""
@@ -54,8 +57,7 @@ class EarlySignals:
         for number in self.pop_signals():
             signal.raise_signal(number)
 
-    def _keep(self, number: int, frame: FrameType | None) -> None:
-        ending = {int(getattr(signal, name)) for name in _ENDING}
-        if number in ending and not ending.isdisjoint(self._received):
+    def _keep(self, number: int, frame: object) -> None:
+        if number in _ENDING and self.ending_signal():
             os._exit(128 + number)
         self._received.append(number)

@@ -5,8 +5,11 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
+
+import pubsub
 
 BEGIN = """
 import os, signal
@@ -64,3 +67,23 @@ signal.raise_signal(signal.SIGTERM)
 print(early.ending_signal())
 """
     assert run(program) == (0, "SIGTERM")
+
+
+def test_no_other_module_is_loaded_before_the_handlers_are_installed() -> None:
+    """Until then, SIGINT ends the process with a traceback."""
+    program = """
+import os, sys
+before = set(sys.modules)
+from pubsub.__main__ import EarlySignals, main
+install = EarlySignals.install
+def report(self):
+    install(self)
+    print(*sorted(set(sys.modules) - before), flush=True)
+    os._exit(0)
+EarlySignals.install = report
+main()
+"""
+    # -S: the .pth files of other packages may import anything
+    command = [sys.executable, "-S", "-c", program]
+    output = subprocess.check_output(command, cwd=Path(pubsub.__file__).parents[1], text=True)
+    assert output.split() == ["pubsub", "pubsub.__main__", "pubsub.early"]
