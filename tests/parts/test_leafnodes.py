@@ -10,11 +10,15 @@ import pytest
 import pytest_twisted
 from twisted.internet import reactor
 
+from pubsub._version import NATS_VERSION
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ListenError, ReloadRefused
+from pubsub.monitor.connz import ConnzOptions, connz
+from pubsub.monitor.query import Query
 from pubsub.server import PubSubServer
 from tests.certs import Authority
+from tests.finished import finished
 from tests.patience import until
 
 
@@ -62,6 +66,22 @@ def test_two_servers_connect_and_disconnect() -> Any:
     client = json.loads(events[0].payload)["client"]
     assert (client["kind"], client["name"]) == ("Leafnode", "leaf")
     yield hub.close()
+
+
+@pytest_twisted.inlineCallbacks
+def test_page_of_connections_shows_the_version_of_a_leaf_node() -> Any:
+    """A hub sends no CONNECT, so its version is not shown."""
+    hub = server('leafnodes { listen: "127.0.0.1:-1" }')
+    yield hub.open()
+    spoke = server(f'leafnodes {{ remotes [ {{ url: "127.0.0.1:{hub.leafs.port}" }} ] }}')
+    yield spoke.open()
+    yield until(lambda: hub.leafs.linked() and spoke.leafs.linked())
+    options = ConnzOptions.from_query(Query(b"acc=$G"))
+    (at_hub,), (at_spoke,) = (finished(connz(one, options))["connections"] for one in (hub, spoke))
+    yield spoke.close()
+    yield hub.close()
+    assert (at_hub["kind"], at_hub.get("version")) == ("Leafnode", NATS_VERSION)
+    assert (at_spoke["kind"], at_spoke.get("version")) == ("Leafnode", None)
 
 
 @pytest_twisted.inlineCallbacks

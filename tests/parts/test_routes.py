@@ -96,6 +96,48 @@ def test_members_that_disconnect_while_this_server_stops_are_still_announced() -
     yield one.close()
 
 
+def server_of(text: str) -> PubSubServer:
+    """Create a server on free ports."""
+    text = f'listen: "127.0.0.1:-1"\n{text}'
+    return PubSubServer(configure(text=text, path="f").options, reactor)
+
+
+@pytest_twisted.inlineCallbacks
+def test_gateways_and_leaf_nodes_of_a_stopping_server_still_know_the_other_members() -> Any:
+    """They need these addresses to connect again."""
+    member = """accounts { SYS {} }, system_account: SYS
+        gateway { name: C, listen: "127.0.0.1:-1" }, leafnodes { listen: "127.0.0.1:-1" }
+        cluster { name: C, listen: "127.0.0.1:-1", routes: [ROUTES] }"""
+    one = server_of(member.replace("ROUTES", ""))
+    yield one.open()
+    two = server_of(member.replace("ROUTES", f'"nats://127.0.0.1:{one.cluster.port}"'))
+    leaf = server_of(f'leafnodes {{ remotes [ {{ url: "127.0.0.1:{one.leafs.port}" }} ] }}')
+    far = server_of(
+        f"""gateway {{ name: D, listen: "127.0.0.1:-1"
+        gateways: [ {{ name: C, url: "nats://127.0.0.1:{one.gateways.port}" }} ] }}"""
+    )
+    for server in (two, leaf, far):
+        yield server.open()
+    gateway_url, leaf_url = f"127.0.0.1:{two.gateways.port}", f"127.0.0.1:{two.leafs.port}"
+    cluster, (hub,) = far.gateways.table.remotes["C"], leaf.leafs._remotes
+
+    def known() -> tuple[bool, bool]:
+        return gateway_url in cluster.urls, leaf_url in [url.address for url in hub._urls]
+
+    yield until(lambda: all(known()))
+    # the routes end first, while the other links can still carry an INFO
+    yield one.cluster.close()
+    yield two.close()
+    yield until(lambda: not one.cluster.members.open)
+    yield one.close()
+    # the end of a connection arrives after all its INFOs
+    yield until(lambda: not leaf.leafs.linked() and not far.gateways.table.outbound)
+    still_known = known()
+    yield leaf.close()
+    yield far.close()
+    assert still_known == (True, True)
+
+
 def test_member_at_an_address_may_have_a_certificate_for_a_known_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
