@@ -136,7 +136,7 @@ _ALLOWED = (
     Allowed("*", "*.memstats.*[[]*", "Python records neither collections nor sizes of blocks"),
     Allowed("*ipqueuesz?all=1", "*.body.*", "there are no queues between threads"),
     Allowed("*IPQUEUESZ*", "*.data.*", "likewise"),
-    Allowed("*", "*.compression", "links are not compressed yet"),
+    Allowed("*", "*.leafs[[]*].compression", "by default, nearby servers do not use S2's format"),
     Allowed("*", "*.responses.*", "the reply subjects are random"),
     Allowed("*", "*.response_threshold", "nats-server does not show that it is configured"),
     Allowed("*", "*.account_token_position", "likewise"),
