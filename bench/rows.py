@@ -414,6 +414,17 @@ ROWS = (
         items="connections",
         also=("rate",),
     ),
+    Row(
+        name="idle-tls",
+        group="scale",
+        title="2,000 idle TLS connections",
+        kind="idle",
+        arguments=("idle",),
+        metrics=("bytes_each", "rss", "hwm"),
+        tls="ecdsa",
+        count=2_000,
+        items="connections",
+    ),
     *map(_reconnect, (1, 8, 64)),
     replace(
         _reconnect(1),
@@ -444,6 +455,15 @@ ROWS = (
         kind="startup",
         arguments=(),
         metrics=("ready", "rss", "hwm"),
+    ),
+    Row(
+        name="shutdown",
+        group="scale",
+        title="shutdown",
+        kind="shutdown",
+        arguments=(),
+        metrics=("took", "rss", "hwm"),
+        what="last close to end of process",
     ),
 )
 

@@ -268,6 +268,10 @@ class RunningServer:
         self._config.write_text(self._config.read_text().replace(old, new))
         os.kill(self.pid, signal.SIGHUP)
 
+    def terminate(self) -> None:
+        """Send SIGTERM to the process, without waiting for its end."""
+        self._process.terminate()
+
     def ended(self) -> bool:
         """Whether the process has ended."""
         return self._process.poll() is not None

@@ -1,4 +1,4 @@
-"""Measurements without the load generator: start-up, full meshes, killed servers."""
+"""Measurements without the load generator: start-up, shutdown, full meshes, killed servers."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from pathlib import Path
 
 from bench import procfs
 from bench.clients import Client, wait_for
+from bench.generator import Failure
 from bench.mirroring import mirror
 from bench.servers import RunningServer, Server, running
 from bench.systems import SYSTEMS, together
 
-__all__ = ["TIMED", "death", "mesh", "startup"]
+__all__ = ["TIMED", "death", "mesh", "shutdown", "startup"]
 
-#: Starts per round in the start-up row, of which the median counts.
+#: Starts per round in the rows of start-up and shutdown, of which the median counts.
 STARTS = 3
 #: Maximum seconds of a measured process, far more than any server needs.
 PATIENCE = 20.0
@@ -30,6 +31,8 @@ INTERVAL = 0.001
 QUIET = 0.25
 #: Seconds after which an answer counts as lost.
 LATE = 0.1
+#: Seconds between two checks whether a process has ended: a small part of the measured time.
+_POLL = 0.0001
 
 
 def _memory(servers: Sequence[RunningServer]) -> dict[str, float]:
@@ -57,6 +60,30 @@ def _clients(servers: Sequence[RunningServer]) -> Iterator[list[Client]]:
             stack.enter_context(contextlib.closing(Client(server.port, f"member {number}")))
             for number, server in enumerate(servers)
         ]
+
+
+def _time_to_end(instance: RunningServer) -> float:
+    """Send SIGTERM; return the seconds from the close of the only client to the end of the
+    process."""
+    with _clients([instance]) as clients:
+        instance.terminate()
+        wait_for(clients, lambda: clients[0].closed, PATIENCE, "the client was not closed")
+        closed = time.monotonic()
+    while not instance.ended():
+        if time.monotonic() - closed > PATIENCE:
+            raise Failure(f"the process did not end for {PATIENCE:.0f} s")
+        time.sleep(_POLL)
+    return time.monotonic() - closed
+
+
+def shutdown(server: Server, directory: Path) -> dict[str, float]:
+    """Measure the time from the close of the last connection to the end of the process."""
+    times = []
+    for _ in range(STARTS):
+        with running(server, directory) as instance:
+            memory = _memory([instance])
+            times.append(_time_to_end(instance))
+    return {"took": 1000 * statistics.median(times), **memory}
 
 
 def _wait_for_members(clients: Sequence[Client]) -> None:
@@ -225,6 +252,7 @@ def death(server: Server, directory: Path) -> dict[str, float]:
 #: Functions by ``Row.kind``.
 TIMED: Mapping[str, Callable[[Server, Path], dict[str, float]]] = {
     "startup": startup,
+    "shutdown": shutdown,
     "mesh": mesh,
     "death": death,
     "mirror": mirror,

@@ -110,6 +110,10 @@ void run_idle(const struct options *options)
     crowd.all = allocate(sizeof *crowd.all * (size_t)options->count);
     control_ready();
     uint64_t start = now_ns();
+    /* with TLS, they are opened one by one */
+    for (; options->tls_ca && crowd.ready < options->count; crowd.ready++)
+        connection_open(&crowd.all[crowd.ready].connection, options, "connection",
+                        (int)crowd.ready);
     while (crowd.ready < options->count) {
         while (crowd.started < options->count
                && crowd.started - crowd.ready < options->in_flight)

@@ -44,7 +44,9 @@ def test_pattern_is_a_name_a_part_a_wildcard_or_a_group() -> None:
     assert [row.name for row in select(["publish-*"])] == [
         "publish-16", "publish-128", "publish-headers",
     ]  # fmt: skip
-    assert [row.name for row in select(["scale"])] == ["idle", "subscriptions", "startup"]
+    assert [row.name for row in select(["scale"])] == [
+        "idle", "idle-tls", "subscriptions", "startup", "shutdown",
+    ]  # fmt: skip
     assert {row.name for row in select(["requests-16", "wild"])} == {"wildcard", "requests-16"}
 
 

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +14,20 @@ from bench.systems import System
 from tests.bench.fake_cluster import FakeCluster, FakeMember
 
 SERVER = Server("fake", "fake 1", ("fake",), "1")
+
+#: A server that closes its client at SIGTERM, and then runs ``{end}``.
+CLOSING = """
+import os, re, signal, socket, sys
+port = int(re.search(r"port: (\\d+)", open(sys.argv[2]).read())[1])
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+listener = socket.create_server(("127.0.0.1", port))
+with listener.accept()[0] as probe:
+    probe.sendall(b"INFO")
+with listener.accept()[0] as client:
+    client.sendall(b"INFO {{}}\\r\\nPONG\\r\\n")
+    signal.sigwait([signal.SIGTERM])
+{end}
+"""
 
 
 @pytest.fixture
@@ -86,3 +101,21 @@ def test_worker_without_requests_is_a_failure(use: Callable[..., None], tmp_path
     use(deaf=2)
     with pytest.raises(Failure, match="for 1 s"):
         timed.death(SERVER, tmp_path)
+
+
+def closing_server(end: str) -> Server:
+    return Server("fake", "fake 1", (sys.executable, "-Sc", CLOSING.format(end=end)), "1")
+
+
+def test_shutdown_is_measured_until_the_process_has_ended(tmp_path: Path) -> None:
+    figures = timed.shutdown(closing_server("os._exit(0)"), tmp_path)
+    assert set(figures) == {"took", "rss", "hwm"}
+    assert figures["took"] > 0
+
+
+def test_process_that_remains_after_the_close_is_a_failure(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(timed, "PATIENCE", 1.0)
+    with pytest.raises(Failure, match="for 1 s"):
+        timed.shutdown(closing_server("signal.sigwait([signal.SIGTERM])"), tmp_path)
