@@ -2,8 +2,8 @@
 
 A handshake applies ``pinned_certs``, ``min_version``, ``verify`` and ``ca_file`` once. The
 connection stores the result, and :func:`tls_refusal` checks it against the current options, for
-clients, routes, gateways and leaf nodes alike. Cipher suites are not checked: the peer may support
-others than the one it used.
+clients, routes, gateways, leaf nodes and ``https_port`` alike. Cipher suites and curves are not
+checked: the peer may support others than the ones it used.
 """
 
 from __future__ import annotations

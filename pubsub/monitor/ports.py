@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from pubsub.monitor.access import HttpUsers
+    from pubsub.monitor.https import HttpsPeers
     from pubsub.monitor.stalls import Stall
     from pubsub.transport.tls import ServerTls
 
@@ -44,8 +45,8 @@ class MonitoringPorts:
 
     :param state: the server, whose options have the ports.
     :param reactor: opens the ports and measures the timeouts.
-    :param tls: the TLS of the client listener. https_port uses it too, but requests no client
-        certificates.
+    :param tls: the TLS of the client listener. https_port uses it too, but requests client
+        certificates only if ``http_users`` names some.
     :param stalls: the latest stalls of the reactor, for ``/debug``.
     """
 
@@ -131,6 +132,12 @@ class MonitoringPorts:
         if self._profiles_site is not None:
             self._profiles_site.users = users
 
+    def check_tls(self) -> None:
+        """Close the connections that the TLS options would refuse after a reload."""
+        if self._site.peers is not None:
+            for connection in list(self._site.protocols):
+                connection.reloaded()
+
     def close(self) -> Deferred[None]:
         """Close the ports and all connections; fires when they are closed. Idempotent."""
         ports, self._open = self._open, []
@@ -143,6 +150,10 @@ class MonitoringPorts:
             raise InvalidOption("TLS cert and key required for HTTPS")
         # nats-server asks browsers and scrapers for no certificate either
         certified = any(user.certificate for user in self._state.options.http_users)
+        # imported here, because few servers have this port
+        from pubsub.monitor.https import HttpsPeers
+
+        self._site.peers = HttpsPeers(self._tls, self._reactor, certified=certified)
         return self._tls.wrap(self._site, anonymous=not certified)
 
 
@@ -168,14 +179,26 @@ class _Connection(ProtocolWrapper):
 
     factory: _Connections
     _deadline: Any = None
+    #: whether data has arrived, so that the TLS handshake is complete
+    _heard = False
+    #: whether the handshake may have used other TLS options than the current ones
+    _outdated = False
+    _refused = False
 
     def connectionMade(self) -> None:
         """Start the time limit of the first request."""
         self._begin()
+        if self.factory.peers is not None:
+            self.factory.peers.connected(self.transport)
         super().connectionMade()  # type: ignore[no-untyped-call]
 
     def dataReceived(self, data: bytes) -> None:
         """Receive a part of a request."""
+        if not self._heard:
+            self._heard = True
+            self._check_tls()
+        if self._refused:
+            return
         if self._deadline is None:
             self._begin()
         super().dataReceived(data)  # type: ignore[no-untyped-call]
@@ -184,6 +207,18 @@ class _Connection(ProtocolWrapper):
         """Clean up a closed connection."""
         self.request_received()
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
+
+    def reloaded(self) -> None:
+        """Apply the current TLS options: now, or after the handshake."""
+        self._outdated = True
+        if self._heard and not self._refused:
+            self._check_tls()
+
+    def _check_tls(self) -> None:
+        peers = self.factory.peers
+        if peers is not None and not peers.admits(self.transport, outdated=self._outdated):
+            self._refused = True
+            self.abortConnection()
 
     def _begin(self) -> None:
         self._deadline = self.factory.clock.callLater(REQUEST_SECONDS, self._too_late)
@@ -220,6 +255,8 @@ class _Connections(WrappingFactory):
     def __init__(self, factory: Any, clock: IReactorTime) -> None:
         super().__init__(factory)  # type: ignore[no-untyped-call]
         self.clock = clock
+        #: checks the other ends of HTTPS connections; ``None`` for HTTP
+        self.peers: HttpsPeers | None = None
         #: the connections that are not being aborted, oldest first
         self._kept: dict[Any, None] = {}
         self._all_closed: Deferred[None] | None = None

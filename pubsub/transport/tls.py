@@ -326,11 +326,19 @@ class ServerTls:
                 layer.receive(pending)
             return
         _insert_layer(self, transport, protocol, self._clock)
-        if self.options.ocsp_peer is not None:
-            _insert_check(transport, self.check_peer)
+        self.check_revocation(transport.protocol)
         if pending:
             transport.protocol.dataReceived(pending)
         self._pace.slow_down(transport.protocol)
+
+    def check_revocation(self, layer: Any) -> None:
+        """Apply ``ocsp_peer``, if it is set, to a new connection. The protocols of a factory from
+        :meth:`wrap` call this with their transport.
+
+        :param layer: Twisted's TLS layer, whose handshake has not begun.
+        """
+        if self.options.ocsp_peer is not None:
+            _insert_check(layer, self.check_peer)
 
     def chain_refusal(self, details: TlsDetails, remote: TlsOptions | None = None) -> str:
         """Return why the certificate of a connected client would be refused now, ``""`` if it is
@@ -427,7 +435,7 @@ class ClientTls:
             self._request_staple(stapled)
         _insert_layer(self, transport, protocol)
         if self._ocsp:
-            _insert_check(transport, check_peer)
+            _insert_check(transport.protocol, check_peer)
 
     def _request_staple(self, stapled: Callable[[bytes], object]) -> None:
         def received(connection: SSL.Connection, response: bytes, data: object) -> bool:
@@ -467,13 +475,13 @@ def _insert_layer(
     layer.makeConnection(transport)
 
 
-def _insert_check(transport: Any, check: PeerCheck | None) -> None:
-    """Delay the protocol above the TLS layer of ``transport`` until the check is complete."""
+def _insert_check(layer: Any, check: PeerCheck | None) -> None:
+    """Delay the protocol above a TLS layer until the check is complete."""
     # imported here, because few servers need it
     from pubsub.transport.checked_handshake import CheckedHandshake
 
     assert check is not None, "ocsp_peer without a check"
-    CheckedHandshake(transport.protocol, check)
+    CheckedHandshake(layer, check)
 
 
 def _is_for(connection: SSL.Connection, name: str) -> bool:
