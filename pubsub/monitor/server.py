@@ -82,14 +82,26 @@ class MonitorRequest(Request):
     async def _answer(self, path: str, operation: bool) -> Answer:
         _, _, query = self.uri.partition(b"?")
         site: MonitorSite = self.channel.site  # type: ignore[attr-defined]
-        caller: Caller | None = Caller(self.getHeader("Accept") or "")
-        if site.users is not None:
-            caller = await site.users.identify(self)
+        caller = await self._identify(site)
         if caller is None:
             return _UNAUTHORIZED
-        pages = site.pages
+        pages, users = site.pages, site.users
         work = (pages.operate if operation else pages.answer)(path, query, caller)
-        return await site.slices.run(work)
+        answer = await site.slices.run(work)
+        if site.users is not users:
+            # The answer may be a stream of events, which the reload could not end yet.
+            now = await self._identify(site)
+            if now is None or (caller.operator and not now.operator):
+                return _UNAUTHORIZED
+        return answer
+
+    async def _identify(self, site: MonitorSite) -> Caller | None:
+        """Return the sender among the current users, which a reload may replace meanwhile."""
+        while (users := site.users) is not None:
+            caller = await users.identify(self)
+            if site.users is users:
+                return caller
+        return Caller(self.getHeader("Accept") or "")
 
     def _failed(self, reason: Failure, path: str) -> Answer:
         """The answer if creating the page has failed, without internal details."""

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import ConnectionDone
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
@@ -224,3 +226,41 @@ def test_head_request_for_events_ends(busy: FakeServer) -> None:
     # that of the idle connection
     (timer,) = browser.clock.getDelayedCalls()
     assert timer.getTime() == 75
+
+
+@pytest.mark.parametrize(
+    ("during", "now", "code"),
+    [
+        ("the check of the password", Caller(), 200),
+        ("the check of the password", None, 401),
+        ("the work on the page", Caller(operator=True), 200),
+        ("the work on the page", Caller(), 401),
+        ("the work on the page", None, 401),
+    ],
+)
+def test_new_users_apply_to_a_request_in_progress(
+    site: MonitorSite, browser: Browser, during: str, now: Caller | None, code: int
+) -> None:
+    """An operator is removed, or gets ``read_only``."""
+    checked: Deferred[Caller] = Deferred()
+    old: Any = SimpleNamespace(identify=lambda request: checked)
+    new: Any = SimpleNamespace(identify=lambda request: succeed(now))
+    site.users = old
+    browser.protocol.dataReceived(b"GET /varz HTTP/1.1\r\nHost: x\r\n\r\n")
+    if during == "the check of the password":
+        site.users = new
+    checked.callback(Caller(operator=True))
+    site.users = new
+    browser.clock.advance(0)
+    assert browser.transport.value().startswith(b"HTTP/1.1 %d " % code)
+
+
+def test_viewer_that_leaves_a_stopped_site_starts_no_timer(busy: FakeServer) -> None:
+    site = monitor_site(busy, busy.clock)
+    browser = Browser(site)
+    browser.protocol.dataReceived(b"GET /dashboard/events HTTP/1.1\r\nHost: x\r\n\r\n")
+    while b"event: table" not in browser.transport.value():
+        browser.clock.advance(0)
+    site.stopFactory()
+    browser.protocol.connectionLost(Failure(ConnectionDone()))
+    assert browser.clock.getDelayedCalls() == []

@@ -201,8 +201,11 @@ class Dashboard:
         session.start()
 
     def _ended(self, session: Session) -> None:
+        if session not in self._sessions:
+            # The port was closed before this connection, and must leave no timer behind.
+            return
         session.stop()
-        self._sessions.discard(session)
+        self._sessions.remove(session)
         if not self._sessions and self._end is None:
             self._end = self._clock.callLater(LINGER, self._forget)
 
