@@ -2,11 +2,13 @@
 
 The tables contain clients, and each kind of link between servers in both directions, with each
 option that can refuse them. Further tests of accounts and operators are in
-``test_accounts_reload.py``.
+``test_accounts_reload.py``, those of ``https_port`` in ``test_revocations_monitoring.py``.
 """
 
 from __future__ import annotations
 
+import socket
+import ssl
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -15,13 +17,17 @@ import pytest
 import pytest_twisted
 from twisted.internet import reactor as installed
 from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
 
+from pubsub.auth import discovery
 from pubsub.config.build import configure
 from pubsub.config.options import Options
-from pubsub.errors import ReloadRefused
+from pubsub.errors import AuthenticationFailed, ReloadRefused
+from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.server import PubSubServer
 from tests.certs import Authority, Issued
-from tests.patience import until
+from tests.patience import PATIENCE, until
+from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 from tests.server.auth_visitor import accepted, join
 from tests.server.peer import Peer, connect
 
@@ -103,6 +109,22 @@ TLS = {
     "another authority": ("OWN, CA", "OWN, NOCA", False),
     "both authorities": ("OWN, CA", "OWN, BOTH", True),
 }
+#: The same for a server that has opened the link.
+INSECURE = {
+    "switched off": ("OWN, insecure: true", "OWN, CA", False),
+    "kept": ("OWN, insecure: true", "OWN, NOCA, insecure: true", True),
+    "switched on": ("OWN, CA", "OWN, NOCA, insecure: true", True),
+}
+#: The same for listeners of clients, which have used TLS 1.2.
+LISTENERS = {
+    **{
+        change: (f"{before}, verify: true", f"{after}, verify: true", stays)
+        for change, (before, after, stays) in TLS.items()
+    },
+    "verify is switched on": ("OWN, CA", "OWN, CA, verify: true", False),
+    "verify is switched off": ("OWN, CA, verify: true", "OWN, NOCA", True),
+    "a newer version": ("OWN, CA", 'OWN, CA, min_version: "1.3"', False),
+}
 #: The options of listeners that require a user.
 USER = "authorization { user: u, password: p }"
 USERS = {
@@ -124,6 +146,19 @@ CLIENTS = {
     "another type of connection": (", allowed_connection_types: [ WEBSOCKET ]", "", False),
     "only through a proxy": (", proxy_required: true", "", False),
 }
+#: The same for plugins of the class :class:`Guests`, before and after.
+PLUGIN = "authorization { plugin: u }"
+PLUGINS = {
+    "another plugin": (PLUGIN, "authorization { plugin: v }", False),
+    "other options": (PLUGIN, "authorization { plugin: u, options { user: v } }", False),
+    "the same decision": (PLUGIN, "authorization { plugin: v, options { user: u } }", True),
+    "one more before it": (PLUGIN, "authorization { plugins: [ v, u ] }", False),
+    "a plugin for the first time": ("", "authorization { plugin: v }", False),
+}
+UPGRADE = (
+    b"GET / HTTP/1.1\r\nHost: here\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+    b"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\r\n"
+)
 
 
 class Certificates(NamedTuple):
@@ -179,16 +214,40 @@ async def check(kind: Kind, dialled: bool, near: tuple[str, str], far: str, stay
     await second.server.open()
     await until(lambda: kind.links(first.server) and kind.links(second.server), "the link")
     reloaded = second if dialled else first
-    before = kind.links(reloaded.server)
-    reloaded.reload((dialler if dialled else kind.listener).replace("MORE", near[1]))
+    after = (dialler if dialled else kind.listener).replace("MORE", near[1])
+    await check_links(reloaded, kind.links(reloaded.server), after, stays)
+    await second.server.close()
+    await first.server.close()
+
+
+async def check_links(one: Changing, before: list[Any], after: str, stays: bool) -> None:
+    """Reload, and check whether these connections still exist."""
+    assert before
+    assert not any(link.closed_state for link in before)
+    one.reload(after)
     if stays:
         for _ in range(5):
             await deferLater(reactor, 0)
     else:
         await until(lambda: all(link.closed_state for link in before), "the end of the link")
     assert [link.closed_state is None for link in before] == [stays] * len(before)
-    await second.server.close()
-    await first.server.close()
+
+
+async def check_leaf(before: str, after: str, remote: str, stays: bool) -> None:
+    """Link a leaf node, reload its hub, and check whether the link still exists.
+
+    :param remote: the options of the remote; ``PORT`` is that for WebSocket if the hub has one.
+    """
+    listener = 'leafnodes { listen: "127.0.0.1:-1" }\n'
+    hub = Changing(listener + before)
+    await hub.server.open()
+    port = hub.server.websockets.port or hub.server.leafs.port
+    leaf = Changing(f"leafnodes {{ remotes: [ {{ {remote.replace('PORT', str(port))} }} ] }}")
+    await leaf.server.open()
+    await until(lambda: hub.server.leafs.linked() and leaf.server.leafs.linked(), "the link")
+    await check_links(hub, hub.server.leafs.linked(), listener + after, stays)
+    await leaf.server.close()
+    await hub.server.close()
 
 
 @pytest.mark.parametrize("change", TLS)
@@ -203,6 +262,56 @@ async def test_changed_tls_options_close_unverified_links(
     near = tuple(filled_in(f"tls {{ {text}{verify} }}", words) for text in (before, after))
     far = filled_in("tls { THEIRS, CA }", words)
     await check(KINDS[kind], dialled, near, far, stays)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("change", INSECURE)
+@pytest.mark.parametrize("kind", KINDS)
+@pytest_twisted.ensureDeferred
+async def test_links_that_were_never_verified_close_when_insecure_ends(
+    kind: str, change: str, words: dict[str, str]
+) -> None:
+    before, after, stays = INSECURE[change]
+    old, new = (filled_in(f"tls {{ {text} }}", words) for text in (before, after))
+    await check(KINDS[kind], True, (old, new), filled_in("tls { THEIRS, CA }", words), stays)
+
+
+@pytest.mark.parametrize(("user", "stays"), [("CN=theirs", True), ("u", False)])
+@pytest.mark.parametrize("kind", KINDS)
+@pytest_twisted.ensureDeferred
+async def test_verify_and_map_closes_links_whose_certificate_names_no_user(
+    kind: str, user: str, stays: bool, words: dict[str, str]
+) -> None:
+    users = f'user: "{user}", password: p'
+    if kind == "leaf node":
+        users = f"users: [ {{ {users} }} ]"
+    old, new = (
+        filled_in(f"authorization {{ {users} }}, tls {{ OWN, CA, {option}: true }}", words)
+        for option in ("verify", "verify_and_map")
+    )
+    dialler = KINDS[kind].dialler.replace("u:p@", "").replace("nats://", f"nats://{user}:p@")
+    far = filled_in("tls { THEIRS, CA }", words)
+    await check(KINDS[kind]._replace(dialler=dialler), False, (old, new), far, stays)
+
+
+@pytest_twisted.ensureDeferred
+async def test_verify_closes_leaf_nodes_without_a_certificate(words: dict[str, str]) -> None:
+    """Routes and gateways always need one."""
+    old, new = (filled_in(f"tls {{ OWN, CA{more} }}", words) for more in ("", ", verify: true"))
+    await check(KINDS["leaf node"], False, (old, new), filled_in("tls { CA }", words), stays=False)
+
+
+def websocket(tls: str, words: dict[str, str]) -> str:
+    return filled_in(f'websocket {{ listen: "127.0.0.1:-1", tls {{ {tls} }} }}', words)
+
+
+@pytest.mark.parametrize("change", [change for change in LISTENERS if "version" not in change])
+@pytest_twisted.ensureDeferred
+async def test_changed_tls_options_close_unverified_leaf_nodes_over_websocket(
+    change: str, words: dict[str, str]
+) -> None:
+    before, after, stays = LISTENERS[change]
+    remote = filled_in('url: "wss://127.0.0.1:PORT", tls { THEIRS, CA }', words)
+    await check_leaf(websocket(before, words), websocket(after, words), remote, stays)
 
 
 @pytest.mark.parametrize("dialled", [False, True], ids=["accepted", "dialled"])
@@ -266,6 +375,102 @@ async def test_changed_tls_options_close_unverified_clients(
     client, _ = await join(one, *certificates)  # type: ignore[arg-type]
     await accepted(client, {"verbose": False})
     await check_client(one, client, filled_in(f"tls {{ {after}, verify: true }}", words), stays)
+
+
+def visit(port: int, certificate: Issued, over_websocket: bool) -> socket.socket:
+    """Connect a client with TLS 1.2, and wait for its PONG. This blocks."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    context.load_cert_chain(certificate.cert_file, certificate.key_file)
+
+    def read_until(connection: socket.socket, end: bytes) -> None:
+        received = b""
+        while not received.endswith(end):
+            byte = connection.recv(1)
+            assert byte, received
+            received += byte
+
+    plain = socket.create_connection(("127.0.0.1", port), PATIENCE)
+    lines = b'CONNECT {"verbose":false}\r\nPING\r\n'
+    if not over_websocket:
+        read_until(plain, b"\r\n")
+    client = context.wrap_socket(plain)
+    if over_websocket:
+        client.sendall(UPGRADE)
+        read_until(client, b"\r\n\r\n")
+        # a binary frame whose mask is zero
+        lines = bytes([0x82, 0x80 | len(lines), 0, 0, 0, 0]) + lines
+    client.sendall(lines)
+    read_until(client, b"PONG\r\n")
+    return client
+
+
+@pytest.mark.parametrize("change", LISTENERS)
+@pytest.mark.parametrize("over_websocket", [False, True], ids=["tcp", "websocket"])
+@pytest_twisted.ensureDeferred
+async def test_changed_tls_options_apply_to_clients_of_both_listeners(
+    over_websocket: bool, change: str, words: dict[str, str], certificates: Certificates
+) -> None:
+    before, after, stays = LISTENERS[change]
+    old, new = (
+        websocket(text, words) if over_websocket else filled_in(f"tls {{ {text} }}", words)
+        for text in (before, after)
+    )
+    one = Changing(old)
+    await one.server.open()
+    port = one.server.websockets.port if over_websocket else one.server.port
+    with await deferToThread(visit, port, certificates.theirs, over_websocket):
+        await check_links(one, list(one.server.registry.open.values()), new, stays)
+    await one.server.close()
+
+
+@pytest.mark.parametrize("stays", [False, True], ids=["its user", "another user"])
+@pytest_twisted.ensureDeferred
+async def test_revocation_in_an_account_closes_the_leaf_node(stays: bool, tmp_path: Path) -> None:
+    operator, account, user = Operator(), Key("A"), Key("U")
+    creds = tmp_path / "leaf.creds"
+    creds.write_text(creds_file(user_token(user, account, iat=1000), user.seed))
+    revocations = {(Key("U") if stays else user).public: 2000}
+    before = operator.config(operator.account(account))
+    after = operator.config(operator.account(account, revocations=revocations))
+    await check_leaf(before, after, f'url: "nats://127.0.0.1:PORT", credentials: "{creds}"', stays)
+
+
+class Guests:
+    """An authenticator plugin that accepts the user in its options, or else its own name."""
+
+    required = True
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def create(self, options: Options) -> Guests:
+        return Guests(options.authorization.options.get("user", self.name))
+
+    def authenticate(self, attempt: ConnectionAttempt) -> Identity:
+        if attempt.connect.get("user") != self.name:
+            raise AuthenticationFailed("not a guest")
+        return Identity(self.name)
+
+
+@pytest.mark.parametrize("change", PLUGINS)
+@pytest.mark.parametrize("kind", ["client", "leaf node"])
+@pytest_twisted.ensureDeferred
+async def test_changed_plugins_close_the_connections_that_they_refuse(
+    kind: str, change: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(discovery, "_find", lambda name, *where: Guests(name))
+    before, after, stays = PLUGINS[change]
+    if kind == "leaf node":
+        await check_leaf(before, after, 'url: "nats://u:p@127.0.0.1:PORT"', stays)
+        return
+    one = Changing(before)
+    await one.server.open()
+    client, _ = await join(one)  # type: ignore[arg-type]
+    await accepted(client, {"user": "u", "pass": "p", "verbose": False})
+    await check_client(one, client, after, stays)
 
 
 @pytest.mark.parametrize("change", CLIENTS)

@@ -174,7 +174,8 @@ async def test_browser_may_resume_its_session(
 
 
 @pytest.mark.parametrize(
-    ("users", "state", "expected"), [(OPS, "good", 200), (OPS, "revoked", CLOSED), ((), "revoked", 200)]
+    ("users", "state", "expected"),
+    [(OPS, "good", 200), (OPS, "revoked", CLOSED), ((), "revoked", 200)],
 )
 @pytest_twisted.ensureDeferred
 async def test_user_with_a_revoked_certificate_is_refused(
