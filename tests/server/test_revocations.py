@@ -2,7 +2,7 @@
 
 The tables contain clients, and each kind of link between servers in both directions, with each
 option that can refuse them. Further tests of accounts and operators are in
-``test_accounts_reload.py``, those of ``https_port`` in ``test_revocations_monitoring.py``.
+``test_accounts_reload.py``, those of ``https_port`` in ``tests/monitor/test_https.py``.
 """
 
 from __future__ import annotations
@@ -245,7 +245,7 @@ async def check_leaf(before: str, after: str, remote: str, stays: bool) -> None:
     leaf = Changing(f"leafnodes {{ remotes: [ {{ {remote.replace('PORT', str(port))} }} ] }}")
     await leaf.server.open()
     await until(lambda: hub.server.leafs.linked() and leaf.server.leafs.linked(), "the link")
-    await check_links(hub, hub.server.leafs.linked(), listener + after, stays)
+    await check_links(hub, [*hub.server.leafs.linked()], listener + after, stays)
     await leaf.server.close()
     await hub.server.close()
 
@@ -447,7 +447,7 @@ class Guests:
         self.name = name
 
     def create(self, options: Options) -> Guests:
-        return Guests(options.authorization.options.get("user", self.name))
+        return Guests(str(options.authorization.options.get("user", self.name)))
 
     def authenticate(self, attempt: ConnectionAttempt) -> Identity:
         if attempt.connect.get("user") != self.name:

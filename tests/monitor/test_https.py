@@ -24,7 +24,9 @@ from pubsub.config.options import (
 from tests.certs import Authority, Issued
 from tests.ocsp_responder import OcspResponder
 from tests.patience import PATIENCE
-from tests.server.conftest import Serve, Served
+from tests.server.conftest import Serve, Served, serve
+
+__all__ = ["serve"]
 
 OPS = (HttpUser(certificate="CN=ops"),)
 NOBODY = frozenset({"0" * 64})
