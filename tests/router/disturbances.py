@@ -39,6 +39,16 @@ METHODS = (
     "stall", "request_info", "traced", "message_received", "batch_received",
 )  # fmt: skip
 
+#: The kinds of callbacks that :func:`converse` reaches: not ``stall`` and ``mapped``.
+REACHED = {
+    *(method for method in METHODS if method != "stall"),
+    "presumed", "may_publish", "may_subscribe", "may_receive", "Mapper.map", "Streams.shadows",
+    "Listener.interest_changed", "Listener.subscription_changed", "Hook.publishing",
+    "Observer.requested", "Observer.answered", "Observer.unanswered", "Tracker.requested",
+    "Tracker.answered", "MessageTracer.begin", "MessageTrace.exported", "MessageTrace.imported",
+    "MessageTrace.continue_in", "MessageTrace.delivered", "MessageTrace.next_hop",
+}  # fmt: skip
+
 
 class Disturbance:
     """Counts the calls of all plugins of a world, from 1, and runs ``deed`` at call ``at``."""
@@ -48,9 +58,12 @@ class Disturbance:
         self.at = at
         self.deed = deed
         self.calls = 0
+        #: the kind of callback of each call
+        self.kinds: list[str] = []
 
-    def __call__(self, *arguments: Any) -> bool:
+    def __call__(self, kind: str, *arguments: Any) -> bool:
         self.calls += 1
+        self.kinds.append(kind)
         if self.calls == self.at and self.deed is not None:
             self.deed(self.world)
         return True
@@ -74,7 +87,7 @@ class Mapper(Plugin):
     def map(self, subject: bytes) -> tuple[bytes, bool]:
         # A new object, which is freed as soon as the router drops its reference.
         mapped = self.prefix + b"".join([subject[:1], subject[1:]])
-        self.disturb()
+        self.disturb("Mapper.map")
         return mapped, False
 
 
@@ -84,36 +97,36 @@ class Streams(Plugin):
 
     def shadows(self, subject: bytes) -> Iterator[ShadowSubscription]:  # type: ignore[override]
         for account in ("B", "C"):
-            self.disturb()
+            self.disturb("Streams.shadows")
             yield ShadowSubscription(account, subject, Mapper(self.disturb), account == "B")
 
 
 @implementer(IInterestListener, ISubscriptionListener)
 class Listener(Plugin):
     def interest_changed(self, *change: Any) -> None:
-        self.disturb()
+        self.disturb("Listener.interest_changed")
 
     def subscription_changed(self, *change: Any) -> None:
-        self.disturb()
+        self.disturb("Listener.subscription_changed")
 
 
 @implementer(IMessageHook)
 class Hook(Plugin):
     def publishing(self, *message: Any) -> bool:
-        return self.disturb()
+        return self.disturb("Hook.publishing")
 
 
 @implementer(IServiceObserver)
 class Observer(Plugin):
     def requested(self, *request: Any) -> int:
-        self.disturb()
+        self.disturb("Observer.requested")
         return 1
 
     def answered(self, *answer: Any) -> None:
-        self.disturb()
+        self.disturb("Observer.answered")
 
     def unanswered(self, *answer: Any) -> None:
-        self.disturb()
+        self.disturb("Observer.unanswered")
 
 
 @implementer(IServiceTracker)
@@ -121,10 +134,10 @@ class Tracker(Plugin):
     mark = b".server.T"
 
     def requested(self, *request: Any) -> None:
-        self.disturb()
+        self.disturb("Tracker.requested")
 
     def answered(self, *answer: Any) -> None:
-        self.disturb()
+        self.disturb("Tracker.answered")
 
 
 class MessageTrace(Trace):
@@ -136,14 +149,14 @@ class MessageTrace(Trace):
             setattr(self, name, partial(self._disturb, disturb, getattr(super(), name)))
 
     def _disturb(self, disturb: Disturbance, step: Callable[..., Any], *arguments: Any) -> Any:
-        disturb()
+        disturb(f"MessageTrace.{step.__name__}")
         return step(*arguments)
 
 
 @implementer(IMessageTracer)
 class MessageTracer(Plugin):
     def begin(self, *message: Any) -> MessageTrace:
-        self.disturb()
+        self.disturb("MessageTracer.begin")
         return MessageTrace(self.disturb)
 
 
@@ -164,11 +177,12 @@ def furnish(world: World, disturb: Disturbance) -> None:
     route(world, "route")
     leaf(world, "leaf", "A", origin="L")
     leaf(world, "hub", "A", origin="H", spoke=True)
-    gateway(world, "gateway", hash=b"OTHERS", presumed=disturb, optimistic=True)
-    gateway(world, "far", hash=b"FARFAR", presumed=disturb)
+    presumed = partial(disturb, "presumed")
+    gateway(world, "gateway", hash=b"OTHERS", presumed=presumed, optimistic=True)
+    gateway(world, "far", hash=b"FARFAR", presumed=presumed)
     router.use_gateways(NAMES, [world.peers[name].link for name in ("gateway", "far")])
     for peer in world.peers.values():
-        peer.on = dict.fromkeys(METHODS, disturb)
+        peer.on = {method: partial(disturb, method) for method in METHODS}
     _import(world, disturb)
 
 
@@ -192,9 +206,9 @@ def restrict(world: World, disturb: Disturbance) -> None:
     """Give each link its own predicates, and the permission to answer."""
     for name in world.peers:
         world.peers[name].link.set_permissions(
-            lambda subject: disturb() and not subject.startswith(b"_"),
-            lambda subject, queue: disturb(),
-            lambda subject, queue: disturb(),
+            lambda subject: disturb("may_publish") and not subject.startswith(b"_"),
+            partial(disturb, "may_subscribe"),
+            partial(disturb, "may_receive"),
             ResponsePermission(2, 0.0),
         )
 
@@ -231,6 +245,14 @@ def _traced_messages(world: World) -> None:
         world.feed(name, line + headers + b"\r\n")
 
 
+def _handshakes(world: World) -> None:
+    world.feed("route", b"INFO {}\r\n-ERR 'no'\r\n")
+    world.peers["b"].link.announce_first_ping = True
+    world.feed("b", b"CONNECT {}\r\nPING\r\n")
+    world.peers["c"].link.awaiting_connect = True
+    world.feed("c", b"PING\r\n")
+
+
 def converse(world: World, disturb: Disturbance) -> None:
     """Make the router call every plugin, most of them more than once."""
     a, internal, sink = (world.peers[name].link for name in ("a", "internal", "sink"))
@@ -260,6 +282,7 @@ def converse(world: World, disturb: Disturbance) -> None:
     list(world.router.matching("B", b"s.x"))
     world.peers["leaf"].link.remove_interest("A", b"s.>", b"q", b"L")
     a.clear_subscriptions()
+    _handshakes(world)
     world.feed("a", b"CONNECT {}\r\nBAD\r\n")
     internal.close()
 
@@ -315,6 +338,15 @@ def use_the_router(world: World) -> None:
     router.flush()
 
 
+class PluginFailed(Exception):
+    """The error of :func:`fail`."""
+
+
+def fail(world: World) -> None:
+    raise PluginFailed
+
+
 DEEDS = (
     close_all_links, unsubscribe_everything, change_everything, move_all_links, use_the_router,
+    fail,
 )  # fmt: skip

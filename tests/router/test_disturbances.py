@@ -1,28 +1,46 @@
 """Plugins that close, subscribe or raise during any callback.
 
 One conversation has some hundred calls. Each run disturbs the router at one of them; by default
-only every eleventh call is tested. ``tox -e sanitize`` detects any use of freed memory.
+only every eleventh call is tested, and the first of each kind. ``tox -e sanitize`` detects any use
+of freed memory.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 
 import pytest
 
 from pubsub.interfaces import IRouterBackend
-from tests.router.disturbances import DEEDS, Disturbance, converse, furnish
+from tests.conftest import LoggedFailures
+from tests.router.disturbances import (
+    DEEDS,
+    REACHED,
+    Disturbance,
+    PluginFailed,
+    converse,
+    fail,
+    furnish,
+)
 from tests.router.recording import World
 from tests.thorough import rounds
 
+#: If one of these raises while the compiled router removes a subscription, the subscription or its
+#: shadows stay in the index, with pointers to freed memory.
+UNSAFE_TO_FAIL = ("Listener.subscription_changed", "Listener.interest_changed", "traced")
 
-def _talk(backend: IRouterBackend, at: int, deed: Callable[[World], None] | None) -> int:
-    """Run a conversation, disturbed at one call; return the number of calls."""
+
+def _talk(backend: IRouterBackend, at: int, deed: Callable[[World], None] | None) -> list[str]:
+    """Run a conversation, disturbed at one call; return the kind of each call."""
     world = World(backend)
     disturb = Disturbance(world, at, deed)
-    furnish(world, disturb)
-    converse(world, disturb)
-    calls = disturb.calls
+    # The router logs the errors of some callbacks, and passes the others on to its caller.
+    with suppress(PluginFailed):
+        furnish(world, disturb)
+        converse(world, disturb)
+    kinds = disturb.kinds[:]
+    disturb.deed = None
     for peer in world.peers.values():
         peer.link.close()
     assert list(world.router.subscriptions()) == []
@@ -35,16 +53,27 @@ def _talk(backend: IRouterBackend, at: int, deed: Callable[[World], None] | None
     world.feed("new", b"SUB s 1\r\n")
     assert world.feed("other", b"PUB s 2\r\nhi\r\n") == b""
     assert world.output("new") == b"MSG s 1 2\r\nhi\r\n"
-    return calls
+    return kinds
+
+
+def test_conversation_reaches_each_kind_of_callback(backend: IRouterBackend) -> None:
+    assert set(_talk(backend, 0, None)) == REACHED
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("deed", DEEDS)
 def test_router_survives_any_action_in_any_callback(
-    backend: IRouterBackend, deed: Callable[[World], None]
+    backend: IRouterBackend, deed: Callable[[World], None], logged_failures: LoggedFailures
 ) -> None:
-    calls = _talk(backend, 0, None)
-    assert calls > 300
+    kinds = _talk(backend, 0, None)
+    assert len(kinds) > 300
     # each deed starts at another call, so together they cover half of the calls
-    for at in range(1 + DEEDS.index(deed), calls + 1, rounds(11, 1)):
-        _talk(backend, at, deed)
+    step = rounds(11, 1)
+    sample = range(1 + DEEDS.index(deed) % step, len(kinds) + 1, step)
+    left_out = UNSAFE_TO_FAIL if deed is fail and backend.name == "native" else ()
+    for at in sorted({*sample, *(kinds.index(kind) + 1 for kind in REACHED)}):
+        if kinds[at - 1] not in left_out:
+            assert len(_talk(backend, at, deed)) >= at
+    logged_failures.flush(PluginFailed)
+    if left_out:
+        pytest.xfail(f"subscriptions stay in the index after an error in {left_out}")

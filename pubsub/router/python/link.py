@@ -400,9 +400,12 @@ class PythonLink(Link):
 
     def remove(self, sub: Subscription) -> None:
         """Remove a subscription and its shadows, unless it is removed already."""
-        if sub.active:
+        if not sub.active:
+            return
+        try:
             if self._trace and not isinstance(sub, RemoteSubscription):
                 self.handler.traced("both", "DELSUB", sub.sid)
+        finally:
             drop_shadows(sub)
             if sub.active:  # else a listener has removed it already
                 # Subscriptions in ``ending`` are in neither dictionary any more.
