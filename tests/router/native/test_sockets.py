@@ -187,6 +187,54 @@ def test_headers_of_large_messages_are_stripped_for_clients_without_headers(
     assert without.drain() == b"MSG a 2 100000\r\n" + payload + b"\r\n"
 
 
+# handlers that use the router while it parses its read buffer
+
+#: An incomplete line, for whose rest the next read needs a larger buffer.
+LONG_SUB = b"SUB " + b"x" * 3000
+
+
+@pytest.mark.parametrize("whose", ["its own", "another"])
+def test_read_by_a_handler_leaves_the_input_in_the_kernel(sockets: Sockets, whose: str) -> None:
+    """All links share one read buffer, which this read would move or overwrite."""
+    end, other = sockets.end(), sockets.end()
+    read = end if whose == "its own" else other
+    other.send(LONG_SUB)
+    later = b" 2\r\nPING\r\n" if read is other else b"PING\r\n"
+    outcomes = []
+
+    def connected(argument: bytes) -> None:
+        read.theirs.sendall(later + b"PUB b 100\r\n" + bytes(100) + b"\r\n")
+        outcomes.append(read.link.read_ready())
+
+    end.handler.on["connect_received"] = connected
+    assert end.send(b"CONNECT {}\r\nSUB a 1\r\nPUB a 2\r\nhi\r\n") == 0
+    assert outcomes == [0]
+    assert [end.received(), other.received()] == [b"MSG a 1 2\r\nhi\r\n", b""]
+    assert read.ours.recv(len(later), socket.MSG_PEEK) == later
+    assert read.send(b"") == 0
+    assert read.received() == b"PONG\r\n"
+    assert sockets.router.counters().in_msgs == 2
+
+
+def test_handler_may_close_its_link_and_read_another(sockets: Sockets) -> None:
+    """The rest of its input is dropped, and the buffer is free for the next read."""
+    end, other = sockets.end(), sockets.end()
+    other.send(b"SUB a 1\r\n" + LONG_SUB)
+    other.theirs.sendall(b" 2\r\nPING\r\n")
+
+    def connected(argument: bytes) -> None:
+        end.link.unbind()
+        end.link.close()
+        other.link.read_ready()
+
+    end.handler.on["connect_received"] = connected
+    assert end.send(b"CONNECT {}\r\nPUB a 2\r\nhi\r\nPUB a") == 0
+    assert other.received() == b""
+    assert other.send(b"") == 0
+    assert other.received() == b"PONG\r\n"
+    assert [len(each.subject) for each in other.link.subscriptions()] == [1, 3000]
+
+
 # the table of descriptors
 
 
