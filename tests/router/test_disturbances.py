@@ -20,15 +20,10 @@ from tests.router.disturbances import (
     Disturbance,
     PluginFailed,
     converse,
-    fail,
     furnish,
 )
 from tests.router.recording import World
 from tests.thorough import rounds
-
-#: If one of these raises while the compiled router removes a subscription, the subscription or its
-#: shadows stay in the index, with pointers to freed memory.
-UNSAFE_TO_FAIL = ("Listener.subscription_changed", "Listener.interest_changed", "traced")
 
 
 def _talk(backend: IRouterBackend, at: int, deed: Callable[[World], None] | None) -> list[str]:
@@ -70,10 +65,6 @@ def test_router_survives_any_action_in_any_callback(
     # each deed starts at another call, so together they cover half of the calls
     step = rounds(11, 1)
     sample = range(1 + DEEDS.index(deed) % step, len(kinds) + 1, step)
-    left_out = UNSAFE_TO_FAIL if deed is fail and backend.name == "native" else ()
     for at in sorted({*sample, *(kinds.index(kind) + 1 for kind in REACHED)}):
-        if kinds[at - 1] not in left_out:
-            assert len(_talk(backend, at, deed)) >= at
+        assert len(_talk(backend, at, deed)) >= at
     logged_failures.flush(PluginFailed)
-    if left_out:
-        pytest.xfail(f"subscriptions stay in the index after an error in {left_out}")

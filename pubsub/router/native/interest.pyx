@@ -5,8 +5,11 @@ Without listeners this costs one comparison for each subscription.
 
 Listeners may do anything, also remove the subscription that they are notified of. Callers of
 :func:`notify_added`, :func:`notify_change` and :func:`end_shadows` have called ``enter_delivery``:
-then a removed subscription can be recognised by its ``conn``, which is NULL.
+then a removed subscription can be recognised by its ``conn``, which is NULL. Their errors are
+logged, so that a removal never ends halfway.
 """
+
+from twisted.logger import Logger
 
 from libc.stdint cimport uint64_t
 from libc.stdlib cimport free, malloc, qsort
@@ -20,11 +23,28 @@ from pubsub.router.native.pending_requests cimport abandon_unsubscribed
 from pubsub.router.native.prefixes cimport monotonic_of
 from pubsub.router.native.types cimport ANSWERS, SHADOW, SUPERCLUSTER, Account, Conn, Core, Sub
 
+_log = Logger(namespace="pubsub.router.native")
 
-cdef int notify_interest(Account* account, bytes subject, bytes queue, size_t members) except -1:
-    cdef str name = <object>account.name
-    for listener in <list>account.core.interest_listeners:
-        listener.interest_changed(name, subject, queue, members)
+
+cdef int notify_interest(
+    Core* core, str account, bytes subject, bytes queue, size_t members
+) except -1:
+    for listener in <list>core.interest_listeners:
+        try:
+            listener.interest_changed(account, subject, queue, members)
+        except Exception:
+            _log.failure("An interest listener failed on {subject!r}", subject=subject)
+    return 0
+
+
+cdef int notify_subscription(
+    Core* core, link, str account, bytes subject, bytes queue, int change, bytes origin
+) except -1:
+    for listener in <list>core.subscription_listeners:
+        try:
+            listener.subscription_changed(link, account, subject, queue, change, origin)
+        except Exception:
+            _log.failure("A subscription listener failed on {subject!r}", subject=subject)
     return 0
 
 
@@ -42,11 +62,9 @@ cdef int notify_change(Sub* sub, int change) except -1:
     if is_remote(sub):
         origin = origin_of(sub)
     link = None if sub.role == ANSWERS else <object>sub.conn.link
-    for listener in <list>sub.conn.core.subscription_listeners:
-        listener.subscription_changed(
-            link, <object>account.name, subject, queue, change, origin
-        )
-    return 0
+    return notify_subscription(
+        account.core, link, <object>account.name, subject, queue, change, origin
+    )
 
 
 cdef bint is_local(Sub* sub) noexcept:
@@ -68,7 +86,10 @@ cdef int notify_added(Sub* sub) except -1:
         return 0
     members = members_of(sub)
     if sub.queue_len or members == 1:
-        notify_interest(account, subject_of(sub), (queue_of(sub))[:sub.queue_len], members)
+        notify_interest(
+            account.core, <object>account.name, subject_of(sub), (queue_of(sub))[:sub.queue_len],
+            members,
+        )
     return 0
 
 
@@ -104,18 +125,14 @@ cdef RemovedSubscription describe_removed(Sub* sub):
 
 cdef int notify_removed(Core* core, RemovedSubscription removed) except -1:
     if core.subscription_listeners != NULL:
-        for listener in <list>core.subscription_listeners:
-            listener.subscription_changed(
-                removed.link, removed.account, removed.subject, removed.queue, removed.change,
-                removed.origin,
-            )
+        notify_subscription(
+            core, removed.link, removed.account, removed.subject, removed.queue, removed.change,
+            removed.origin,
+        )
     if removed.remote or (removed.members and not removed.queue):
         return 0
     if core.interest_listeners != NULL:
-        for listener in <list>core.interest_listeners:
-            listener.interest_changed(
-                removed.account, removed.subject, removed.queue, removed.members
-            )
+        notify_interest(core, removed.account, removed.subject, removed.queue, removed.members)
     return 0
 
 
@@ -164,13 +181,20 @@ cdef int end_subscription(Sub* sub) except -1:
 cdef int end_with_notifications(Core* core, Sub* sub) except -1:
     """As :c:func:`end_subscription`, with notifications."""
     cdef Conn* conn = sub.conn
+    try:
+        if conn.trace and not is_remote(sub):
+            (<object>conn.handler).traced("both", "DELSUB", <bytes>(sid_of(sub))[:sub.sid_len])
+    finally:
+        # also after an error, since the caller frees what the subscription points to
+        if sub.conn != NULL:
+            remove_and_notify(core, sub)
+    return 0
+
+
+cdef int remove_and_notify(Core* core, Sub* sub) except -1:
     cdef Account* account
     cdef bytes subject
     cdef RemovedSubscription removed = None
-    if conn.trace and not is_remote(sub):
-        (<object>conn.handler).traced("both", "DELSUB", <bytes>(sid_of(sub))[:sub.sid_len])
-        if sub.conn == NULL:
-            return 0
     account = account_of(sub)
     subject = subject_of(sub)
     if has_listeners(core):

@@ -86,6 +86,7 @@ cdef int drop_result(Account* account, Node* node) except -1:
 
 cdef int drop_node(Account* account, Node* node) except -1:
     cdef Node** at = &account.nodes[bucket_of(node.hash, account.mask, account.size)]
+    # A node is in the chain of its hash from its creation until here, so the walk ends at it.
     while at[0] != node:
         at = &at[0].next
     at[0] = node.next

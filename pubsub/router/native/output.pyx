@@ -263,6 +263,7 @@ cdef int trace_frame(
     Conn* conn, const char* line, size_t n, const char* payload, size_t size
 ) except -1:
     """Report a message to the handler: its line, and the payload if there is one."""
+    # The router has written the line: a verb, a space, and a subject.
     cdef const char* space = <const char*>memchr(line, c' ', n)
     handler = <object>conn.handler
     handler.traced("out", line[:space - line].decode("ascii"), <bytes>line[space - line + 1:n])

@@ -98,6 +98,7 @@ cdef int prune(Core* core, TrieNode* node) except -1:
             parent.star = NULL
         else:
             at = &parent.children[bucket_of(node.hash, parent.mask, parent.size)]
+            # Each child but the star is in the chain of its hash, so the walk ends at it.
             while at[0] != node:
                 at = &at[0].next
             at[0] = node.next

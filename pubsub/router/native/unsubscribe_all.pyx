@@ -93,6 +93,7 @@ cdef int unsubscribe_next(Conn* conn) except -1:
         else:
             gather_bucket(conn, ending)
     else:
+        # A subscription is left: ``all_removed`` clears ``conn.ending`` after the last one.
         sub = oldest(ending)
         sub.ending = True
         sub.sid_next = <Sub*>ending
