@@ -201,7 +201,7 @@ def test_message_about_the_compiler_is_written_to_the_terminal(tmp_path: Path) -
 
 @pytest.mark.slow
 def test_editable_install_compiles_only_changed_modules(tmp_path: Path) -> None:
-    """Two commands in the README install the package; compiling takes a minute."""
+    """Compiling takes a minute, so installing again must not repeat it."""
     tree = _tiny(tmp_path)
     _build("editable", tree, "yes")
     (module,) = (tree / "pubsub").rglob("*.so")

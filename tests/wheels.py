@@ -1,15 +1,18 @@
-"""Builds wheels with the compiled router, for each installed CPython.
+"""Builds wheels with the compiled router, for each supported CPython.
 
-    python -m tests.wheels [folder]
+    python -m tests.wheels [--allow-missing] [folder]
 
 builds one wheel for each Python of :data:`VERSIONS` on PATH, by default into dist/. Each wheel is
 installed in a separate environment without a compiler, and the server is started from it. On Linux,
 auditwheel adds the oldest supported C library to the name, as PyPI requires. ``tox -e wheels``
 calls this.
+
+If a Python is missing, it builds nothing and fails. With ``--allow-missing`` it builds the others.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import shutil
 import subprocess
@@ -65,15 +68,26 @@ def build(python: str, target: Path) -> Path:
 
 
 def main(arguments: list[str]) -> int:
-    """Build all possible wheels, and list them."""
-    target = Path(*arguments[:1] or [ROOT / "dist"]).absolute()
+    """Build the wheels, and list them."""
+    parser = argparse.ArgumentParser(prog="python -m tests.wheels")
+    parser.add_argument("folder", nargs="?", type=Path, default=ROOT / "dist")
+    parser.add_argument("--allow-missing", action="store_true", help="skip missing Pythons")
+    options = parser.parse_args(arguments)
+    pythons = {version: interpreter(version) for version in VERSIONS}
+    missing = [f"python{version}" for version, python in pythons.items() if not python]
+    if len(missing) == len(VERSIONS) or (missing and not options.allow_missing):
+        sys.stderr.write(
+            f"not on PATH: {', '.join(missing)}. Install them, or add --allow-missing to build "
+            "wheels only for the others.\n"
+        )
+        return 1
+    target = options.folder.absolute()
     lines = []
-    for version in VERSIONS:
-        python = interpreter(version)
+    for version, python in pythons.items():
         wheel = build(python, target) if python else f"skipped: no python{version} on PATH"
         lines.append(f"CPython {version}: {wheel}")
     sys.stdout.write("\n".join([*lines, ""]))
-    return 0 if any("skipped" not in line for line in lines) else 1
+    return 0
 
 
 if __name__ == "__main__":

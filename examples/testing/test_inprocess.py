@@ -16,6 +16,9 @@ from twisted.protocols.basic import LineReceiver
 
 from pubsub.testing.inprocess import InProcessServer
 
+#: seconds; without a limit, a test would wait for ever if a message does not arrive
+TIMEOUT = 10
+
 
 class Listener(LineReceiver):
     """The application under test: it waits for one message on a subject."""
@@ -45,12 +48,12 @@ def test_listener_receives_a_message(
     pubsub_inprocess: InProcessServer,
 ) -> Generator[Any, Any, None]:
     endpoint = TCP4ClientEndpoint(reactor, pubsub_inprocess.host, pubsub_inprocess.port)
-    listener = yield connectProtocol(endpoint, Listener(b"greet.*"))
-    yield listener.subscribed
+    listener = yield connectProtocol(endpoint, Listener(b"greet.*")).addTimeout(TIMEOUT, reactor)
+    yield listener.subscribed.addTimeout(TIMEOUT, reactor)
 
     # the server is an object in this process: publish without a connection
     router = pubsub_inprocess.server.router
     router.publish("$G", b"greet.joe", b"", b"", b"hello")
     router.flush()
 
-    assert (yield listener.received) == b"hello"
+    assert (yield listener.received.addTimeout(TIMEOUT, reactor)) == b"hello"

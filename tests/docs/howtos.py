@@ -31,7 +31,6 @@ from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import World
 from tests.certs import Authority
 from tests.credentials.tokens import encode, format_credentials
-from tests.docs.terminal import Terminal
 from tests.patience import PATIENCE
 
 ROOT = Path(__file__).parent.parent.parent
@@ -70,7 +69,7 @@ class Page:
         """Run the page's Python with this URL, and return its variables."""
         variables = dict(names)
         for block in self.blocks("client"):
-            source = re.sub(r"(nats|tls)://localhost:4222", url, block)
+            source = re.sub(r"(nats|tls)://localhost:(4222|4333)", url, block)
             code = compile(source, str(self.path), "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
             outcome = eval(code, variables)
             if inspect.isawaitable(outcome):
@@ -247,7 +246,7 @@ class Certificates:
 class Nsc:
     """The objects that nsc would create: an operator, its system account, and the account APP."""
 
-    def __init__(self, site: Site | Terminal) -> None:
+    def __init__(self, site: Site) -> None:
         self._site = site
         self._world = World(now=time.time())
         self.app = self._world.account

@@ -40,7 +40,7 @@ class Terminal:
     """
 
     def __init__(self, directory: Path, **environment: str) -> None:
-        self._directory = directory
+        self.directory = directory
         own = Path(sys.executable).parent
         # of the tests that run here, not of those that the commands run
         others = {name: value for name, value in os.environ.items() if name != "PUBSUB_EXPECT"}
@@ -71,7 +71,7 @@ class Terminal:
 
     def write(self, name: str, text: str) -> None:
         """Write a file to the directory."""
-        (self._directory / name).write_text(text, encoding="utf-8")
+        (self.directory / name).write_text(text, encoding="utf-8")
 
     def type(self, text: str) -> None:
         """Enter text."""

@@ -1,12 +1,12 @@
-"""Every command in the documentation is run as printed.
+"""The shell blocks of the documentation are run, except those in ``NOT_RUN``.
 
-A shell block (``sh``) of a page without an entry in :data:`SESSIONS` or
-:data:`TESTED_IN_OTHER_FILES` fails.
+Each page has a session here. The sessions run the commands as printed; a few replace a path outside
+the test's directory, a secret or a duration. tests/docs/commands.py lists the blocks that no test
+runs, with the reasons. Commands within sentences are not run.
 """
 
 from __future__ import annotations
 
-import configparser
 import fcntl
 import re
 import shutil
@@ -18,81 +18,12 @@ from textwrap import indent
 
 import pytest
 
-from tests.docs.howtos import Nsc
+from tests.admin.stores import damage, fill
+from tests.admin.test_imports import write_stream
+from tests.docs.commands import NOT_RUN, PAGES, commands
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
 from tests.router.recording import native_backend
-
-#: pages whose commands are run by another test or not at all, with the reason
-TESTED_IN_OTHER_FILES = {
-    "README.md": {
-        0: "installs: .ci/run does, which tests/test_packaging.py compares",
-        2: "runs the tests: likewise",
-    },
-    "CONTRIBUTING.md": {
-        0: "installs: as in the README",
-        2: "runs all tests on each Python: test_documented_tox_environments_exist reads it",
-        3: "compiles for a minute: likewise; tests/test_packaging.py compiles a small module",
-        4: "kills servers for minutes: likewise; tests/crash does a small part",
-    },
-    "docs/tutorial/index.rst": {
-        0: "installs: as in the README",
-        8: "finds the one server of the machine: tests/config/test_signaling.py",
-    },
-    "docs/reference/monitoring.rst": {
-        0: "asks for a password, and takes a minute: tests/monitor/test_debug.py",
-        1: "needs go and a browser: tests/interop/test_profiles.py",
-    },
-    "docs/howto/prometheus.rst": {0: "installs: as in the README"},
-    "docs/howto/browser.rst": {0: "installs: as in the README"},
-    "docs/howto/from-nats-server.rst": {
-        0: "needs streams of nats-server: tests/interop/test_nats_store.py",
-        1: "likewise",
-        2: "likewise",
-    },
-    "docs/howto/repair-streams.rst": {
-        0: "needs stored streams: tests/admin/test_main.py runs these commands",
-        1: "likewise",
-    },
-    "docs/howto/opentelemetry.rst": {0: "installs: as in the README"},
-    "docs/howto/postgresql.rst": {0: "installs: as in the README"},
-    "docs/howto/deploy.rst": {
-        0: "compiles for a minute: tests/test_onefile.py packs what is installed",
-        1: "builds an image: needs docker and its registry",
-        2: "needs a cluster: tests/docs/test_deploy_examples.py reads the manifest",
-    },
-    "docs/howto/security/operator.rst": {
-        0: "needs nsc: tests/server/auth_nsc.py runs it where it is installed",
-        1: "likewise",
-    },
-    "docs/topics/dashboard.rst": {
-        0: "opens a browser: tests/monitor/dashboard/test_in_chromium.py",
-        1: "asks npm's registry: tests/monitor/dashboard/test_site.py compares the version",
-    },
-    "docs/topics/alternatives.rst": {
-        0: "needs Go, Java and others: tests/bench/test_alternatives.py"
-    },
-    "docs/topics/benchmarks.rst": {
-        0: "takes half an hour: tests/bench reads these command lines",
-        1: "takes a minute: likewise",
-        2: "takes minutes: likewise",
-        3: "takes a minute: likewise",
-        4: "takes ten minutes: likewise",
-        5: "takes minutes: likewise",
-        6: "takes minutes: likewise",
-    },
-    "docs/topics/workers.rst": {0: "takes minutes: likewise"},
-}
-
-
-def commands(page: str) -> list[str]:
-    """The shell blocks of a page."""
-    return [
-        block.text
-        for block in BLOCKS
-        if block.language == "sh" and block.page.relative_to(ROOT).as_posix() == page
-    ]
-
 
 Start = Callable[..., Terminal]
 Session = Callable[[list[str], Start], None]
@@ -141,30 +72,16 @@ def port_4222() -> Iterator[None]:
         yield
 
 
-@pytest.mark.parametrize("page", sorted({b.page for b in BLOCKS if b.language == "sh"}), ids=str)
-def test_each_command_is_tested_or_listed_with_a_reason(page: Path) -> None:
-    name = page.relative_to(ROOT).as_posix()
-    excluded = set(TESTED_IN_OTHER_FILES.get(name, {}))
+@pytest.mark.parametrize("name", sorted({*PAGES, *NOT_RUN}))
+def test_each_command_is_tested_or_listed_with_a_reason(name: str) -> None:
+    excluded = set(NOT_RUN.get(name, {}))
     assert excluded <= set(range(len(commands(name))))
     assert name in SESSIONS or excluded == set(range(len(commands(name))))
 
 
-def test_documented_tox_environments_exist() -> None:
-    settings = configparser.ConfigParser()
-    settings.read(ROOT / "tox.ini")
-    existing = {name.removeprefix("testenv:") for name in settings.sections()}
-    for name in settings["tox"]["env_list"].split(", "):
-        start, _, rest = name.partition("{")
-        versions, _, end = rest.partition("}")
-        existing |= {f"{start}{version}{end}" for version in versions.split(",")}
-    text = (ROOT / "CONTRIBUTING.md").read_text()
-    documented = set(re.findall(r"tox run -e (\S+?)`?\s", text))
-    assert {"sanitize", "py312-native"} <= documented
-    assert documented <= existing
-
-
 SERVER = "pubsub-server -c server.conf &"
 READY = "Server is ready"
+INSTALL_NATS = "go install github.com/nats-io/natscli/nats@v0.5.0"
 
 
 def subscribe(terminal: Terminal, command: str, server: str = SERVER) -> None:
@@ -234,13 +151,13 @@ def oidc_authenticator(blocks: list[str], start: Start) -> None:
     serve, test = blocks
     page = "examples/oidc_authenticator/README.md"
     (client,) = [b.text for b in BLOCKS if b.kind == "client" and str(b).startswith(page)]
-    program = f"async def main(access_token):\n{indent(client, '    ')}\n    await nc.close()\n"
+    program = f"async def main():\n{indent(client, '    ')}\n    await nc.close()\n"
     with start("oidc_authenticator", **PIP) as terminal:
-        terminal.write("client.py", f"import asyncio\n{program}asyncio.run(main('ann'))\n")
+        terminal.write("client.py", f"import asyncio\n{program}asyncio.run(main())\n")
         terminal.run(ENDPOINT)
         terminal.type(f"{serve.replace('=secret', '=hush')} &")
         terminal.see(READY)
-        terminal.run("python client.py")
+        terminal.run("ACCESS_TOKEN=ann python client.py")
         terminal.run(test)
         terminal.see(" passed")
 
@@ -269,11 +186,11 @@ def tutorial(blocks: list[str], start: Start) -> None:
 
 @session("docs/tutorial/streams.rst")
 def streams(blocks: list[str], start: Start) -> None:
-    server, fill, read, limit = blocks
+    server, store, read, limit = blocks
     with start() as terminal:
         terminal.type(f"{server} &")
         terminal.see(READY)
-        terminal.run(fill)
+        terminal.run(store)
         terminal.see("one tea")
         terminal.run(read)
         terminal.see("Acknowledged message")
@@ -283,7 +200,7 @@ def streams(blocks: list[str], start: Start) -> None:
 
 @session("docs/howto/browser.rst")
 def browser(blocks: list[str], start: Start) -> None:
-    """tests/interop/test_nats_js_browser.py runs the script of the page."""
+    """tests/interop/test_browser.py runs the script of the page."""
     serve, publish = blocks
     with start("browser") as terminal:
         terminal.run(serve)
@@ -320,8 +237,7 @@ def compress_streams(blocks: list[str], start: Start) -> None:
 
 @session("docs/howto/encrypt-streams.rst")
 def encrypt_streams(blocks: list[str], start: Start) -> None:
-    install, create_key = blocks[0].splitlines()
-    assert install == "pip install 'txpubsub[tls]'"
+    (create_key,) = blocks
     page = "docs/howto/encrypt-streams.rst"
     config = next(b.text for b in BLOCKS if b.kind == "config" and str(b).startswith(page))
     with start() as terminal:
@@ -343,6 +259,36 @@ def back_up_streams(blocks: list[str], start: Start) -> None:
         terminal.run(restore)
         terminal.run("nats stream get ORDERS 1")
         terminal.see("one tea")
+
+
+@session("docs/howto/repair-streams.rst")
+def repair_streams(blocks: list[str], start: Start) -> None:
+    check, repair = blocks
+    with start() as terminal:
+        terminal.write("server.conf", 'jetstream { store_dir: "./streams" }')
+        messages = fill(terminal.directory / "streams")
+        terminal.run(check)
+        terminal.see("1 stream with 10 readable messages: everything is in order")
+        damage(messages, b"payload 4")
+        terminal.run(repair)
+        terminal.see("A > S is repaired: 9 messages")
+
+
+@session("docs/howto/from-nats-server.rst")
+def from_nats_server(blocks: list[str], start: Start) -> None:
+    """The paths are made relative. tests/interop/test_nats_store.py has a real nats-server."""
+    check, take, take_from, give = (block.replace(" /", " ./") for block in blocks)
+    with start() as terminal:
+        terminal.run("mkdir -p etc/nats var/lib/pubsub")
+        terminal.write("etc/nats/server.conf", 'jetstream { store_dir: "./var/lib/nats" }')
+        write_stream(terminal.directory / "var/lib/nats", "ORDERS")
+        terminal.run(check)
+        terminal.see("/etc/nats/server.conf is valid (sha256:")
+        terminal.run(take)
+        terminal.run(take_from)
+        terminal.run("ls var/lib/pubsub/pubsub/streams/A/ORDERS.*; rm -r var/lib/nats/jetstream")
+        terminal.run(give)
+        terminal.run("ls var/lib/nats/jetstream/A/streams/ORDERS/msgs/1.blk")
 
 
 @session("docs/howto/trace-messages.rst")
@@ -396,7 +342,7 @@ def compare(blocks: list[str], start: Start) -> None:
 @session("docs/howto/tls.rst")
 def tls(blocks: list[str], start: Start) -> None:
     (command,) = blocks
-    need("nats", "go install github.com/nats-io/natscli/nats@latest")
+    need("nats", INSTALL_NATS)
     with start("security/accounts") as terminal:
         terminal.run(command)
         files = "--tlscert server-cert.pem --tlskey server-key.pem"
@@ -455,10 +401,19 @@ def proxies(blocks: list[str], start: Start) -> None:
 
 @session("docs/howto/security/operator.rst")
 def operator(blocks: list[str], start: Start) -> None:
-    (client,) = blocks
+    need("nsc", "go install github.com/nats-io/nsc/v2@v2.15.0")
+    create, push, client = blocks
     with start("security/operator") as terminal:
-        Nsc(terminal)
-        subscribe(terminal, client, "pubsub-server -c memory.conf &")
+        # nsc stores its keys below these directories
+        terminal.run("unset NKEYS_PATH NSC_HOME")
+        terminal.run("export HOME=$PWD XDG_CONFIG_HOME=$PWD/config XDG_DATA_HOME=$PWD/data")
+        terminal.run(create)
+        terminal.run("pubsub-server -t -c memory.conf")
+        terminal.type("pubsub-server -c full.conf &")
+        terminal.see(READY)
+        terminal.run(push)
+        terminal.type(f"{client} &")
+        terminal.see("Subscribing on greet")
 
 
 @session("docs/howto/security/live.rst")
@@ -517,10 +472,8 @@ for _name in ("accounts", "latency", "permissions"):
 def test_commands_of_a_page_work(page: str, start: Start, port_4222: None) -> None:
     blocks = commands(page)
     assert blocks
-    if any("nats " in block for block in blocks):
-        need("nats", "go install github.com/nats-io/natscli/nats@latest")
+    if any(re.search(r"(?<![\w/-])nats ", block) for block in blocks):
+        need("nats", INSTALL_NATS)
     if any("pubsub-epoll" in block for block in blocks):
         native_backend()
-    SESSIONS[page](
-        [b for i, b in enumerate(blocks) if i not in TESTED_IN_OTHER_FILES.get(page, {})], start
-    )
+    SESSIONS[page]([b for i, b in enumerate(blocks) if i not in NOT_RUN.get(page, {})], start)

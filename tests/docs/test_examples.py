@@ -158,8 +158,9 @@ def test_python_in_a_page_runs(
 ) -> None:
     """Tests are run by pytest, programs beside the example configuration of the tutorial."""
     if block.kind == "client":
-        # test_security_pages or test_commands runs it
+        # test_security_pages, test_stream_pages or test_commands runs it
         ast.parse(block.text)
+        assert "python -m asyncio" in block.page.read_text(encoding="utf-8"), "await needs a hint"
         return
     monkeypatch.setenv("PASSWORD", "secret")
     paths = [str(EXAMPLES / "authenticator"), *filter(None, sys.path)]

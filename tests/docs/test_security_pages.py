@@ -287,7 +287,7 @@ def test_proxies_page(site: Sites) -> None:
         server = place.serve("server.conf", "-m", "-1")
         address = f"127.0.0.1:{server.port}"
         proxy = place.program("proxy.py", "proxy.nk", address)
-        client = (await page.act(server.url, proxy=proxy))["client"]
+        client = (await page.act(proxy))["client"]
         await client.close()
         admin, _ = await connect(server.url, user="admin", password="admin")
         await admin.close()

@@ -17,7 +17,8 @@ from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.errors import Problem
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.testing.child import ChildServer
-from tests.docs.howtos import DOCS, Page, reachable, run
+from tests.docs.howtos import DOCS, HOWTO, Page, reachable, run
+from tests.docs.test_examples import BLOCKS
 from tests.patience import PATIENCE
 
 PAGES = (
@@ -29,6 +30,7 @@ PAGES = (
     "../store-together",
     "../count",
     "../publish-later",
+    "../trace-messages",
 )
 
 
@@ -43,6 +45,13 @@ def test_programs_of_a_page_run(name: str, tmp_path: Path) -> None:
             await asyncio.wait_for(page.act(server.url), PATIENCE)
 
         run(follow)
+
+
+def test_no_page_with_a_program_is_forgotten() -> None:
+    """test_security_pages.py runs those about security."""
+    found = {b.page for b in BLOCKS if b.kind == "client" and b.page.is_relative_to(DOCS)}
+    others = {page.resolve() for page in found if page.parent != HOWTO}
+    assert others == {Page(name).path.resolve() for name in PAGES}
 
 
 @pytest.fixture(scope="module")

@@ -132,9 +132,21 @@ def _refused(port: int) -> bool:
     return False
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["SIGTERM", "SIGKILL"])
+_WITHOUT_TWISTED = ["-p", "no:pytest_twisted", "-p", "no:twisted"]
+
+
+@pytest.mark.parametrize(
+    ("options", "signals"),
+    [
+        pytest.param(_WITHOUT_TWISTED, [signal.SIGTERM], id="SIGTERM"),
+        pytest.param(_WITHOUT_TWISTED, [signal.SIGKILL], id="SIGKILL"),
+        # The reactor of pytest-twisted handles SIGTERM, and the test continues. So this case does
+        # the same as ``timeout -k`` and CI systems.
+        pytest.param([], [signal.SIGTERM, signal.SIGKILL], id="default plugins"),
+    ],
+)
 def test_servers_end_when_pytest_is_killed(
-    pytester: pytest.Pytester, number: signal.Signals
+    pytester: pytest.Pytester, options: list[str], signals: list[signal.Signals]
 ) -> None:
     """Some signals end pytest without the teardown of its fixtures. The first server is a process
     of its own, the second one a fork."""
@@ -144,18 +156,18 @@ def test_servers_end_when_pytest_is_killed(
         def test_long(pubsub_server_factory):
             for _ in range(2):
                 print(f"\\nport {pubsub_server_factory().port}", flush=True)
-            signal.pause()
+            while True:
+                signal.pause()
     """)
-    # With these plugins, Twisted would handle SIGTERM, and the test could continue to sleep.
-    alone = ["-p", "no:pytest_twisted", "-p", "no:twisted"]
-    command = [sys.executable, "-m", "pytest", "-s", *alone]
+    command = [sys.executable, "-m", "pytest", "-s", *options]
     with subprocess.Popen(command, cwd=pytester.path, stdout=subprocess.PIPE, text=True) as run:
         assert run.stdout is not None
         try:
             lines = (line for line in run.stdout if line.startswith("port "))
             ports = [int(next(lines).split()[1]) for _ in range(2)]
             assert not any(map(_refused, ports))
-            run.send_signal(number)
+            for number in signals:
+                run.send_signal(number)
         except BaseException:
             run.kill()
             raise
@@ -174,6 +186,4 @@ def test_unused_plugin_imports_no_server_code(pytester: pytest.Pytester) -> None
         "pubsub.testing.plugin"
             }
     """)
-    pytester.runpytest_subprocess("-p", "no:pytest_twisted", "-p", "no:twisted").assert_outcomes(
-        passed=1
-    )
+    pytester.runpytest_subprocess(*_WITHOUT_TWISTED).assert_outcomes(passed=1)
