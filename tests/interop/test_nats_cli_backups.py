@@ -14,6 +14,7 @@ from nats.js.api import AckPolicy, ConsumerConfig
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.howtos import run
+from tests.interop.conftest import program, version_of
 from tests.interop.test_nats_cli import Commands
 from tests.interop.various_streams import (
     ask,
@@ -39,11 +40,13 @@ def other_server(request: pytest.FixtureRequest) -> str:
     return str(request.getfixturevalue(request.param))
 
 
-async def _fill(client: Client) -> None:
-    """Create streams of all kinds, also some that only exist in memory."""
+async def _fill(client: Client, memory: bool) -> None:
+    """Create streams of all kinds, with ``memory`` also one that only exists in memory."""
     js = client.jetstream(timeout=_WAIT)
     await create_streams(client, {})
     await new_stream(client, "NEW", subjects=["new"])
+    if not memory:
+        return
     await new_stream(client, "MEMORY", subjects=["m.>"], storage="memory", allow_msg_ttl=True)
     await js.publish("m.a", b"first")
     await publish(client, "m.b", _GAP, b"%d")
@@ -56,17 +59,20 @@ async def _fill(client: Client) -> None:
     await reader.fetch(1, timeout=_WAIT)
 
 
-async def _described(client: Client) -> dict[str, Any]:
+async def _described(client: Client, memory: bool) -> dict[str, Any]:
     """Everything that has to be the same on both servers."""
-    found = {**await describe(client), **await describe_streams(client, "NEW", "MEMORY")}
+    streams = ("NEW", "MEMORY") if memory else ("NEW",)
+    found = {**await describe(client), **await describe_streams(client, *streams)}
+    for name in streams:
+        # nats-server 2.15 lists 0 for a new stream, and version 2.9 leaves out long gaps
+        for field in ("num_deleted", "deleted"):
+            found[name][1].pop(field, None)
+    if not memory:
+        return found
     info = await ask(client, "CONSUMER.INFO.MEMORY.m", {})
     names = "delivered", "ack_floor", "num_ack_pending", "num_redelivered", "num_pending"
     # the overhead of a message in memory is another one
     del found["MEMORY"][1]["bytes"]
-    for name in ("NEW", "MEMORY"):
-        # nats-server 2.15 lists 0 for a new stream, and version 2.9 leaves out long gaps
-        for field in ("num_deleted", "deleted"):
-            found[name][1].pop(field, None)
     found["MEMORY.m"] = [info[name] for name in names]
     for place in found["MEMORY.m"][:2]:
         place.pop("last_active", None)
@@ -91,14 +97,16 @@ def _back_up(directory: Path, fill: Callable[[Client], Awaitable[None]], config:
 
 def test_an_account_moves_to_any_version(other_server: str, tmp_path: Path) -> None:
     described = {}
+    # up to this version, the command itself refuses to back up streams in memory
+    memory = version_of(program("NATS_CLI", "nats")) > (0, 5, 0)
 
     async def leave(client: Client) -> None:
-        await _fill(client)
-        described.update(await _described(client))
+        await _fill(client, memory)
+        described.update(await _described(client, memory))
 
     async def arrive() -> None:
         client = await nats.connect(server.url)
-        assert await _described(client) == described
+        assert await _described(client, memory) == described
         await client.close()
 
     backup = _back_up(tmp_path, leave, "backup_format: 2.9")

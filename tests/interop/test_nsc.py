@@ -10,6 +10,7 @@ import asyncio
 import os
 import re
 import subprocess
+import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
@@ -22,7 +23,7 @@ from nats.errors import Error
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
 from tests.interop.conftest import program
-from tests.patience import PATIENCE
+from tests.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.interop
 
@@ -173,7 +174,10 @@ def test_deleted_account_is_refused(nsc: Nsc, server: ChildServer, tmp_path: Pat
     assert [path.name for path in (tmp_path / "jwt").glob(f"{account}*")] == [
         f"{account}.jwt.deleted"
     ]
-    # and back again
+    # Only a JWT that is issued after the deletion brings it back. Their times are whole seconds.
+    deleted = int(time.time())
+    wait_for(lambda: int(time.time()) > deleted, "the next second")
+    nsc.run("edit", "account", "-n", "A", "--tag", "again")
     nsc.run("push", "-a", "A", "-u", server.url)
     assert use(server, creds, echo)[0] == b"there"
 
