@@ -5,9 +5,16 @@ from __future__ import annotations
 import atexit
 from functools import cache
 
-from bench.databases import Database, missing
+from bench import databases
+from bench.databases import Database
 
 __all__ = ["Database", "database", "missing"]
+
+
+def missing() -> str:
+    """Why there can be no database here, and what to install; ``""`` if there can be one."""
+    reason = databases.missing()
+    return reason and f"{reason}: apt-get install postgresql, and pip install -e '.[test]'"
 
 
 @cache

@@ -15,7 +15,9 @@ from pubsub.logs.levels import Level
 from pubsub.planted import refuse_planted
 from pubsub.process.files import PortsFile, ServerPorts, write_pid_file
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="giving a link away needs root")
+needs_root = pytest.mark.skipif(
+    os.geteuid() != 0, reason="giving a link away needs root: run as root"
+)
 
 #: a user that is neither root nor the current one
 OTHER = 65534

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.databases import missing
+from tests.databases import missing
 from tests.patience import wait_for
 
 ROOT = Path(__file__).parents[2]

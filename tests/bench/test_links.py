@@ -48,7 +48,9 @@ def test_messages_are_always_the_same() -> None:
 
 
 @needs_proc
-@pytest.mark.skipif(not COMPRESSES, reason="the server needs its compiled modules to compress")
+@pytest.mark.skipif(
+    not COMPRESSES, reason="the server needs its compiled modules to compress: pip install -e ."
+)
 def test_compression_reduces_the_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(traffic, "_SETTLE", 0.1)
     sizes = []

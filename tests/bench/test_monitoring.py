@@ -13,7 +13,7 @@ from pubsub.testing.child import OWN_COMMAND
 
 @pytest.mark.slow
 def test_a_server_is_measured_in_each_case(capsys: pytest.CaptureFixture[str]) -> None:
-    pytest.importorskip("prometheus_client")
+    pytest.importorskip("prometheus_client", reason="pip install prometheus-client")
     small = ["--connections", "3", "--streams", "2", "--seconds", "0.5"]
     assert main(["--server", shlex.join(OWN_COMMAND), *small]) == 0
     _, _, _, *rows = capsys.readouterr().out.splitlines()

@@ -29,7 +29,7 @@ def without_compression() -> None:
     (program, *_), _ = command_of("debian")
     version = subprocess.run([program, "--version"], capture_output=True, text=True, check=True)
     if not re.search(r"v2\.\d\.", version.stdout):
-        pytest.skip("the nats-server on PATH can compress; Debian's version cannot")
+        pytest.skip("the nats-server on PATH can compress: put Debian's 2.9 first on PATH")
 
 
 def _levels(processes: Processes, page: str) -> list[set[str]]:

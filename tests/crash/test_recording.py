@@ -15,7 +15,9 @@ from tests.crash.recording import Storage, build_recorder
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses LD_PRELOAD"),
-    pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler"),
+    pytest.mark.skipif(
+        shutil.which("cc") is None, reason="needs a C compiler: apt-get install gcc"
+    ),
 ]
 
 PROGRAM = """

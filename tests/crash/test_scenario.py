@@ -21,7 +21,9 @@ from tests.router.recording import native_backend
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses LD_PRELOAD"),
-    pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler"),
+    pytest.mark.skipif(
+        shutil.which("cc") is None, reason="needs a C compiler: apt-get install gcc"
+    ),
     pytest.mark.slow,
 ]
 

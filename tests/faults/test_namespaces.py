@@ -130,7 +130,7 @@ class FarServer(ChildServer):
 def namespaces() -> Iterator[Namespaces]:
     """Creates namespaces for three servers; skips the test if this is not possible."""
     if not sys.platform.startswith("linux") or shutil.which("ip") is None:
-        pytest.skip("network namespaces need Linux and its ip")
+        pytest.skip("network namespaces need Linux and its ip: apt-get install iproute2")
     if os.geteuid() != 0:
         pytest.skip("network namespaces need root: run as root")
     made = Namespaces("abc")
@@ -154,7 +154,10 @@ def _made(made: Namespaces) -> Iterator[Namespaces]:
             made.make()
         except (subprocess.SubprocessError, OSError) as error:
             stderr = getattr(error, "stderr", b"") or b""
-            pytest.skip(f"no network namespaces here: {error} {stderr.decode(errors='replace')}")
+            pytest.skip(
+                "network namespaces need CAP_SYS_ADMIN (docker run --privileged): "
+                f"{error} {stderr.decode(errors='replace')}"
+            )
         yield made
     finally:
         made.remove()

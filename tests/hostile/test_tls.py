@@ -51,7 +51,9 @@ def _beginning(server: Server, scale: int) -> Callable[[], None]:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif("PUBSUB_MEASURE" not in os.environ, reason="measures processor time")
+@pytest.mark.skipif(
+    "PUBSUB_MEASURE" not in os.environ, reason="measures processor time: set PUBSUB_MEASURE=1"
+)
 @pytest.mark.parametrize("more", ["", "verify: optional"], ids=["usual", "with certificates"])
 def test_many_handshakes_do_not_delay_a_bystander(
     start: Starter, tmp_path: Path, more: str

@@ -129,7 +129,9 @@ def _flooding(data: bytes, times: int) -> Callable[[Server, int], Callable[[], N
 
 
 @pytest.mark.slow
-@pytest.mark.skipif("PUBSUB_MEASURE" not in os.environ, reason="measures processor time")
+@pytest.mark.skipif(
+    "PUBSUB_MEASURE" not in os.environ, reason="measures processor time: set PUBSUB_MEASURE=1"
+)
 @pytest.mark.parametrize("name", FLOODS)
 def test_flood_does_not_delay_a_bystander(start: Starter, name: str) -> None:
     """As in test_bystanders.py."""
@@ -139,7 +141,9 @@ def test_flood_does_not_delay_a_bystander(start: Starter, name: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif("PUBSUB_MEASURE" not in os.environ, reason="measures processor time")
+@pytest.mark.skipif(
+    "PUBSUB_MEASURE" not in os.environ, reason="measures processor time: set PUBSUB_MEASURE=1"
+)
 def test_request_with_many_headers_does_not_delay_a_bystander(start: Starter) -> None:
     """A stranger can send one: it precedes the authentication."""
     server = start(CONFIG)

@@ -24,6 +24,12 @@ Start = Callable[..., ChildServer]
 #: The release of nats-server whose monitoring and system messages are followed.
 _FOLLOWED = tuple(map(int, NATS_VERSION.split(".")))
 
+_INSTALL = {
+    "nats": "go install github.com/nats-io/natscli/nats@v0.5.0",
+    "nsc": "go install github.com/nats-io/nsc/v2@v2.15.0",
+    "nats-server": "apt-get install nats-server",
+}
+
 
 def program(variable: str, *names: str) -> str:
     """Return the path of another implementation's program; skip the test if it is missing.
@@ -34,7 +40,7 @@ def program(variable: str, *names: str) -> str:
     found = given or next(filter(None, map(shutil.which, names)), None)
     if not found:
         setting = f" or set {variable} to its path" if variable else ""
-        pytest.skip(f"{names[0]} was not found: install it{setting}")
+        pytest.skip(f"{names[0]} was not found: {_INSTALL.get(names[0], 'install it')}{setting}")
     return found
 
 
@@ -79,7 +85,7 @@ def older_server() -> str:
     for found in filter(None, (shutil.which("nats-server", path=each) for each in directories)):
         if version_of(found)[:2] < _FOLLOWED[:2]:
             return found
-    pytest.skip("there is no old nats-server: install Debian's")
+    pytest.skip("there is no old nats-server: apt-get install nats-server (Debian 12)")
 
 
 @pytest.fixture(scope="module", params=["native", "python"])

@@ -103,7 +103,10 @@ def _of_version(version: tuple[int, ...], conversation: Conversation) -> list[li
     unknown."""
     if version < RECORDED and conversation.title in NEWER:
         wanted = ".".join(map(str, RECORDED))
-        pytest.skip(f"this nats-server is older than {wanted}: {NEWER[conversation.title]}")
+        pytest.skip(
+            f"this nats-server is older than {wanted}: {NEWER[conversation.title]}; "
+            "use a newer nats-server"
+        )
     expected = conversation.answers
     for difference in DIFFERENCES:
         if version < difference.before and difference.older is not None:

@@ -27,7 +27,9 @@ from tests.patience import PATIENCE
 pytestmark = [
     pytest.mark.interop,
     pytest.mark.slow,
-    pytest.mark.skipif(PROGRAM is None, reason="Chromium is not installed"),
+    pytest.mark.skipif(
+        PROGRAM is None, reason="Chromium is not installed: apt-get install chromium"
+    ),
 ]
 
 ROOT = Path(__file__).parents[2]

@@ -46,7 +46,10 @@ def go_program(tmp_path_factory: pytest.TempPathFactory) -> str:
         env={**os.environ, "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"},
     )  # fmt: skip
     if built.returncode and ("dial tcp" in built.stderr or "requires go" in built.stderr):
-        pytest.skip(f"nats.go cannot be had here: {built.stderr.strip().splitlines()[-1]}")
+        pytest.skip(
+            "nats.go needs a current Go and its module proxy (GOPROXY): "
+            f"{built.stderr.strip().splitlines()[-1]}"
+        )
     assert built.returncode == 0, built.stderr
     return str(directory / "program")
 

@@ -108,12 +108,14 @@ def _failures(output: str) -> set[str]:
 @pytest.mark.parametrize("suite", SUITES, ids=lambda suite: suite.directory)
 def test_suite_passes(suite: Suite, tmp_path: Path) -> None:
     native_backend()
-    checkout = Path(os.environ.get(VARIABLE) or pytest.skip(f"{VARIABLE} is not set")).absolute()
+    if not os.environ.get(VARIABLE):
+        pytest.skip(f"set {VARIABLE} to a checkout of nats.py, as this file's docstring describes")
+    checkout = Path(os.environ[VARIABLE]).absolute()
     python = checkout / ".venv/bin/python" if suite.is_new else Path(sys.executable)
     if not python.exists():
-        pytest.skip(f"{python} does not exist")
+        pytest.skip(f"{python} does not exist: create it as this file's docstring describes")
     if not suite.is_new and taken_ports():
-        pytest.skip(f"ports are taken that nats.py's tests need: {taken_ports()}")
+        pytest.skip(f"stop the programs on the ports that nats.py's tests need: {taken_ports()}")
     write_program(tmp_path, "native")
     chosen = " and ".join(f"not {name}" for name in suite.unstable)
     output = _run(suite, python, checkout, tmp_path, chosen)

@@ -80,7 +80,7 @@ def test_suites_of_nats_py_pass(suite: Path, tmp_path: Path, router: str) -> Non
     if router == "native":
         native_backend()
     if taken_ports():
-        pytest.skip(f"ports are taken that nats.py's tests need: {taken_ports()}")
+        pytest.skip(f"stop the programs on the ports that nats.py's tests need: {taken_ports()}")
     log = tmp_path / "server.log"
     write_program(tmp_path, router, log)
     environment = {

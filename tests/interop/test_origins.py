@@ -233,7 +233,7 @@ def test_a_given_consumer(domains: tuple[Domain, Domain]) -> None:
         body = {"stream_name": "O", "config": config}
         answer = await ask(there, "CONSUMER.DURABLE.CREATE.O.c", body)
         if "error" in answer:
-            pytest.skip("this version has no ack policy flow_control")
+            pytest.skip("this version has no ack policy flow_control: use a newer nats-server")
         await publish(there, "o.a", 250)
         source = {
             "name": "O",
@@ -242,7 +242,7 @@ def test_a_given_consumer(domains: tuple[Domain, Domain]) -> None:
         }
         answer = await ask(here, "STREAM.CREATE.M", {"name": "M", "mirror": source})
         if "consumer" not in answer["config"]["mirror"]:
-            pytest.skip("this version has no given consumers")
+            pytest.skip("this version has no given consumers: use a newer nats-server")
         assert await messages(here, "M", 250) == await messages(there, "O", 250)
         await there.close()
         await here.close()
@@ -262,7 +262,9 @@ def test_an_origin_that_is_created_again(domains: tuple[Domain, Domain]) -> None
         await create(here, "S", sources=[{"name": "O", "external": external}])
         copies = await messages(here, "S", 5)
         if len(base64.b64decode(copies[0]["hdrs"]).split()) < 8:
-            pytest.skip("this version does not know the identity of an origin")
+            pytest.skip(
+                "this version does not know the identity of an origin: use a newer nats-server"
+            )
         await ask(there, "STREAM.DELETE.O")
         await create(there, "O", subjects=["o.>"])
         await publish(there, "o.new", 3)

@@ -196,7 +196,7 @@ def test_answers_are_those_of_nats_server(
                     if difference.title == conversation.title:
                         pytest.skip(
                             f"this nats-server is older than {_text(difference.before)}: "
-                            f"{difference.what} is new there"
+                            f"{difference.what} is new there; use a newer nats-server"
                         )
                     continue
                 expected = [list(difference.older(answers)) for answers in expected]

@@ -192,7 +192,9 @@ def test_monitoring_is_equal(both: tuple[ChildServer, ChildServer]) -> None:
 
 @asynchronous
 async def test_nats_py_connects(start: Start) -> None:
-    pytest.importorskip("aiohttp", reason="nats-py needs aiohttp for WebSocket")
+    pytest.importorskip(
+        "aiohttp", reason="nats-py needs aiohttp for WebSocket: pip install aiohttp"
+    )
     url = start(CONFIG % "compression: true")._listener("websocket")
     client = await nats.connect(url, connect_timeout=int(PATIENCE))
     subscription = await client.subscribe("a.*")

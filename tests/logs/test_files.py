@@ -253,7 +253,7 @@ def test_line_after_a_torn_one_is_readable(
     assert errors.lines[1:] == ["two", "three", "four"]
 
 
-@pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs prlimit")
+@pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs prlimit: run on Linux")
 def test_server_goes_on_while_the_disk_is_full(tmp_path: Path) -> None:
     """A limit for the size of its files has the same effect as a full disk."""
     path = tmp_path / "own.log"

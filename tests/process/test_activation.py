@@ -95,7 +95,7 @@ def test_socket_for_all_addresses_has_the_default_host(passed: Pass) -> None:
     try:
         everywhere = listening("::")
     except OSError:
-        pytest.skip("this machine has no IPv6")
+        pytest.skip("this machine has no IPv6: enable ::1")
     assert inherited_settings(Options(), passed(any=everywhere), FIRST)["host"] == "0.0.0.0"
 
 

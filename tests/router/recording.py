@@ -41,10 +41,10 @@ def native_backend() -> IRouterBackend:
     try:
         module = importlib.import_module(_NATIVE)
     except ImportError as error:
-        pytest.skip(f"the native backend is not built: {error}")
+        pytest.skip(f"the native backend is not built ({error}): pip install -e .")
     backend: IRouterBackend = module.NativeBackend()
     if backend.unavailable() and os.environ.get("PUBSUB_EXPECT") != "native":
-        pytest.skip(backend.unavailable())
+        pytest.skip(f"{backend.unavailable()}: pip install -e .")
     return backend
 
 

@@ -101,12 +101,12 @@ def user_systemd(directory: Path) -> Iterator[UserSystemd]:
     if not all(map(shutil.which, ("systemctl", "unshare", "/lib/systemd/systemd"))):
         pytest.skip("systemd is not installed: apt-get install systemd")
     if os.geteuid() != 0:
-        pytest.skip("a systemd of the test's own needs root")
+        pytest.skip("a systemd of the test's own needs root: run as root")
     manager = UserSystemd(directory)
     try:
         if not manager.running():
             log = (directory / "systemd.log").read_text()
-            pytest.skip(f"systemd does not run in this container: {log.strip()}")
+            pytest.skip(f"systemd does not run here; try docker run --privileged: {log.strip()}")
         yield manager
     finally:
         manager.stop()

@@ -42,7 +42,7 @@ def _has_ipv6() -> bool:
     return True
 
 
-needs_ipv6 = pytest.mark.skipif(not _has_ipv6(), reason="this machine has no IPv6")
+needs_ipv6 = pytest.mark.skipif(not _has_ipv6(), reason="this machine has no IPv6: enable ::1")
 
 
 class Greeter(Protocol):

@@ -287,7 +287,7 @@ def test_with_only_tls_1_3_suites_tls_1_2_is_refused(start_session, server) -> N
 
 can_set_curves = pytest.mark.skipif(
     not hasattr(SSL._lib, "SSL_CTX_set1_curves_list"),
-    reason="this version of cryptography cannot set curves",
+    reason="this version of cryptography cannot set curves: install another one",
 )
 
 

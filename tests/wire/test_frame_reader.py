@@ -133,7 +133,7 @@ _FRAMES = st.builds(
 )
 
 
-@pytest.mark.skipif(len(CLASSES) == 1, reason="there is no compiled module")
+@pytest.mark.skipif(len(CLASSES) == 1, reason="there is no compiled module: pip install -e .")
 @given(
     st.lists(st.one_of(_FRAMES, _FRAMES, _FRAMES, st.binary(max_size=20)), max_size=12),
     st.lists(st.tuples(st.integers(1, 400), st.sampled_from([150, 400])), min_size=1, max_size=9),

@@ -32,7 +32,10 @@ _PYTHON = _without_extensions()
 _BOTH = [pytest.param(s2, id="as installed"), pytest.param(_PYTHON, id="python")]
 _START = b"\xff\x06\x00\x00S2sTwO"
 
-needs_compiled = pytest.mark.skipif(not s2.COMPRESSES, reason="the compiled module is not in use")
+needs_compiled = pytest.mark.skipif(
+    not s2.COMPRESSES,
+    reason="the compiled module is not in use: pip install -e ., and unset PUBSUB_NO_EXTENSIONS",
+)
 
 _TEXT = (
     b'{"subject":"orders.1"}' * 30 + b"x" * 400 + b'{"subject":"orders.2"}' * 3 + bytes(range(200))

@@ -30,7 +30,7 @@ def cluster(
     """A server with workers, and another member."""
     command = PEERS[request.param]
     if not command[0]:
-        pytest.skip("nats-server is not installed")
+        pytest.skip("nats-server is not installed: apt-get install nats-server")
     port = free_port()
     ours = f'http: "127.0.0.1:-1", cluster {{ name: C, listen: "127.0.0.1:{port}" }}'
     theirs = (

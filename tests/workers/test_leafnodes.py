@@ -28,7 +28,7 @@ def command(request: pytest.FixtureRequest) -> tuple[str, ...]:
     """The command of the server at the other end."""
     found = PEERS[request.param]
     if not found[0]:
-        pytest.skip("nats-server is not installed")
+        pytest.skip("nats-server is not installed: apt-get install nats-server")
     return found
 
 

@@ -11,7 +11,9 @@ import pytest
 
 @pytest.fixture
 def crc32() -> Any:
-    return pytest.importorskip("pubsub.jetstream.native.records").crc32
+    return pytest.importorskip(
+        "pubsub.jetstream.native.records", reason="not compiled: pip install -e ."
+    ).crc32
 
 
 def test_checksums_are_those_of_zlib(crc32: Any) -> None:

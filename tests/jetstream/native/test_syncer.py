@@ -45,7 +45,7 @@ def readers() -> Readers:
 
 @pytest.fixture
 def syncer(readers: Readers) -> Iterator[Any]:
-    pytest.importorskip("pubsub.jetstream.native.syncer")
+    pytest.importorskip("pubsub.jetstream.native.syncer", reason="not compiled: pip install -e .")
     made = compiled_syncer(readers, Disk())
     yield made
     made.stop()

@@ -15,7 +15,9 @@ from tests.chromium import PROGRAM, Chromium
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(PROGRAM is None, reason="Chromium is not installed"),
+    pytest.mark.skipif(
+        PROGRAM is None, reason="Chromium is not installed: apt-get install chromium"
+    ),
 ]
 
 MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>'

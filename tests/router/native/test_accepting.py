@@ -8,7 +8,9 @@ import socket
 
 import pytest
 
-accepting = pytest.importorskip("pubsub.router.native.accepting")
+accepting = pytest.importorskip(
+    "pubsub.router.native.accepting", reason="not compiled: pip install -e ."
+)
 
 
 def listen(family: int, address: str) -> socket.socket:

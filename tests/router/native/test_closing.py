@@ -12,8 +12,10 @@ from typing import Any
 
 import pytest
 
-closing = pytest.importorskip("pubsub.router.native.closing")
-poller = pytest.importorskip("pubsub.router.native.poller")
+closing = pytest.importorskip(
+    "pubsub.router.native.closing", reason="not compiled: pip install -e ."
+)
+poller = pytest.importorskip("pubsub.router.native.poller", reason="not compiled: pip install -e .")
 
 
 def connect() -> tuple[int, socket.socket]:

@@ -8,7 +8,9 @@ import sys
 
 import pytest
 
-siphash13 = pytest.importorskip("pubsub.router.native.hashing", exc_type=ImportError).siphash13
+siphash13 = pytest.importorskip(
+    "pubsub.router.native.hashing", exc_type=ImportError, reason="not compiled: pip install -e ."
+).siphash13
 
 KEY = bytes(range(16))
 

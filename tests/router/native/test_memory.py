@@ -172,6 +172,8 @@ def test_memory_does_not_grow_with_traffic(sockets: Sockets) -> None:
 
 
 def test_link_cannot_be_constructed_directly() -> None:
-    engine = pytest.importorskip("pubsub.router.native.engine")
+    engine = pytest.importorskip(
+        "pubsub.router.native.engine", reason="not compiled: pip install -e ."
+    )
     with pytest.raises(TypeError, match="attach"):
         engine.NativeLink()

@@ -13,7 +13,7 @@ from twisted.internet.main import CONNECTION_LOST
 
 from tests.router.recording import World, native_backend
 
-poller = pytest.importorskip("pubsub.router.native.poller")
+poller = pytest.importorskip("pubsub.router.native.poller", reason="not compiled: pip install -e .")
 
 
 class Transport:

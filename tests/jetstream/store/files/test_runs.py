@@ -21,7 +21,7 @@ def module(request: pytest.FixtureRequest) -> ModuleType:
     """The module with the functions in Python, and with the compiled ones."""
     if request.param == "compiled":
         if not extensions.COMPILED:
-            pytest.skip("the compiled modules are not built")
+            pytest.skip("the compiled modules are not built: pip install -e .")
         return runs
     return _in_python()
 
