@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.work import StreamWork
+from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -26,7 +27,7 @@ BY_REQUEST = "Unacknowledged message was deleted"
 #: All consumers have acknowledged the message.
 BY_INTEREST = ""
 
-#: The number of consumers that are notified at once.
+#: The largest number of consumers that are notified at once.
 _READERS = 16
 
 
@@ -119,15 +120,17 @@ class StreamContext:
 
     def _announce(self) -> Steps[None]:
         """Notify the consumers of new messages, in steps."""
-        shown = 0
+        shown, seconds = 0, self.clock.seconds
+        end = seconds() + TURN / 3
         try:
             while shown != self.visible:
                 shown = self.visible
                 for number, reader in enumerate(list(self.readers.values()), 1):
                     while not reader.added():
                         yield
-                    if number % _READERS == 0 or self.notices.backlog:
+                    if number % _READERS == 0 or (number < len(self.readers) and seconds() >= end):
                         yield
+                        end = seconds() + TURN / 3
         finally:
             self._announcing = False
 

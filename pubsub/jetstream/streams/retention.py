@@ -17,6 +17,7 @@ from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.search import each_subject
 from pubsub.jetstream.streams.selection import Selection
+from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
     from typing import TypeGuard
@@ -35,8 +36,8 @@ _BLOCK = 4096
 _FEW = 32
 #: The number of subjects from which on compiled code saves time.
 _SEVERAL = 4
-#: How often consumers are asked at once whether they need acknowledged messages: about 2 ms.
-_QUESTIONS = 2048
+#: Seconds for which consumers are asked at once whether they need acknowledged messages.
+_ASKING = TURN / 2
 
 
 class Retention:
@@ -54,8 +55,6 @@ class Retention:
         #: whether messages are removed in steps, or will be
         self._trimming = self._releasing = False
         self._selection = Selection(stream)
-        #: how often consumers were asked whether they need a message
-        self._asked = 0
         #: acknowledged messages that are examined later, since other consumers may need them
         self._acknowledged = array("Q")
 
@@ -282,12 +281,12 @@ class Retention:
 
         :param seqs: in the order of the stream, and each only once.
         """
-        subject_of, most = self._stream.store.subject_of, self._asked + _QUESTIONS
-        done, rest = [], iter(seqs)
+        subject_of, seconds = self._stream.store.subject_of, self._stream.clock.seconds
+        done, rest, end = [], iter(seqs), seconds() + _ASKING
         for seq in rest:
             if (subject := subject_of(seq)) and not self._is_needed(seq, subject):
                 done.append(seq)
-            if self._asked >= most:
+            if seconds() >= end:
                 break
         self._remove_done(done)
         return [*rest]
@@ -341,11 +340,7 @@ class Retention:
         stream.count()
 
     def _is_needed(self, seq: int, subject: bytes) -> bool:
-        for reader in self._selection.candidates(subject):
-            self._asked += 1
-            if reader.needs(seq, subject):
-                return True
-        return False
+        return any(reader.needs(seq, subject) for reader in self._selection.candidates(subject))
 
 
 def _removes_each(store: IStreamStore) -> TypeGuard[IndexedStream]:

@@ -20,6 +20,8 @@ __all__ = ["Selection"]
 _FEW = 8
 #: The number of filters of a consumer, and their characters, up to which they are indexed.
 _FILTERS, _CHARACTERS = 4, 256
+#: The number of consumers that are added to the index at once: about a millisecond.
+_AT_ONCE = 128
 
 
 class Selection:
@@ -31,7 +33,7 @@ class Selection:
         self._valid_for = -1
         self._tree: PatternTree[IStreamReader] = PatternTree()
         self._indexed: dict[IStreamReader, tuple[str, ...]] = {}
-        #: consumers without filters, or with too many
+        #: consumers without filters, with too many, or that the next call adds to the index
         self._others: list[IStreamReader] = []
 
     def candidates(self, subject: bytes) -> Iterable[IStreamReader]:
@@ -45,21 +47,23 @@ class Selection:
         return chain(self._others, self._tree.overlapping(subject.decode(errors="replace")))
 
     def _update(self) -> None:
-        self._valid_for = self._stream.selection
         current = {reader: reader.config.filters for reader in self._stream.readers.values()}
         for reader in [each for each, known in self._indexed.items() if current.get(each) != known]:
             for pattern in {*self._indexed.pop(reader)}:
                 self._tree.remove(pattern, reader)
-        self._others = []
+        self._others, left = [], _AT_ONCE
         for reader, filters in current.items():
             if reader in self._indexed:
                 continue
-            if _is_simple(filters):
+            if left and _is_simple(filters):
+                left -= 1
                 self._indexed[reader] = filters
                 for pattern in filters:
                     self._tree.add(pattern, reader)
             else:
                 self._others.append(reader)
+        if left:
+            self._valid_for = self._stream.selection
 
 
 def _is_simple(filters: tuple[str, ...]) -> bool:

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 
 from pubsub import steps
 from pubsub.jetstream.consumers.consumer import Consumer
-from pubsub.jetstream.streams import retention
+from pubsub.jetstream.streams import retention, selection
 from tests.jetstream.world import World
 
 MANY = 12
@@ -98,7 +98,7 @@ def test_many_questions_are_asked_in_steps(
         queues.publish("S.x.a")
     queues.publish("S.3.a")
     last = queues.pull({"batch": 21}, "all")[-1]
-    monkeypatch.setattr(retention, "_QUESTIONS", 2)
+    monkeypatch.setattr(retention, "_ASKING", 0.0)
     monkeypatch.setattr(steps, "TURN", 0.0)
     asked.clear()
     queues.begin(last.reply)
@@ -119,10 +119,19 @@ def test_message_stays_for_the_only_consumer_that_is_left(
     for _ in range(5):
         world.publish("S.a")
     last = world.pull({"batch": 5}, "fast")[-1]
-    monkeypatch.setattr(retention, "_QUESTIONS", 1)
+    monkeypatch.setattr(retention, "_ASKING", 0.0)
     work, held = world.jetstream.accounts["A"].streams["S"].stream.context.work, Deferred[None]()
     work.run(steps.awaited, held)
     deleted = world.send("$JS.API.CONSUMER.DELETE.S.fast")
     world.send(last.reply)
     held.callback(None)
     assert (messages(world), deleted[0].json["success"]) == (5, True)
+
+
+def test_consumers_that_are_not_indexed_yet_are_asked(
+    queues: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(selection, "_AT_ONCE", 1)
+    for number in reversed(range(MANY)):
+        queues.publish(f"S.{number}.a")
+    assert messages(queues) == MANY

@@ -14,7 +14,9 @@ import pytest
 
 from tests.router.recording import World, native_backend
 
-siphash13 = pytest.importorskip("pubsub.router.native.hashing", exc_type=ImportError).siphash13
+siphash13 = pytest.importorskip(
+    "pubsub.router.native.hashing", exc_type=ImportError, reason="not compiled: pip install -e ."
+).siphash13
 
 KEY = bytes(range(16))
 #: With so many subscriptions, a link lists them in the order of its table and not by age.

@@ -187,6 +187,9 @@ class FileConsumer(KeptProgress):
         """Encode the complete progress."""
         if self._new or self._acknowledged or self._replaced:
             self.encoded.clear()
+        if not self.messages:
+            # a stream may have a thousand idle consumers, which are all encoded in one turn
+            return _encode(self._delivered, self._floor, [])
         return encode_progress(self.progress(), self.encoded)
 
     def write(self) -> None:
