@@ -1,7 +1,7 @@
 """The amount of testing: less in the usual run, more with ``PUBSUB_THOROUGH``.
 
 The usual run is for each change during development. It skips the tests marked ``slow``, and those
-marked ``thorough`` use only a part of their cases. ``tox`` and ``.ci/run`` set the variable.
+marked ``thorough`` use only a part of their cases. ``tox -e py313-native`` sets the variable.
 """
 
 from __future__ import annotations

@@ -36,9 +36,13 @@ pytestmark = [
     ),
 ]
 
-#: Other limits for both routers. Each source has some hundred objects, which the garbage collector
-#: looks at in one turn.
-COLLECTED = {"a stream with 900 sources": 40.0}
+#: Other limits for both routers.
+BOTH = {
+    # Each source has some hundred objects, which the garbage collector looks at in one turn.
+    "a stream with 900 sources": 40.0,
+    # A file begins with the state of all consumers, which is written in one turn.
+    "new files next to 1,000 consumers": 40.0,
+}
 
 #: Other limits for the router in Python, where a delivery is never interrupted.
 PYTHON = {
@@ -96,6 +100,6 @@ def test_hostile_client_does_not_delay_a_bystander(
         # it takes most of the time to fill the streams
         scale *= rounds(10, 1)
     act = action.prepare(server, scale)
-    limits = {**COLLECTED, **PYTHON} if python else COLLECTED
+    limits = {**BOTH, **PYTHON} if python else BOTH
     most = limits.get(action.name, MOST)
     assert additional_wait(server, action, act) <= most
