@@ -61,8 +61,8 @@ class RemovedMessages:
         #: what lost commits had removed
         self._again: list[Dropped] = []
         self._timer: IDelayedCall | None = None
-        if stream.store.first_seq <= progress.floor[1]:
-            # the server may have crashed before it removed acknowledged messages again
+        if stream.store.first_seq < progress.next_seq:
+            # the server may have stopped before it removed acknowledged messages
             self._plan()
 
         if progress.damaged:

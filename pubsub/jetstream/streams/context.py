@@ -67,6 +67,8 @@ class StreamContext:
         #: the last durable sequence: consumers may deliver messages up to here
         self.visible = store.last_seq
         self.closed = self._announcing = False
+        #: whether :meth:`_announce_purge` is waiting to begin
+        self._purged = False
         self._counted = 0
         self.count()
 
@@ -185,12 +187,14 @@ class StreamContext:
         if removed:
             self.commits.changed()
             self.notices.purged()
-            if self.readers:
+            if self.readers and not self._purged:
+                self._purged = True
                 self.work.run(self._announce_purge)
         return removed
 
     def _announce_purge(self) -> Steps[None]:
         """Let the consumers forget purged messages, in steps that later requests wait for."""
+        self._purged = False
         for name in list(self.readers):
             if (reader := self.readers.get(name)) is not None:
                 self.notices.update_reader(reader)

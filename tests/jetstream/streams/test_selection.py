@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from pubsub import steps
 from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.streams import retention, selection
+from tests.jetstream.consumers.test_removed import Full
 from tests.jetstream.world import World
 
 MANY = 12
@@ -135,3 +136,27 @@ def test_consumers_that_are_not_indexed_yet_are_asked(
     for number in reversed(range(MANY)):
         queues.publish(f"S.{number}.a")
     assert messages(queues) == MANY
+
+
+def test_acknowledged_messages_that_were_not_examined_are_removed_after_a_restart(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The first message is not acknowledged, so that the ack floor does not show the others."""
+    server = Full()
+    world = server.world
+    world.stream(retention="workqueue")
+    world.consumer(filter_subject="S.a")
+    for _ in range(3):
+        world.publish("S.a")
+    delivered = world.pull({"batch": 3})
+    with monkeypatch.context() as patch:
+        patch.setattr(retention.Retention, "acknowledged_all", lambda self, seqs: None)
+        for message in delivered[1:]:
+            assert len(world.send(message.reply)) == 1
+    world.close()
+    world = server.start()
+    world.advance()
+    assert messages(world) == 3
+    world.advance(10)
+    assert messages(world) == 1
+    world.close()
