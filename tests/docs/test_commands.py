@@ -268,7 +268,7 @@ def repair_streams(blocks: list[str], start: Start) -> None:
         terminal.write("server.conf", 'jetstream { store_dir: "./streams" }')
         messages = fill(terminal.directory / "streams")
         terminal.run(check)
-        terminal.see("1 stream with 10 readable messages: everything is in order")
+        terminal.see("1 stream with 10 readable messages: no damage found")
         damage(messages, b"payload 4")
         terminal.run(repair)
         terminal.see("A > S is repaired: 9 messages")

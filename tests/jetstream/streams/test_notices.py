@@ -12,7 +12,7 @@ import pytest
 from pubsub import steps
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.cursor import Cursor
-from pubsub.jetstream.streams import notices
+from pubsub.jetstream.streams import context, notices
 from pubsub.jetstream.streams.context import StreamContext
 from pubsub.jetstream.streams.notices import Notices
 from tests.jetstream.consumers.test_removed import Full, numbers
@@ -109,7 +109,8 @@ def crowded(world: World, monkeypatch: pytest.MonkeyPatch) -> World:
         world.publish(f"S.{number}")
     for number in range(MANY):
         world.consumer(f"c{number}", filter_subject="S.*", deliver_policy="last_per_subject")
-    monkeypatch.setattr(steps, "TURN", 0.0)
+    for module in (steps, context):
+        monkeypatch.setattr(module, "TURN", 0.0)
     return world
 
 
