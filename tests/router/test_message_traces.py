@@ -314,3 +314,13 @@ def test_disabled_traces_are_not_continued(world: World) -> None:
     world.calls()
     world.feed("a", written(disable_trace(TRACED)))
     assert world.calls() == []
+
+
+@pytest.mark.parametrize("tracing", [True, False])
+def test_answer_for_another_server_of_the_cluster_is_a_hop(world: World, tracing: bool) -> None:
+    use(world)
+    gateway(world, "far")
+    route(world, "that", hash=b"THATSV", tracing=tracing)
+    world.feed("far", written(ONLY, b"_GR_.OURCLU.THATSV.inbox", GATEWAY))
+    output = world.output("that")
+    assert (b"\r\nNats-Trace-Hop: " in output, bool(output)) == (tracing, tracing)

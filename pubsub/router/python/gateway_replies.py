@@ -14,11 +14,13 @@ and to the hubs of this server, which may know that cluster, but to no other sub
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pubsub.interfaces import PeerKind
 from pubsub.router.python.delivery import match_and_deliver
 from pubsub.router.python.gateway_delivery import send_to_gateways
+from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.prefixes import GatewayPrefix, gateway_prefix_of
 from pubsub.router.python.server_delivery import ANSWERS, Targets, send_frame, sizes_and_payload
 from pubsub.router.python.subscription import Forwarder, RemoteSubscription
@@ -70,8 +72,11 @@ def _route_to(router: Router, home: Account, prefix: GatewayPrefix) -> Link | No
     return None
 
 
-def _forward(route: Link, home: Account, message: Message, payload: bytes) -> None:
-    """Forward an answer with its prefix to the server of the requester."""
+def _forward(route: Link, home: Account, message: Message, payload: bytes) -> bool:
+    """Forward an answer with its prefix to the server of the requester; return whether it was
+    sent."""
+    if route.router.trace is not None:
+        return send_traced(route, message, payload, partial(_forward, route, home))
     sizes, payload = sizes_and_payload(route, message, payload)
     fields = [b"HMSG" if len(sizes) > 1 else b"RMSG"]
     if route.peer_account is None:
@@ -80,6 +85,7 @@ def _forward(route: Link, home: Account, message: Message, payload: bytes) -> No
     if message.reply:
         fields.append(message.reply)
     send_frame(route, home, b" ".join([*fields, *sizes]), payload)
+    return True
 
 
 def lacks_interest(home: Account, subject: bytes) -> bool:

@@ -95,7 +95,9 @@ def test_each_router_has_a_random_key(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_each_process_has_other_keys() -> None:
     """Also with Python's own hashes fixed."""
     native_backend()
-    program = f"from {__name__} import table_order; print(table_order())"
+    # the installed package, not the source
+    program = "import sys; sys.path.append(sys.path.pop(0))\n"
+    program += f"from {__name__} import table_order; print(table_order())"
     environment = {**os.environ, "PYTHONHASHSEED": "0"}
     first, second = (
         subprocess.check_output(
