@@ -143,6 +143,12 @@ REPLY = re.compile(rb"(?:_GR_\.\w{6}\.\w{6}\.)?_R_\.\w{6}\.\w{8}")
 _PARTY = {"interest": 4, "subscription": 2, "hook": 2}
 
 
+def _write_lone_pong(link: ILink) -> None:
+    """Only the compiled router writes a lone PONG before the output of other links: let both."""
+    if link.pending_bytes == len(b"PONG\r\n"):
+        link.flush()
+
+
 class Player:
     """Executes a conversation with one router.
 
@@ -218,11 +224,11 @@ class Player:
             self._feed(name, data, cuts)
 
     def _feed(self, name: str, data: bytes, cuts: list[int]) -> None:
-        at = 0
-        for cut in sorted(cuts):
-            self._link(name).feed(data[at:cut])
+        at, link = 0, self._link(name)
+        for cut in (*sorted(cuts), len(data)):
+            link.feed(data[at:cut])
+            _write_lone_pong(link)
             at = max(at, cut)
-        self._link(name).feed(data[at:])
 
     def do_flush(self) -> None:
         self.world.router.flush()
@@ -248,6 +254,7 @@ class Player:
     def do_pause_input(self, name: str, pause: bool) -> None:
         link = self._link(name)
         (link.pause_input if pause else link.resume_input)()
+        _write_lone_pong(link)
 
     def do_pause_output(self, name: str, pause: bool) -> None:
         link = self._link(name)
