@@ -17,6 +17,7 @@ from twisted.python.failure import Failure
 
 from pubsub.errors import PubSubError
 from pubsub.parts.part import ServerPart
+from pubsub.process.outcome import StartInterrupted
 from pubsub.values.places import concerning
 
 if TYPE_CHECKING:
@@ -303,7 +304,7 @@ def _stopped(failure: Failure) -> Failure:
     """Explain why the start has failed if :meth:`Ocsp.close` cancelled it."""
     if failure.check(CancelledError) is None:
         return failure
-    return Failure(PubSubError("the server was stopped while it waited for an OCSP response"))
+    return Failure(StartInterrupted("the server was stopped while it waited for an OCSP response"))
 
 
 def _check(

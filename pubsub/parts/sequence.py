@@ -9,6 +9,7 @@ from twisted.internet.defer import maybeDeferred
 from twisted.logger import Logger
 
 from pubsub.errors import PubSubError
+from pubsub.process.outcome import StartInterrupted
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
@@ -30,6 +31,7 @@ class PartSequence:
     def __init__(self, parts: Sequence[IServerPart], clients: IServerPart) -> None:
         self._parts = parts
         self._clients = clients
+        self._closing = False
 
     def __iter__(self) -> Iterator[IServerPart]:
         return iter(self._parts)
@@ -45,12 +47,19 @@ class PartSequence:
         """Open all parts, and then start them.
 
         :param before_start: called in between.
+        :raises StartInterrupted: :meth:`close` was called while a part waited for something.
         """
         for part in self._parts:
-            await maybeDeferred(part.open)
+            await self._begin(part.open)
         before_start()
         for part in self._parts:
-            await maybeDeferred(part.start)
+            await self._begin(part.start)
+
+    async def _begin(self, method: Callable[[], object]) -> None:
+        await maybeDeferred(method)
+        if self._closing:
+            # later parts would open what nobody closes, or use what is already closed
+            raise StartInterrupted("the server was stopped during its start")
 
     def each(self, method: str) -> None:
         """Call a method of all parts, even if it fails in some of them."""
@@ -62,6 +71,7 @@ class PartSequence:
 
     async def close(self) -> None:
         """Stop all parts, and then close them."""
+        self._closing = True
         backwards = self._parts[::-1]
         others = [part for part in backwards if part is not self._clients]
         for part in (*others, self._clients):

@@ -7,7 +7,13 @@ from typing import Any
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-__all__ = ["Outcome"]
+from pubsub.errors import PubSubError
+
+__all__ = ["Outcome", "StartInterrupted"]
+
+
+class StartInterrupted(PubSubError):
+    """The server was stopped before its start had ended."""
 
 
 class Outcome:
@@ -32,6 +38,8 @@ class Outcome:
 
     def fail(self, failure: Failure) -> None:
         """End the process after the server failed to start, and log the reason in one line."""
-        self._log.critical("{reason}", reason=failure.getErrorMessage())
-        self.code = 1
+        # whoever has stopped the server wanted it to end
+        if not failure.check(StartInterrupted):
+            self._log.critical("{reason}", reason=failure.getErrorMessage())
+            self.code = 1
         self.stop()

@@ -59,6 +59,19 @@ def test_part_that_cannot_open_stops_the_start() -> None:
     assert events == ["a open", "clients open", "c open"]
 
 
+@pytest.mark.parametrize("method", ["open", "start"])
+def test_start_does_not_go_on_after_the_close(method: str) -> None:
+    events: list[str] = []
+    parts, waiting = sequence(events), Deferred[None]()
+    setattr(parts.named("a"), method, lambda: waiting)
+    errors: list[str] = []
+    ensureDeferred(parts.open(lambda: None)).addErrback(lambda why: errors.append(str(why.value)))
+    ensureDeferred(parts.close())
+    events.clear()
+    waiting.callback(None)
+    assert (events, errors) == ([], ["the server was stopped during its start"])
+
+
 def test_clients_are_stopped_last(logged_failures: Any) -> None:
     events: list[str] = []
     ensureDeferred(sequence(events, "stop").close())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.python.failure import Failure
 
 from pubsub.errors import ListenError
-from pubsub.process.outcome import Outcome
+from pubsub.process.outcome import Outcome, StartInterrupted
 from tests.conftest import LoggedFailures
 
 
@@ -44,3 +44,11 @@ def test_stop_and_failure_together_stop_the_reactor_once(
     outcome.fail(Failure(ValueError("late")))
     assert (outcome.code, reactor.stopped) == (1, 1)
     assert len(logged_failures.flush()) == 1
+
+
+def test_stop_during_the_start_is_no_failure() -> None:
+    reactor = _Reactor()
+    outcome = Outcome(reactor)
+    outcome.stop()
+    outcome.fail(Failure(StartInterrupted("the server was stopped during its start")))
+    assert (outcome.code, reactor.stopped) == (0, 1)
