@@ -58,7 +58,7 @@ class PartSequence:
     async def _begin(self, method: Callable[[], object]) -> None:
         await maybeDeferred(method)
         if self._closing:
-            # later parts would open what nobody closes, or use what is already closed
+            # later parts would use closed sockets, or open ports that are never closed
             raise StartInterrupted("the server was stopped during its start")
 
     def each(self, method: str) -> None:

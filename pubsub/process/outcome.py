@@ -38,7 +38,7 @@ class Outcome:
 
     def fail(self, failure: Failure) -> None:
         """End the process after the server failed to start, and log the reason in one line."""
-        # whoever has stopped the server wanted it to end
+        # a stop during the start is a normal end
         if not failure.check(StartInterrupted):
             self._log.critical("{reason}", reason=failure.getErrorMessage())
             self.code = 1

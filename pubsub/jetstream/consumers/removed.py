@@ -84,7 +84,7 @@ class RemovedMessages:
     def update(self, reader: IStreamReader, cursor: Cursor) -> None:
         """Read the removals that the stream has not passed to the consumer and its cursor yet."""
         if (notices := self._stream.notices).backlog:
-            notices.update_observer(cursor)
+            cursor.update()
             notices.update_reader(reader)
 
     def drop(self, seqs: Sequence[int]) -> Sequence[Dropped]:

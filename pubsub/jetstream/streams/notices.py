@@ -2,9 +2,13 @@
 
 Each consumer has to look at each removed message: a thousand watchers of a bucket and a thousand
 replaced values are seconds of work. So a stream with many consumers appends its removals to a
-backlog, which the consumers read in steps. A consumer reads its part at once before it moves or
-reports its state, so clients see no difference. Publishers and purges wait while the backlog is
-long, which keeps that part short.
+backlog, which the consumers read in steps. A consumer reads its part at once before it delivers
+or answers a request for its info; only monitoring pages can show older counts. Publishers and
+purges wait while the backlog is long, which keeps that part short.
+
+Two kinds of objects are notified. An *observer* is the cursor of a consumer, which counts the
+undelivered messages, or the stream's scheduler. A *reader* is the consumer itself, which keeps the
+unacknowledged messages.
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ Subjects = Mapping[bytes, Sequence[int]]
 #: Consumers are notified at once if their number times that of the messages is at most this. A
 #: removal counts as ``_EACH`` more messages, because one turn can have hundreds of small ones.
 _AT_ONCE, _EACH = 8192, 256
-#: The number of messages in the backlog from which on publishers wait.
+#: The number of messages in the backlog at which publishers begin to wait.
 _LONG = 512
 #: The number of removals that the backlog can hold. Acknowledgements and requests to delete a
 #: message do not wait, so above this number the oldest removal is passed to all consumers at once.
