@@ -63,13 +63,43 @@ def _beginning_files(server: Server, scale: int) -> Callable[[], None]:
     return partial(_publish, client, 300_000 // scale)
 
 
-def _acknowledge(client: Client, name: bytes) -> None:
-    """Pull all messages of a consumer, and acknowledge them together."""
-    body = b"%d" % MESSAGES
+def _beginning_large_files(busy: int) -> Prepare:
+    """The same with a million unacknowledged messages. They are not consecutive, so each one takes
+    space in the files.
+
+    :param busy: the number of consumers that have them.
+    """
+
+    def prepare(server: Server, scale: int) -> Callable[[], None]:
+        client = server.client(headers=True)
+        call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
+        count = CONSUMERS * MESSAGES // scale // busy
+        publish(client, 2 * count, lambda number: b"s.%d" % (number % 2))
+        client.send(b"SUB pulled 3\r\n")
+        config = {"filter_subject": "s.1", "max_ack_pending": count, "ack_wait": 10**12}
+        for name in (f"c{number}" for number in range(busy)):
+            subject, fields = consumer_request(name, durable_name=name, **config)
+            call_api(client, subject, **fields)
+            for start in range(0, count, MESSAGES):
+                _pull(client, name.encode(), min(count - start, MESSAGES))
+        return partial(_publish, client, 3_000_000 // scale)
+
+    return prepare
+
+
+def _pull(client: Client, name: bytes, count: int) -> list[bytes]:
+    """Pull messages from a consumer, and return their reply subjects."""
+    body = b"%d" % count
     client.send(b"PUB $JS.API.CONSUMER.MSG.NEXT.S.%b pulled %d\r\n%b\r\n" % (name, len(body), body))
     data = b""
-    while len(replies := re.findall(rb"MSG \S+ 3 (\$JS\.ACK\.\S+) ", data)) < MESSAGES:
+    while len(replies := re.findall(rb"MSG \S+ 3 (\$JS\.ACK\.\S+) ", data)) < count:
         data += client.sock.recv(1 << 20)
+    return replies
+
+
+def _acknowledge(client: Client, name: bytes) -> None:
+    """Pull all messages of a consumer, and acknowledge them together."""
+    replies = _pull(client, name, MESSAGES)
     client.send(b"".join(b"PUB %b 0\r\n\r\n" % reply for reply in replies))
     client.ping()
 
@@ -97,6 +127,8 @@ def _acknowledging(retention: str, filters: int) -> Prepare:
 CROWDS = (
     Action("a bucket with 1,000 watchers changes", _changing_a_bucket, CONFIG),
     Action("new files next to 1,000 consumers", _beginning_files, CONFIG),
+    Action("new files next to 1,000 busy consumers", _beginning_large_files(CONSUMERS), CONFIG),
+    Action("new files next to scattered pending messages", _beginning_large_files(1), CONFIG),
     Action(
         "acknowledgements next to 1,000 queues",
         _acknowledging("workqueue", 1),

@@ -17,13 +17,10 @@ from typing import TYPE_CHECKING, TypeVar
 
 from pubsub.extensions import are_enabled
 
-__all__ = ["RANGE_BITS", "BytesDict", "PlainSequenceDict", "SequenceDict"]
+__all__ = ["BytesDict", "PlainSequenceDict", "SequenceDict"]
 
 Value = TypeVar("Value")
 
-#: In a compiled ``SequenceDict``, the keys of one part differ only in this number of low bits.
-#: ``native/large_dicts.pxd`` has the same number.
-RANGE_BITS = 10
 #: The number of keys that are read at once to find the first ones.
 _FRONT = 256
 

@@ -26,6 +26,7 @@ from twisted.internet.defer import Deferred, succeed
 from pubsub.jetstream.origins import positions, reader
 from pubsub.jetstream.origins import stream as origins
 from pubsub.jetstream.store.files import (
+    checkpoint,
     commit,
     hints,
     log,
@@ -261,6 +262,8 @@ def main() -> int:
     else:
         rollover.SMALLEST_SEGMENT = 16 * 1024
         stream.RECLAIM_AFTER = 8 * 1024
+        # the checkpoint of two consumers takes several steps
+        checkpoint.STEP = 3 * checkpoint._ENTRY
         commit.FULL = 64 * 1024
     return serve()
 

@@ -40,8 +40,6 @@ pytestmark = [
 BOTH = {
     # Each source has some hundred objects, which the garbage collector looks at in one turn.
     "a stream with 900 sources": 40.0,
-    # A file begins with the state of all consumers, which is written in one turn.
-    "new files next to 1,000 consumers": 40.0,
 }
 
 #: Other limits for the router in Python, where a delivery is never interrupted.
@@ -52,8 +50,6 @@ PYTHON = {
     "publishing to subscribers that do not read": 100.0,
     "a hundred publish at once": 60.0,
     "large messages replace small ones": 40.0,
-    # Each delivery has a time of its own, so that a new file begins with 3 MB of progress.
-    "new files next to a million pending messages": 60.0,
 }
 
 

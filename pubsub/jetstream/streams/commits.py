@@ -28,6 +28,8 @@ __all__ = ["Commits"]
 #: Seconds until changes are committed that no client waits for. A crash before the commit causes
 #: redeliveries.
 _LATER = 0.05
+#: So many of them are committed without that delay: more would take too long in one turn.
+_MANY = 16_384
 
 
 class _Waiting(NamedTuple):
@@ -63,7 +65,7 @@ class Commits:
         self._failed_last = 0
         self._failure = StoreFailed("")
         self._changed = False
-        self._touched = False
+        self._touched = 0
         self._held = False
         self._collecting: list[_Waiting] = []
         self._under_way: deque[list[_Waiting]] = deque()
@@ -85,10 +87,18 @@ class Commits:
             if not self._held:
                 self._plan(0)
 
-    def touched(self) -> None:
-        """Schedule a commit after a short delay, as no client waits for the change."""
-        if not self._changed and not self._touched:
-            self._touched = True
+    def touched(self, count: int = 1) -> None:
+        """Schedule a commit after a short delay, as no client waits for the change.
+
+        :param count: the number of changes that the store has to write separately.
+        """
+        before = self._touched
+        self._touched += count
+        if self._changed:
+            return
+        if before < _MANY <= self._touched:
+            self._plan(0)
+        elif not before:
             self._plan(_LATER)
 
     def _plan(self, seconds: float) -> None:
@@ -133,7 +143,7 @@ class Commits:
             self._planned = None
         if not self._changed and not self._touched:
             return
-        self._changed = self._touched = False
+        self._changed, self._touched = False, 0
         group, self._collecting = self._collecting, []
         self._under_way.append(group)
         self.begun += 1

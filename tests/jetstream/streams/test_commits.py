@@ -88,6 +88,16 @@ def test_changes_without_a_waiting_client_are_committed_after_a_delay(setting: _
     assert len(setting.store.commits) == 1
 
 
+def test_many_such_changes_are_committed_without_the_delay(setting: _Setting) -> None:
+    for commits in range(2):
+        setting.commits.touched(16_383)
+        setting.clock.advance(0)
+        assert len(setting.store.commits) == commits
+        setting.commits.touched()
+        setting.clock.advance(0)
+        assert len(setting.store.commits) == commits + 1
+
+
 def test_lost_changes_call_the_failure_callbacks(setting: _Setting) -> None:
     setting.commits.changed()
     setting.call_after("a")

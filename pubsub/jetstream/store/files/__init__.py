@@ -1,6 +1,7 @@
 """``storage: file``: each stream is a log in a directory of its own.
 
 ``records`` defines the format, ``disk`` accesses the files, ``log`` writes entries, ``commit``
-makes them durable, and ``recovery`` reads them after a restart. ``stream`` implements
+makes them durable, and ``recovery`` reads them after a restart. ``checkpoint`` repeats the state of
+consumers in each segment, so that ``reclaim`` can delete older ones. ``stream`` implements
 :class:`~pubsub.store_interfaces.IStreamStore` with these, and ``store`` manages all streams.
 """

@@ -14,19 +14,19 @@ counted. An entry with the complete progress has the same format, without acknow
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
+from typing import TypeVar
 
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files import records
-from pubsub.jetstream.store.files.encoded_ranges import EncodedRanges
 from pubsub.jetstream.store.files.runs import (
     acknowledged_runs,
     add_delivered,
-    changed_spans,
     each_acknowledged,
     each_delivered,
+    pending_runs,
 )
 from pubsub.jetstream.store.progress import KeptProgress
 from pubsub.store_interfaces import ConsumerProgress, IConsumerStore, PendingAck
@@ -36,15 +36,16 @@ __all__ = [
     "FileConsumer",
     "apply_changes",
     "decode_progress",
-    "encode_ahead",
     "encode_progress",
 ]
+
+Value = TypeVar("Value")
 
 #: The number of acknowledged messages after which an entry is added to the log before the commit,
 #: since it takes long to sort them. Compiled code has the same limit.
 MOST_ACKNOWLEDGED = 8192
-#: The number of pending messages that are encoded during one commit: up to 3 ms.
-MOST_ENCODED = 32_768
+#: The number of messages in a part of a large progress, if its dictionaries have no parts.
+PART = 1024
 
 
 def _encode(
@@ -57,12 +58,9 @@ def _encode(
     return struct.pack(f"<{len(numbers)}Q", *numbers)
 
 
-def encode_progress(progress: ConsumerProgress, encoded: EncodedRanges | None = None) -> bytes:
-    """Encode the complete progress of a consumer.
-
-    :param encoded: the parts that are encoded already.
-    """
-    runs = (encoded or EncodedRanges()).all(progress)
+def encode_progress(progress: ConsumerProgress) -> bytes:
+    """Encode the complete progress of a consumer."""
+    runs = pending_runs(progress.pending, progress.redelivered)
     numbers = (*progress.delivered, *progress.ack_floor, len(runs) // 32)
     return struct.pack("<5Q", *numbers) + runs
 
@@ -97,19 +95,14 @@ def apply_changes(kept: KeptProgress, payload: bytes) -> None:
     kept.set_delivered((numbers[0], numbers[1]))
 
 
-def encode_ahead(consumers: Collection[FileConsumer]) -> bool:
-    """Encode a part of the progress of these consumers; return whether the rest takes little
-    time."""
-    if sum(consumer.messages for consumer in consumers) <= MOST_ENCODED:
-        for consumer in consumers:
-            consumer.encoded.clear()
-        return True
-    left = MOST_ENCODED
-    for consumer in consumers:
-        left -= consumer.encoded.add(consumer.progress(), left)
-        if left <= 0:
-            return False
-    return True
+def _ranges(items: Mapping[int, Value]) -> Mapping[int, Mapping[int, Value]]:
+    """The parts of a ``SequenceDict`` by number; none without compiled modules."""
+    ranges: Mapping[int, Mapping[int, Value]] = getattr(items, "ranges", {})
+    return ranges
+
+
+def _selected(items: Mapping[int, Value], seqs: Iterable[int]) -> dict[int, Value]:
+    return {seq: items[seq] for seq in seqs if seq in items}
 
 
 @implementer(IConsumerStore)
@@ -138,8 +131,6 @@ class FileConsumer(KeptProgress):
         self._new: list[int] = []
         self._acknowledged: set[int] = set()
         self._replaced = False
-        #: :meth:`write` removes the ranges that have changed
-        self.encoded = EncodedRanges()
         #: removes this consumer from the consumers of the stream
         self.forget: Callable[[], object] = lambda: None
 
@@ -185,12 +176,37 @@ class FileConsumer(KeptProgress):
 
     def encode(self) -> bytes:
         """Encode the complete progress."""
-        if self._new or self._acknowledged or self._replaced:
-            self.encoded.clear()
         if not self.messages:
-            # a stream may have a thousand idle consumers, which are all encoded in one turn
+            # the same, in a fraction of the time
             return _encode(self._delivered, self._floor, [])
-        return encode_progress(self.progress(), self.encoded)
+        return encode_progress(self.progress())
+
+    def encode_state(self, most: int) -> Iterator[tuple[int, bytes, int]]:
+        """The entries for a checkpoint: kind, payload, and the number of messages in it. Each entry
+        is true when it is read, even if the consumer has changed since the one before.
+
+        :param most: a progress with more messages is divided into several entries.
+        """
+        yield records.CONSUMER, self.config, 0
+        if self.messages <= most:
+            yield records.PROGRESS, self.encode(), self.messages
+            return
+        for pending, counts in self._parts():
+            part = ConsumerProgress(self._delivered, self._floor, pending, counts)
+            yield records.PROGRESS_CHANGED, encode_progress(part), len(pending) + len(counts)
+
+    def _parts(self) -> Iterator[tuple[Mapping[int, PendingAck], Mapping[int, int]]]:
+        """The pending messages and the counts of deliveries, for some sequences at a time."""
+        if numbers := _ranges(self._pending).keys() | _ranges(self._redelivered).keys():
+            for number in sorted(numbers):
+                pending, counts = _ranges(self._pending), _ranges(self._redelivered)
+                yield pending.get(number, {}), counts.get(number, {})
+            return
+        seqs = [*self._pending, *self._redelivered]
+        while seqs:
+            part = seqs[-PART:]
+            del seqs[-PART:]
+            yield _selected(self._pending, part), _selected(self._redelivered, part)
 
     def write(self) -> None:
         """Add the changes to the log."""
@@ -198,8 +214,6 @@ class FileConsumer(KeptProgress):
             self._add(records.PROGRESS, self.name.encode(), self.encode())
         else:
             acknowledged = acknowledged_runs(self._acknowledged)
-            if self.encoded:
-                self.encoded.changed(changed_spans(self._new, acknowledged))
             payload = _encode(self._delivered, self._floor, self._new, acknowledged)
             self._add(records.PROGRESS_CHANGED, self.name.encode(), payload)
         self._replaced = False
@@ -218,7 +232,6 @@ class FileConsumer(KeptProgress):
         """Restore the state from the log."""
         self.config = config
         super().replace(progress)
-        self.encoded.clear()
         self._replaced = False
         self._new = []
         self._acknowledged = set()

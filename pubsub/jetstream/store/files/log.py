@@ -8,8 +8,8 @@ While small writes follow each other quickly, the active segment is longer than 
 are written ahead. A sync that does not have to change the size of a file takes a third of the time,
 and much less if other programs write to the same file system.
 
-A new segment begins with the state of the stream and of its consumers. So older segments are needed
-only for their messages, and can be removed when they have none.
+Each segment repeats the state of the stream and of its consumers (see ``checkpoint``). Then older
+segments are needed only for their messages, and can be removed when they have none.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Segment:
     :ivar last_number: the number of the last segment that this one replaces, or its own.
     :ivar first_entry: the number of its first entry.
     :ivar size: the number of written bytes.
-    :ivar state: the size of the first entries, which have the state of the stream; 0 if unknown.
+    :ivar state: the bytes of its checkpoint; 0 if unknown.
     :ivar zeroed: the end of the zeros that were written ahead; 0 if there are none.
     :ivar fixed: the number of bytes that cannot be reclaimed.
     :ivar base: the last sequence before the segment.
@@ -123,6 +123,7 @@ class StreamLog:
     :ivar salt: the initial value for the checksums of the entries.
     :ivar entry: the number of the next entry.
     :ivar synced: the place up to which the log is on disk.
+    :ivar checkpoint: the number of the last segment with a complete checkpoint; 0 if unknown.
     """
 
     def __init__(self, files: OpenFiles, directory: str, stream_id: bytes) -> None:
@@ -132,7 +133,7 @@ class StreamLog:
         self.salt = crc32(stream_id)
         self.segments: dict[int, Segment] = {}
         self.entry = self._written_entry = 0
-        self.synced = self._marked = 0
+        self.synced = self._marked = self.checkpoint = 0
         self._buffer = bytearray()
         self._unsynced: dict[str, int | None] = {}
         self._writes: list[Write] = []
@@ -160,6 +161,19 @@ class StreamLog:
     def in_order(self) -> list[Segment]:
         """The segments, the oldest first."""
         return sorted(self.segments.values(), key=lambda each: each.number)
+
+    def closed(self) -> list[Segment]:
+        """The segments that are needed only for their messages, the oldest first."""
+        return [each for each in self.in_order() if each.number < self.checkpoint]
+
+    def is_current(self, segment: Segment) -> bool:
+        """Whether a segment exists, and its messages are not being moved to a joined one."""
+        covering = [
+            each
+            for each in self.segments.values()
+            if each.number <= segment.number <= each.last_number
+        ]
+        return covering == [segment]
 
     def synced_segments(self) -> list[Segment]:
         """Copies of the segments, limited to the part that is on disk."""
@@ -218,12 +232,14 @@ class StreamLog:
         subject: bytes = b"",
         headers: bytes = b"",
         payload: bytes = b"",
+        flags: int = 0,
     ) -> int:
         """Add an entry to the buffer; return its place."""
         buffer = self._buffer
         active = self.active
         place = active.number << 32 | active.size + len(buffer)
-        flags = 0 if buffer or not self.ends_synced else records.ALL_SYNCED
+        if not buffer and self.ends_synced:
+            flags |= records.ALL_SYNCED
         records.add_record(
             buffer, kind, self.entry, seq, time, subject, headers, payload, flags, self.salt
         )
@@ -286,10 +302,6 @@ class StreamLog:
             with contextlib.suppress(OSError):
                 self.files.disk.truncate(self.files.descriptor(active.path), active.size)
         active.zeroed = 0
-
-    def end_state(self) -> None:
-        """Record that the state of the stream is complete in a new segment."""
-        self.active.state = len(self._buffer)
 
     @property
     def has_entries(self) -> bool:

@@ -232,7 +232,7 @@ class Packer:
             return None
         self._done.intersection_update(log.segments)
         self._archived.intersection_update(log.segments)
-        closed = [each for each in log.in_order() if each is not log.active]
+        closed = log.closed()
         for each in closed:
             if each.key not in self._done:
                 return partial(self._pack, each)

@@ -171,14 +171,18 @@ class Reclaimer:
         """Reclaim space if that is worth the effort. All changes have been written."""
         if self._work is not None or self._stopped:
             return
-        log = self._log_of_stream
-        older = [each for each in log.in_order() if each is not log.active]
+        older = self._log_of_stream.closed()
         live = self._index().live
         dead = [*takewhile(lambda each: not live[each.key], older)]
         run = [] if dead else self._choose(older, live)
         if dead or run:
             self._work = self._remove(dead) if dead else self._join(run)
             self._work.addErrback(self._failed, run).addBoth(self._ended)
+
+    def resume(self) -> None:
+        """Reclaim or pack the segments that a checkpoint has released."""
+        self.reclaim()
+        self.pack()
 
     def pack(self) -> None:
         """Pack or archive the next segment, if nothing else is under way."""

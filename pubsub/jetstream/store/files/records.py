@@ -20,7 +20,8 @@ Entries follow, one record each. Numbers are little-endian::
     4   4  CRC-32 of everything after this field, seeded with that of the id of the stream: so a
            payload that contains the bytes of an entry is not mistaken for one
     8   1  kind
-    9   1  flags: 1 there are headers; 2 all before this entry was on disk when it was written
+    9   1  flags: 1 there are headers; 2 all before this entry was on disk when it was written;
+           4 a checkpoint begins; 8 it ends
     10  2  length of the subject
     12  4  number of the entry, its lower 32 bits
     16  8  sequence
@@ -96,6 +97,8 @@ STATE = (STREAM, CONSUMER, PROGRESS)
 HAS_HEADERS = 1
 #: Everything before this entry was on disk when it was written.
 ALL_SYNCED = 2
+#: In entries of the kind STREAM: see :mod:`pubsub.jetstream.store.files.checkpoint`.
+CHECKPOINT_BEGINS, CHECKPOINT_ENDS = 4, 8
 
 #: the size of a record without its text
 FIXED = 32
@@ -111,7 +114,7 @@ _length = struct.Struct("<I")
 _stream = struct.Struct("<QQ")
 #: Matches the possible start of a record: a known kind and flag, a sequence below 2**48. The
 #: lookahead also finds overlapping candidates.
-_candidate = re.compile(rb"(?s)(?=.{8}[\x01-\x0c][\x00-\x03].{12}\x00\x00.{8})")
+_candidate = re.compile(rb"(?s)(?=.{8}[\x01-\x0c][\x00-\x0b].{12}\x00\x00.{8})")
 
 
 #: length, checksum, kind, flags, length of the subject, entry, sequence, time

@@ -23,12 +23,12 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.blocks import BLOCK
-from pubsub.jetstream.store.files import consumers, records
+from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.checkpoint import RecoveredConsumers
 from pubsub.jetstream.store.files.erase import Erased
 from pubsub.jetstream.store.files.hints import hint_path, read_hint
 from pubsub.jetstream.store.files.log import Segment, remove_segments, segment_name
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, place_at, segment_of
-from pubsub.jetstream.store.progress import KeptProgress
 from pubsub.store_interfaces import StoreFailed
 
 if COMPILED:
@@ -59,7 +59,7 @@ class Contents:
         self.name = self.account = ""
         self.config = b""
         self.created = self.last_time = 0
-        self.consumers: dict[str, tuple[bytes, KeptProgress]] = {}
+        self.consumers = RecoveredConsumers()
         self.segments: dict[int, Segment] = {}
         self.entry = 0
         self.lost: set[int] = set()
@@ -98,7 +98,7 @@ class Contents:
             if place == self.synced:
                 self.marked = place + size + records.UNCOUNTED
         else:
-            self._apply_consumer(record)
+            self.consumers.apply(record)
 
     def remove(self, record: Record, remove: Callable[[int], object]) -> None:
         """Remove the messages in a removal entry."""
@@ -146,6 +146,14 @@ class Contents:
             self.index.skip(seq - last)
         self.missing = 0
 
+    @property
+    def lacks_state(self) -> bool:
+        """Whether a hint was read instead of the last segment with the complete state. That happens
+        if later entries were lost."""
+        hinted = [segment.hinted for _, segment in sorted(self.segments.items())]
+        is_partial = self.consumers.in_checkpoint and not self.consumers.had_checkpoint
+        return any(hinted if is_partial else hinted[-1:])
+
     def finish(self) -> None:
         """Complete the state after the last entry."""
         if self.segments:
@@ -165,28 +173,12 @@ class Contents:
         self.created = record.time
         self._pass(record.seq)
         self._raise_floor(first_seq)
+        self.consumers.apply_flags(record.flags)
 
     def _raise_floor(self, seq: int) -> None:
         self._floor = seq
         self.index.remove_before(seq)
         self.index.keep()
-
-    def _apply_consumer(self, record: Record) -> None:
-        name = record.subject.decode()
-        config, kept = self.consumers.get(name) or (b"", KeptProgress())
-        if record.kind == records.CONSUMER_REMOVED:
-            self.consumers.pop(name, None)
-            return
-        if record.kind == records.CONSUMER:
-            config = record.payload
-        elif name not in self.consumers:
-            # the entry of the consumer is damaged, or was never written
-            return
-        elif record.kind == records.PROGRESS:
-            kept.replace(consumers.decode_progress(record.payload))
-        else:
-            consumers.apply_changes(kept, record.payload)
-        self.consumers[name] = (config, kept)
 
 
 class _Reader:
@@ -400,8 +392,7 @@ class _Reader:
             path=segment.path,
             offset=at,
         )
-        for _, progress in contents.consumers.values():
-            progress.damaged = True
+        contents.consumers.damaged()
         if not found:
             contents.missing += 1
             return len(data)
@@ -522,10 +513,8 @@ def read_log(
                 break
         replaced = segment.last_number
     contents = reader.contents
-    last = contents.segments[max(contents.segments)] if contents.segments else None
-    if (last is not None and last.hinted) or contents.index.has_old_numbers:
-        # Later segments were lost, and without them only this one contains the state of the stream.
-        # Or an entry that removes messages was lost.
+    if contents.lacks_state or contents.index.has_old_numbers:
+        # the second happens if an entry that removes messages was lost
         return read_log(files, directory, stream_id, given, synced, hints=False)
     contents.finish()
     return contents

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 __all__ = [
     "acknowledged_runs",
     "add_delivered",
-    "changed_spans",
     "each_acknowledged",
     "each_delivered",
     "pending_runs",
@@ -105,17 +104,6 @@ def each_acknowledged(numbers: Iterable[int]) -> Iterator[int]:
     for number in numbers:
         first = number & (1 << _MORE_ACKNOWLEDGED) - 1
         yield from range(first, first + (number >> _MORE_ACKNOWLEDGED) + 1)
-
-
-def changed_spans(
-    delivered: Sequence[int], acknowledged: Iterable[int]
-) -> Iterator[tuple[int, int]]:
-    """The first and the last sequence of each of these runs."""
-    for first, last in zip(delivered[0::4], delivered[3::4], strict=True):
-        yield first, first + (last >> _MORE_DELIVERED)
-    for number in acknowledged:
-        first = number & (1 << _MORE_ACKNOWLEDGED) - 1
-        yield first, first + (number >> _MORE_ACKNOWLEDGED)
 
 
 if COMPILED and not TYPE_CHECKING:

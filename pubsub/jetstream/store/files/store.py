@@ -262,6 +262,8 @@ class FileStore:
         log = StreamLog(self._files, directory, bytes.fromhex(directory[-16:]))
         log.resume(contents.segments, contents.entry)
         log.all_synced(contents.synced, contents.marked)
+        if not contents.consumers.in_checkpoint:
+            log.checkpoint = log.active.number
         stream = FileStream(log, self._group, contents, self._remove, self._kept)
         if self._framed.active and not self._framed.grows(log.active.path):
             stream.renew()

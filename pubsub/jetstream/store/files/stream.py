@@ -5,24 +5,24 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from twisted.internet.defer import succeed
-from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.checkpoint import Checkpoints
 from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.files.disk import store_failed
 from pubsub.jetstream.store.files.erase import Erased, Eraser
-from pubsub.jetstream.store.files.hints import Hint, write_hint
-from pubsub.jetstream.store.files.log import Segment, StreamLog
+from pubsub.jetstream.store.files.hint_writer import HintWriter
+from pubsub.jetstream.store.files.log import StreamLog
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import Contents, read_log
-from pubsub.jetstream.store.files.rollover import Rollover
+from pubsub.jetstream.store.files.rollover import is_rollover_due
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
 
@@ -39,8 +39,6 @@ __all__ = ["FileStream"]
 RECLAIM_AFTER = 64 * 1024
 #: The size of the entry that records how much is on disk.
 SMALL_MARK = records.FIXED + 8
-#: Seconds until the next attempt if there are uncommitted changes.
-_AGAIN = 0.01
 #: A place after every possible entry.
 _END = 2**63
 
@@ -83,23 +81,30 @@ class FileStream(IndexedStream):
         #: whether the log cannot be written any more
         self._broken = False
         self._closed = False
-        self._rollover = Rollover()
-        self._eraser = Eraser(log, group, lambda: group.sync(self), self._write_mark)
-        self._packer = Packer(log, group, lambda: group.sync(self), kept)
+        sync = partial(group.sync, self)
+        self._eraser = Eraser(log, group, sync, self._write_mark)
+        self._packer = Packer(log, group, sync, kept)
+        self._hints = HintWriter(log, group, sync, lambda: self._index, lambda: self._lost)
         self._reclaimer = Reclaimer(
             log,
             group.clock,
             group.in_patient_thread,
             lambda: self._index,
-            lambda: group.sync(self),
+            sync,
             self._eraser,
-            self._write_hint,
+            self._hints.write,
             self._packer,
+        )
+        ended = self._reclaimer.resume
+        self._checkpoints = Checkpoints(
+            log, group.slices, self._consumers, self._add_state, self._write_step, ended
         )
         self._adopt(contents)
         if contents.erased:
             self._eraser.erase(contents.erased)
-        self._write_missing_hints()
+        self._hints.write_missing()
+        if log.segments:
+            self._checkpoints.written()
 
     def _adopt(self, contents: Contents) -> None:
         """Replace the state by the one from the log."""
@@ -116,9 +121,9 @@ class FileStream(IndexedStream):
         self._erased: list[Erased] = []
         self._floor_rose = False
         self._changed.clear()
-        for name in self._consumers.keys() - contents.consumers.keys():
+        for name in self._consumers.keys() - contents.consumers.all.keys():
             del self._consumers[name]
-        for name, (config, kept) in contents.consumers.items():
+        for name, (config, kept) in contents.consumers.all.items():
             consumer = self._consumers.get(name) or self._new_consumer(name, config)
             consumer.restore(config, kept.progress())
             consumer.damaged = kept.damaged
@@ -130,19 +135,11 @@ class FileStream(IndexedStream):
         return sorted(self._lost)
 
     def begin(self) -> None:
-        """Start a segment with the state of the stream.
-
-        The entry for the stream is written twice: without its name, no data could be recovered.
-        """
+        """Start a segment with the state of the stream."""
         self.log.begin_segment()
         self.log.active.base = self._index.last_seq
         self.log.active.subjects = self._new_subjects(self._index.subject_numbers)
-        self._add_state()
-        for name, consumer in self._consumers.items():
-            self._add_of_consumer(records.CONSUMER, name.encode(), consumer.config)
-            self._add_of_consumer(records.PROGRESS, name.encode(), consumer.encode())
-        self._add_state()
-        self.log.end_state()
+        self._checkpoints.begin()
 
     # changes
 
@@ -226,6 +223,7 @@ class FileStream(IndexedStream):
     def _write(self) -> None:
         """Write all changes to the active segment."""
         self._add_changes()
+        self._checkpoints.advance()
         try:
             wrote = self.log.write()
         except OSError as error:
@@ -235,9 +233,8 @@ class FileStream(IndexedStream):
         if self._erased:
             self._eraser.erase(self._erased)
             self._erased = []
-        if wrote and self._rollover.is_due(
-            self.log.active, self._index.size, self._index.last_seq, self._consumers.values()
-        ):
+        self._checkpoints.written()
+        if wrote and is_rollover_due(self.log, self._index.size, self._index.last_seq):
             self.renew()
         if self._index.freed > RECLAIM_AFTER and self._write_state():
             self._index.freed = 0
@@ -253,7 +250,7 @@ class FileStream(IndexedStream):
     def renew(self) -> None:
         """Start a new segment, and pack the older ones; all changes are written."""
         self._seal()
-        if self._packer.is_needed and self._write_state():
+        if (self._packer.is_needed or self._checkpoints.is_incomplete) and self._write_state():
             self._reclaimer.pack()
 
     def compress(self, enabled: bool) -> None:
@@ -269,58 +266,29 @@ class FileStream(IndexedStream):
             sealed.subjects = self._new_subjects(sealed.subjects.start - 1)
         self._index.seal(sealed.number)
         self.begin()
-        self._write_hint(sealed)
+        self._hints.write(sealed)
 
     def _new_subjects(self, before: int) -> range:
         """The numbers of all subjects after the first ``before`` ones."""
         return range(before + 1, self._index.subject_numbers + 1)
 
-    def _write_missing_hints(self, _: object = None) -> None:
-        """Write the missing hints of closed segments, one after the other."""
-        for segment in self.log.in_order():
-            if not segment.hinted and segment is not self.log.active and not self._closed:
-                written = self._write_hint(segment)
-                segment.hinted = True
-                if written is not None:
-                    written.addCallback(self._write_missing_hints)
-                    return
-
-    def _write_hint(self, segment: Segment) -> Deferred[None] | None:
-        """Write the hint of a segment for the next start; ``None`` if the segment was deleted."""
-        if self._closed or segment.key not in self.log.segments:
-            return None
-        index = self._index
-        if index.can_revert:
-            # uncommitted removals may still be reverted
-            later: Deferred[None] = deferLater(self._group.clock, _AGAIN)
-            return later.addCallback(lambda _: self._write_hint(segment))
-        base, last = segment.base, segment.last_seq
-        slices = index.cut_out(base, last)
-        entries = segment.last_number, segment.first_entry, self.log.end_entry(segment)
-        lost = [seq for seq in self._lost if base < seq <= last]
-        hint = Hint(*entries, last, b"", lost, {}, slices)
-        place = segment.path, segment.size
-        arguments = *place, hint, segment.subjects, index.text_of, [*segment.removals]
-
-        def write(_: object) -> Deferred[Any]:
-            return self._group.in_thread(write_hint, self.log.files.disk, *arguments)
-
-        def use(written: Hint | None) -> None:
-            if written is not None:
-                versions = [each.version for each in slices]
-                index.adopt(written.slices, versions, segment.key)
-
-        # removals in the hint must be durable before the hint itself
-        written = self._group.sync(self).addCallback(write).addCallback(use)
-        # without a hint, the next start reads the segment
-        return written.addErrback(lambda failure: failure.trap(OSError, StoreFailed) and None)
-
     def _write_mark(self) -> bool:
         """Record how much is on disk, unless there are changes; return whether that succeeded."""
-        if self._failure is not None or self.log.has_entries or self._index.can_revert:
+        if self._has_changes:
             return False
         self.log.mark(self.last_seq, 1)
         return self._write_more()
+
+    def _write_step(self) -> bool:
+        """The same for a step of a checkpoint."""
+        if self._has_changes or self._changed:
+            return False
+        self._checkpoints.advance()
+        return self._write_more()
+
+    @property
+    def _has_changes(self) -> bool:
+        return self._failure is not None or self.log.has_entries or self._index.can_revert
 
     def _write_state(self) -> bool:
         """Write the first entries of a new segment, so that older ones can be deleted."""
@@ -333,11 +301,13 @@ class FileStream(IndexedStream):
         except OSError:
             self._renew_segment()
             return False
+        self._checkpoints.written()
         return True
 
     def _renew_segment(self) -> None:
         """Discard the entries that could not be written."""
         self.log.revert()
+        self._checkpoints.discarded()
         try:
             if self.log.cut():
                 self.begin()
@@ -389,11 +359,11 @@ class FileStream(IndexedStream):
         place = self.log.add(kind, payload=payload)
         self.log.active.removals.append(offset_of(place))
 
-    def _add_state(self) -> None:
+    def _add_state(self, flags: int = 0) -> None:
         index = self._index
         payload = records.pack_stream(index.first_seq, self.last_time, self.config)
         name, account = self.name.encode(), self.account.encode()
-        self.log.add(records.STREAM, index.last_seq, self.created, name, account, payload)
+        self.log.add(records.STREAM, index.last_seq, self.created, name, account, payload, flags)
 
     def _add_of_consumer(self, kind: int, name: bytes, payload: bytes) -> None:
         """Add an entry for a consumer."""
@@ -436,8 +406,8 @@ class FileStream(IndexedStream):
         """
         self._failure = failure
         self._broken = True
-        self._reclaimer.stop()
-        self._eraser.stop()
+        self._stop_work()
+        self._hints.stop()
         segments = self.log.synced_segments()
         if not segments:
             self._adopt(self._before_first_sync())
@@ -561,13 +531,17 @@ class FileStream(IndexedStream):
 
     def close(self) -> Deferred[None]:
         """Commit all changes, and close the files."""
-        self._reclaimer.stop()
-        self._eraser.stop()
+        self._stop_work()
         return self.commit().addBoth(self._end)
+
+    def _stop_work(self) -> None:
+        for work in (self._checkpoints, self._reclaimer, self._eraser):
+            work.stop()
 
     def _end(self, result: Failure | None) -> Failure | None:
         self.settle()
         self._closed = True
+        self._hints.stop()
         self.log.close()
         return result
 

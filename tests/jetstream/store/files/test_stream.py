@@ -84,7 +84,7 @@ def test_hint_waits_for_removals_that_are_not_committed(monkeypatch: pytest.Monk
     stream = files.streams["S"]
     expected = contents(stream)
     stream.remove(10)
-    stream._write_hint(stream.log.in_order()[0])
+    stream._hints.write(stream.log.in_order()[0])
     for _ in range(5):
         files.clock.advance(0.01)
     files.disk.kill()
