@@ -198,7 +198,7 @@ class Consumer:
                 progress.delivered_all(seqs, now, self._deadline(1))
             else:
                 progress.passed(seqs[-1], len(seqs))
-            self._stream.commits.touched(len(seqs) if seqs[-1] - seqs[0] >= len(seqs) else 1)
+            self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
             target.ran(len(seqs), size)
         return len(seqs)
 

@@ -90,7 +90,8 @@ class Commits:
     def touched(self, count: int = 1) -> None:
         """Schedule a commit after a short delay, as no client waits for the change.
 
-        :param count: the number of changes that the store has to write separately.
+        :param count: the number of changes that the store has to write separately; deliveries of
+            consecutive messages are one.
         """
         before = self._touched
         self._touched += count

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Checkpoints", "RecoveredConsumers"]
 
-#: The work of one step, about a millisecond. Its unit is the work for one pending message.
+#: The work of one step, up to a millisecond. Its unit is the work for one pending message.
 STEP = 4096 if COMPILED else 1024
 #: The work for an entry, besides its contents.
 _ENTRY = 32 if COMPILED else 8
@@ -66,8 +66,6 @@ class Checkpoints:
         self._rest: Iterator[int] | None = None
         #: whether the end is in the buffer of the log
         self._ending = False
-        #: whether a commit has added a step since the last turn
-        self._advanced = False
         self._running = self._stopped = False
 
     @property
@@ -99,10 +97,9 @@ class Checkpoints:
                 self._add_stream(records.CHECKPOINT_BEGINS)
                 self._rest = self._entries()
             self._add_step()
-            self._advanced = True
 
     def written(self) -> None:
-        """Continue after the log has written its entries."""
+        """Continue after the log has written its entries, or was read at the start."""
         if self._stopped or not self.is_incomplete:
             return
         if self._ending:
@@ -121,11 +118,7 @@ class Checkpoints:
         self._stopped = True
 
     def _write_between_commits(self) -> Steps[None]:
-        while not self._stopped and self.is_incomplete:
-            # one step in a turn is enough
-            if not self._advanced and not self._write_step():
-                break
-            self._advanced = False
+        while not self._stopped and self.is_incomplete and self._write_step():
             yield
         self._running = False
 

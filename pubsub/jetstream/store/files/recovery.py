@@ -514,7 +514,7 @@ def read_log(
         replaced = segment.last_number
     contents = reader.contents
     if contents.lacks_state or contents.index.has_old_numbers:
-        # the second happens if an entry that removes messages was lost
+        # old numbers remain if an entry that removes messages was lost
         return read_log(files, directory, stream_id, given, synced, hints=False)
     contents.finish()
     return contents

@@ -280,7 +280,7 @@ class FileStream(IndexedStream):
         return self._write_more()
 
     def _write_step(self) -> bool:
-        """The same for a step of a checkpoint."""
+        """Write a step of a checkpoint, unless there are changes; return whether that succeeded."""
         if self._has_changes or self._changed:
             return False
         self._checkpoints.advance()
