@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 from types import TracebackType
 
@@ -29,6 +30,12 @@ fcntl.ioctl(socket.socket(socket.AF_INET, socket.SOCK_DGRAM), SET_FLAGS,
             struct.pack("16sh14x", b"lo", UP))
 os.execvp(sys.argv[1], sys.argv[1:])
 """
+#: Executes a program that can see and signal only its own descendants. The first process of a PID
+#: namespace ignores SIGTERM, so that process is a shell which ends with the program.
+_ALONE = [
+    *["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"],
+    *["sh", "-c", '"$@"; exit', "sh"],
+]
 #: the directory in which ``go install`` creates programs
 _GO = Path.home() / "go" / "bin"
 
@@ -37,16 +44,20 @@ class Terminal:
     """A shell in ``directory``; all its processes end with it.
 
     The test is skipped if a process cannot have a network namespace of its own.
+
+    :param alone: the shell also has a PID namespace, which hides the other servers of the machine.
     """
 
-    def __init__(self, directory: Path, **environment: str) -> None:
+    def __init__(self, directory: Path, alone: bool = False, /, **environment: str) -> None:
+        if alone:
+            _need_pid_namespace()
         self.directory = directory
         own = Path(sys.executable).parent
         # of the tests that run here, not of those that the commands run
         others = {name: value for name, value in os.environ.items() if name != "PUBSUB_EXPECT"}
         path = os.pathsep.join([str(own), os.environ["PATH"], str(_GO)])
         self._shell = subprocess.Popen(
-            [sys.executable, "-c", _ISOLATED, "sh", "-e"],
+            [*(_ALONE if alone else []), sys.executable, "-c", _ISOLATED, "sh", "-e"],
             cwd=directory,
             env={**others, "PYTHONUNBUFFERED": "1", "PATH": path, **environment},
             stdin=subprocess.PIPE,
@@ -79,24 +90,28 @@ class Terminal:
         self._shell.stdin.write(f"{text}\n")
         self._shell.stdin.flush()
 
-    def see(self, text: str) -> None:
+    def see(self, text: str, takes: float = 0) -> None:
         """Wait until the output contains ``text``.
 
+        :param takes: seconds that are allowed in addition to the usual patience.
         :raises AssertionError: the text does not appear; the error contains the whole output.
         """
 
         def appeared() -> bool:
             return text in self._shown or not self._reader.is_alive()
 
+        end = time.monotonic() + takes
+        while not appeared() and self._shell.poll() is None and time.monotonic() < end:
+            self._reader.join(0.1)
         with contextlib.suppress(AssertionError):
             wait_for(appeared, text)
         assert text in self._shown, self._shown
 
-    def run(self, command: str) -> None:
-        """Run a command, which must succeed."""
+    def run(self, command: str, takes: float = 0) -> None:
+        """Run a command, which must succeed; ``takes`` is as for ``see``."""
         number = self._shown.count("finished")
         self.type(f"{command}\necho finished {number}")
-        self.see(f"finished {number}")
+        self.see(f"finished {number}", takes)
 
     def close(self) -> None:
         """End the shell and all its processes."""
@@ -118,6 +133,13 @@ class Terminal:
         traceback: TracebackType | None,
     ) -> None:
         self.close()
+
+
+def _need_pid_namespace() -> None:
+    need("unshare", "apt-get install util-linux")
+    tried = subprocess.run([*_ALONE, "true"], capture_output=True, text=True, check=False)
+    if tried.returncode:
+        pytest.skip(f"{tried.stderr.strip()}: allow user and PID namespaces, and mounting /proc")
 
 
 def need(program: str, how: str) -> None:

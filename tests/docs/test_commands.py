@@ -2,7 +2,8 @@
 
 Each page has a session here. The sessions run the commands as printed; a few replace a path outside
 the test's directory, a secret or a duration. tests/docs/commands.py lists the blocks that no test
-runs, with the reasons. Commands within sentences are not run.
+runs, with the reasons, and those that have a test of their own. Commands within sentences are not
+run.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import pytest
 
 from tests.admin.stores import damage, fill
 from tests.admin.test_imports import write_stream
-from tests.docs.commands import NOT_RUN, PAGES, commands
+from tests.docs.commands import NOT_RUN, OWN_TEST, PAGES, commands, for_session, lines
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
 from tests.router.recording import native_backend
@@ -72,11 +73,14 @@ def port_4222() -> Iterator[None]:
         yield
 
 
-@pytest.mark.parametrize("name", sorted({*PAGES, *NOT_RUN}))
+@pytest.mark.parametrize("name", sorted({*PAGES, *NOT_RUN, *OWN_TEST}))
 def test_each_command_is_tested_or_listed_with_a_reason(name: str) -> None:
-    excluded = set(NOT_RUN.get(name, {}))
-    assert excluded <= set(range(len(commands(name))))
-    assert name in SESSIONS or excluded == set(range(len(commands(name))))
+    blocks = commands(name)
+    existing = {*range(len(blocks)), *(line for block in blocks for line in lines(block))}
+    excluded, separate = set(NOT_RUN.get(name, {})), set(OWN_TEST.get(name, {}))
+    assert excluded | separate <= existing
+    assert not excluded & separate
+    assert name in SESSIONS or not for_session(name)
 
 
 SERVER = "pubsub-server -c server.conf &"
@@ -476,4 +480,4 @@ def test_commands_of_a_page_work(page: str, start: Start, port_4222: None) -> No
         need("nats", INSTALL_NATS)
     if any("pubsub-epoll" in block for block in blocks):
         native_backend()
-    SESSIONS[page]([b for i, b in enumerate(blocks) if i not in NOT_RUN.get(page, {})], start)
+    SESSIONS[page](for_session(page), start)

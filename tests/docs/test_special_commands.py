@@ -1,0 +1,233 @@
+"""Documented commands that need more than a session of their page: a browser, a registry, a
+password, a machine without other servers, or much time.
+
+Each has a test of its own, so that the rest of its page is tested even when that test is skipped.
+tests/docs/commands.py:OWN_TEST assigns the commands to the tests.
+"""
+
+from __future__ import annotations
+
+import importlib.metadata
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+import pytest
+from packaging.requirements import Requirement
+
+from tests.docs.commands import OWN_TEST, for_test
+from tests.docs.terminal import Terminal, need
+from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
+from tests.patience import PATIENCE
+from tests.router.recording import native_backend
+
+Test = TypeVar("Test", bound=Callable[..., None])
+
+READY = "Server is ready"
+
+
+def documented(test: Test) -> Test:
+    """Run the test with each ``command`` that ``OWN_TEST`` assigns to it."""
+    found = for_test(test.__name__)
+    assert found, test.__name__
+    names = [command.splitlines()[0] for command in found]
+    return pytest.mark.parametrize("command", found, ids=names)(test)
+
+
+def test_assigned_tests_exist() -> None:
+    for name in {name for page in OWN_TEST.values() for name in page.values()}:
+        assert "command" in [mark.args[0] for mark in globals()[name].pytestmark if mark.args]
+
+
+def _need_extra(package: str, extra: str, command: str) -> None:
+    """Skip the test unless the packages that an extra requires are installed."""
+    for required in map(Requirement, importlib.metadata.requires(package) or []):
+        if required.marker and required.marker.evaluate({"extra": extra}):
+            try:
+                importlib.metadata.version(required.name)
+            except importlib.metadata.PackageNotFoundError:
+                pytest.skip(f"{required.name} is not installed: {command}")
+            for nested in required.extras:
+                _need_extra(required.name, nested, command)
+
+
+@pytest.mark.slow
+@documented
+def test_pip_accepts_an_extra(command: str, tmp_path: Path) -> None:
+    """pip resolves the extra among the installed packages, and has no source of other packages.
+
+    The project is not on PyPI, so a package of that name from an index would be a stranger's.
+    """
+    (extra,) = re.findall(r"txpubsub\[(\w+)\]", command)
+    if not Path(sys.executable).with_name("pip").exists():
+        pytest.skip("this environment has no pip: python -m ensurepip --default-pip")
+    _need_extra("txpubsub", extra, f"pip install -e '.[{extra}]'")
+    offline = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": "", "PIP_CONFIG_FILE": os.devnull}
+    with Terminal(tmp_path, **offline) as terminal:
+        terminal.run(f"{command} > output 2>&1 || {{ cat output; false; }}")
+    output = (tmp_path / "output").read_text(encoding="utf-8")
+    assert "Requirement already satisfied: txpubsub" in output
+    # an unknown extra is only a warning for pip
+    assert "does not provide the extra" not in output
+
+
+#: prints the page at an address; it tries again, since a server may still be starting
+BROWSER = """#!/bin/sh
+curl --silent --show-error --fail --location --header 'Accept: text/html' \\
+    --retry 50 --retry-delay 1 --retry-connrefused --output page.html "$1" >&2 &&
+    echo "the browser has loaded $1" >&2
+"""
+
+
+def _with_browser(directory: Path) -> Terminal:
+    """Return a terminal whose browser saves the page as ``page.html``."""
+    need("curl", "apt-get install curl")
+    browser = directory / "bin" / "xdg-open"
+    browser.parent.mkdir()
+    browser.write_text(BROWSER, encoding="utf-8")
+    browser.chmod(0o755)
+    terminal = Terminal(directory, BROWSER=str(browser), PPROF_TMPDIR=str(directory))
+    terminal.run('PATH="$PWD/bin:$PATH"')
+    return terminal
+
+
+@documented
+def test_browser_opens_the_dashboard(command: str, tmp_path: Path) -> None:
+    """tests/monitor/dashboard/test_in_chromium.py runs the scripts of the page."""
+    with _with_browser(tmp_path) as terminal:
+        terminal.run(command)
+    assert "– NATS</title>" in (tmp_path / "page.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.slow
+@pytest.mark.time_limit(420)
+@documented
+def test_pprof_shows_a_profile_in_the_browser(command: str, tmp_path: Path) -> None:
+    need("go", "https://go.dev/doc/install")
+    with _with_browser(tmp_path) as terminal:
+        terminal.write("server.conf", "prof_port: 6060")
+        terminal.type("pubsub-server -c server.conf &")
+        terminal.see(READY)
+        terminal.type(f"{command} &")
+        # go compiles pprof at its first use
+        terminal.see("Serving web UI", takes=240)
+        terminal.see("the browser has loaded")
+    assert "Type: cpu" in (tmp_path / "page.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.slow
+@documented
+def test_npm_has_the_committed_plotting_library(command: str, tmp_path: Path) -> None:
+    """The directory is empty at first, and has no link to the checkout."""
+    need("npm", "apt-get install npm")
+    library = "pubsub/monitor/dashboard/static/uplot"
+    (tmp_path / library).mkdir(parents=True)
+    settings = {"npm_config_cache": str(tmp_path / "cache"), "npm_config_fetch_retries": "0"}
+    # not in a Terminal, which has no network
+    done = subprocess.run(
+        ["sh", "-ec", command], cwd=tmp_path, env={**os.environ, **settings},
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE, check=False,
+    )  # fmt: skip
+    if offline := re.search(r"ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ENETUNREACH", done.stderr):
+        pytest.skip(f"npm cannot reach its registry ({offline[0]}): set npm_config_registry")
+    assert done.returncode == 0, done.stderr
+    fetched, committed = (
+        {path.name: path.read_bytes() for path in (root / library).iterdir()}
+        for root in (tmp_path, ROOT)
+    )
+    assert fetched == committed
+
+
+#: runs a command at a pseudo-terminal, and types a password when the command asks for it
+TYPIST = """
+import os, pty, sys
+command, password = sys.argv[1:]
+shown = b""
+def read(terminal):
+    global shown
+    data = os.read(terminal, 4096)
+    shown += data
+    if data and shown.endswith(b"password for user 'ops':"):
+        os.write(terminal, f"{password}\\n".encode())
+    return data
+sys.exit(os.waitstatus_to_exitcode(pty.spawn(["sh", "-c", command], read)))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.time_limit(180)
+@documented
+def test_curl_asks_for_the_password_and_gets_the_debug_page(command: str, tmp_path: Path) -> None:
+    """The hash in the configuration is replaced, because the page does not tell its password."""
+    need("curl", "apt-get install curl")
+    (config,) = [
+        block.text
+        for block in BLOCKS
+        if str(block).startswith("docs/reference/monitoring.rst") and "http_debug" in block.text
+    ]
+    with Terminal(tmp_path) as terminal:
+        terminal.write("server.conf", re.sub(r'"\$2b\$.*?"', "$HASH", config))
+        terminal.write("typist.py", TYPIST)
+        terminal.run("HASH=$(echo hush | pubsub-passwd)")
+        terminal.type("""HASH="'$HASH'" pubsub-server -c server.conf &""")
+        terminal.see(READY)
+        terminal.run(f"python typist.py {shlex.quote(command)} hush < /dev/null", takes=65)
+        for member in ("stalls", "cpu", "memory"):
+            terminal.see(f'"{member}":')
+
+
+@documented
+def test_signal_reloads_the_only_server(command: str, tmp_path: Path) -> None:
+    (tmp_path / ".venv").symlink_to(sys.prefix)
+    shutil.copy(EXAMPLES / "server.conf", tmp_path)
+    outside = os.readlink("/proc/self/ns/pid")
+    with Terminal(tmp_path, True) as terminal:
+        # the command searches /proc, which must not show the other servers of the machine
+        terminal.run(f"""INSIDE=$(readlink /proc/1/ns/pid); test "$INSIDE" != '{outside}'""")
+        terminal.type("PASSWORD=secret .venv/bin/pubsub-server -c server.conf &")
+        terminal.see(READY)
+        terminal.run("sed -i 's/max_payload: 1MB/max_payload: 2MB/' server.conf")
+        terminal.run(command)
+        terminal.see("Reloaded: max_payload = 2097152")
+
+
+#: a part of a command: a text that the command prints when it has done its work
+RESULTS = {
+    "bench.alternatives --list": "pubsub-later: pubsub",
+    "bench.micro": "| churn",
+    "bench --quick": "saved as ",
+    "bench.bystanders --list": "a million subscriptions end",
+}
+
+
+def _benchmark(command: str, directory: Path) -> None:
+    """Run a command in a copy of ``bench``, since some save results and compile a program there."""
+    shutil.copytree(
+        ROOT / "bench", directory / "bench", ignore=shutil.ignore_patterns("build", "__pycache__")
+    )
+    (result,) = [text for part, text in RESULTS.items() if part in command]
+    with Terminal(directory) as terminal:
+        terminal.run(command.replace(" /tmp/", " ./"), takes=120)
+        terminal.see(result)
+
+
+@documented
+def test_benchmark_lists_its_parts(command: str, tmp_path: Path) -> None:
+    _benchmark(command, tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.time_limit(240)
+@documented
+def test_short_benchmark_prints_its_results(command: str, tmp_path: Path) -> None:
+    """The figures are not checked. Paths in /tmp are made relative."""
+    native_backend()
+    for program in ("make", "cc"):
+        need(program, "apt-get install build-essential")
+    _benchmark(command, tmp_path)
