@@ -15,7 +15,7 @@ _PARSED = "test_command_lines.py passes the arguments to the real parser"
 _TOX = "test_command_lines.py checks that the environment of tox exists"
 _INSTALL = "installs the dependencies from PyPI"
 _MINUTES = f"takes minutes; {_PARSED}"
-_LONG = f"takes about a minute or more; {_PARSED}"
+_LONG = f"takes more than 45 s on a busy machine with 2 cores; {_PARSED}"
 
 #: page: a part that no test runs: the reason, and what is tested instead
 NOT_RUN: dict[str, dict[Part, str]] = {
@@ -47,7 +47,7 @@ NOT_RUN: dict[str, dict[Part, str]] = {
         "python -m bench --name latest --readme README.md"
         " --docs docs/topics/benchmark-results.rst": _MINUTES,
         2: _LONG,
-        3: _LONG,
+        3: f"needs a nats-server with compression (2.10), and {_LONG}",
         "python -m bench.bystanders --peer nats-server --rounds 3": _MINUTES,
         'python -m bench.bystanders --actions "*subscriptions end"': _LONG,
         5: _MINUTES,
