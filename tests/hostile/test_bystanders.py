@@ -36,12 +36,6 @@ pytestmark = [
     ),
 ]
 
-#: Other limits for both routers.
-BOTH = {
-    # Each source has some hundred objects, which the garbage collector looks at in one turn.
-    "a stream with 900 sources": 40.0,
-}
-
 #: Other limits for the router in Python, where a delivery is never interrupted.
 PYTHON = {
     "300,000 subscriptions get a message": 400.0,
@@ -96,6 +90,6 @@ def test_hostile_client_does_not_delay_a_bystander(
         # it takes most of the time to fill the streams
         scale *= rounds(10, 1)
     act = action.prepare(server, scale)
-    limits = {**BOTH, **PYTHON} if python else BOTH
+    limits = PYTHON if python else {}
     most = limits.get(action.name, MOST)
     assert additional_wait(server, action, act) <= most

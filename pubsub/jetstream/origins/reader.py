@@ -156,7 +156,7 @@ class OriginReader:
         if self._requested is not None:
             delay += max(0.0, self._requested + _PAUSE - self._seconds())
             delay += min(_MORE * self._failures, _LONGEST)
-        self._enter(_State.WAITING, delay, self._request_in_turn)
+        self._enter(_State.WAITING, delay, partial(self._in_turn, self._request))
 
     def _enter(self, state: _State, seconds: float, then: Callable[[], object]) -> None:
         self._state = state
@@ -194,15 +194,16 @@ class OriginReader:
             self._client.unsubscribe(self._inbox)
             self._inbox = b""
 
-    def _request_in_turn(self) -> None:
-        """Send the request when it is its turn: a stream may have hundreds of sources."""
+    def _in_turn(self, act: Callable[[], object]) -> None:
+        """Call a function when there is time, unless the state has changed by then: a stream may
+        have hundreds of sources."""
 
-        def request() -> None:
-            if self._state == _State.WAITING and self._timer is timer:
-                self._request()
+        def call() -> None:
+            if self._state != _State.CLOSED and self._timer is timer:
+                act()
 
         timer = self._timer
-        self._stream.account.slices.call(request)
+        self._stream.account.slices.call(call)
 
     def _request(self) -> None:
         self._leave()
@@ -244,6 +245,10 @@ class OriginReader:
             return
         self._client.unsubscribe(self._inbox)
         self._inbox = b""
+        # the origin answers all requests at once that have waited for the same commit
+        self._in_turn(partial(self._take_answer, message))
+
+    def _take_answer(self, message: InternalMessage) -> None:
         try:
             answer = ConsumerAnswer.read(message)
             if self._requests.is_given:

@@ -64,7 +64,8 @@ class StreamOrigins:
     def configure(self) -> Steps[None]:
         """Stop reading origins that were removed, and begin to read new ones, in steps."""
         config = self._stream.config
-        wanted = {index_name(source): source for source in config.sources}
+        wanted: dict[str, StreamSource] = {}
+        yield from for_each(config.sources, lambda each: wanted.update({index_name(each): each}))
         if config.mirror is not None:
             wanted[""] = config.mirror
         gone = [index for index in self._origins if index not in wanted]
@@ -73,7 +74,10 @@ class StreamOrigins:
         if not new:
             return
         store = self._stream.store
-        positions = {index: StoredPosition(index, store) for index in new if index}
+        positions: dict[str, StoredPosition] = {}
+        for index in filter(None, new):
+            positions[index] = StoredPosition(index, store)
+            yield
         yield from recall_positions(store, positions.values())
         for index, source in new.items():
             if index:

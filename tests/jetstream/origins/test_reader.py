@@ -10,7 +10,11 @@ from typing import Any
 
 import pytest
 
+from pubsub import steps
+from pubsub.interfaces import InternalMessage
 from pubsub.jetstream.limits import ServerLimits
+from pubsub.jetstream.origins.requests import ConsumerAnswer
+from pubsub.jetstream.streams import notices
 from tests.jetstream.origins.worlds import add, messages, state, wait
 from tests.jetstream.world import Received, World
 
@@ -337,3 +341,73 @@ def test_reply_subjects_are_short_without_the_flag(origin: _Origin) -> None:
     (request,) = origin.requests
     assert request.reply.startswith("$JSC.R.")
     assert request.reply.count(".") == 2
+
+
+def _answer_together(world: World, patch: pytest.MonkeyPatch, count: int) -> list[object]:
+    """Answer the requests of many sources in one turn. Work does one step in each turn.
+
+    :return: the list that will contain the answers that the readers have parsed.
+    """
+    requests = world.listen("ext.CONSUMER.CREATE.*")
+    add(world, sources=[{"name": f"O{n}", "external": {"api": "ext"}} for n in range(count)])
+    world.advance(1)
+    parsed: list[object] = []
+    read = ConsumerAnswer.read
+
+    def record(message: InternalMessage) -> ConsumerAnswer:
+        parsed.append(message)
+        return read(message)
+
+    patch.setattr(ConsumerAnswer, "read", record)
+    patch.setattr(steps, "TURN", 0.0)
+    for request in requests:
+        answer = {"name": "c", "config": request.json["config"], "delivered": {}}
+        world.client().publish(request.reply.encode(), json.dumps(answer).encode())
+    return parsed
+
+
+def test_answers_for_many_sources_are_handled_in_several_turns(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    parsed = _answer_together(world, monkeypatch, 10)
+    world.turn()
+    assert len(parsed) <= 1
+    world.advance()
+    assert len(parsed) == 10
+    assert all(each["active"] >= 0 for each in world.request("STREAM.INFO.M")["sources"])
+
+
+@pytest.mark.parametrize("closes", [True, False])
+def test_waiting_answer_is_dropped_when_the_reader_closes_or_begins_again(
+    world: World, monkeypatch: pytest.MonkeyPatch, closes: bool
+) -> None:
+    parsed = _answer_together(world, monkeypatch, 1)
+    (source,) = world.jetstream.accounts["A"].streams["M"].origins._origins.values()
+    if closes:
+        source.reader.close()
+    else:
+        source.reader.interest_changed(-1)
+        source.reader.interest_changed(1)
+    world.advance()
+    assert parsed == []
+
+
+@pytest.mark.parametrize("origins", [{"mirror": {"name": "O"}}, {"sources": [{"name": "O"}]}])
+def test_copying_waits_while_consumers_have_not_seen_many_removals(
+    world: World, monkeypatch: pytest.MonkeyPatch, origins: dict[str, Any]
+) -> None:
+    world.stream("O")
+    add(world, max_msgs=1, **origins)
+    for number in range(40):
+        world.consumer(f"c{number}", "M")
+    world.advance(1)
+    monkeypatch.setattr(notices, "_LONG", 2)
+    monkeypatch.setattr(steps, "TURN", 0.0)
+    stream = world.jetstream.accounts["A"].streams["M"].stream.context
+    for _ in range(30):
+        world.begin("O.a")
+        world.turn()
+    assert len(stream.notices.backlog) >= 2
+    assert stream.store.last_seq < 10
+    world.advance()
+    assert (stream.store.last_seq, stream.notices.backlog) == (30, [])

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from zope.interface.verify import verifyObject
 
+from pubsub import steps
+from pubsub.jetstream.origins import stream as origins
 from pubsub.jetstream.origins.interfaces import ICopier
 from pubsub.jetstream.origins.mirror import MirrorCopier
 from pubsub.jetstream.origins.positions import StoredPosition
@@ -81,3 +85,25 @@ def test_copies_continue_when_the_disk_has_space_again(
     wait(world, 15)
     fill(world, 1)
     assert [each.payload for each in messages(world)] == [b"0", b"1", b"2"] * 2 + [b"0"]
+
+
+@pytest.mark.parametrize("name", ["index_name", "StoredPosition"])
+def test_many_sources_are_prepared_in_steps(
+    world: World, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    calls: list[object] = []
+    original = getattr(origins, name)
+
+    def record(*given: object) -> object:
+        calls.append(given)
+        return original(*given)
+
+    monkeypatch.setattr(origins, name, record)
+    monkeypatch.setattr(steps, "TURN", 0.0)
+    config = {"name": "M", "sources": [{"name": f"O{number}"} for number in range(100)]}
+    answers = world.begin("$JS.API.STREAM.CREATE.M", json.dumps(config).encode())
+    while not calls and not answers:
+        world.turn()
+    assert 0 < len(calls) < 100
+    world.advance()
+    assert len(answers[0].json["sources"]) == 100
