@@ -160,3 +160,15 @@ def test_acknowledged_messages_that_were_not_examined_are_removed_after_a_restar
     world.advance(10)
     assert messages(world) == 1
     world.close()
+
+
+@pytest.mark.parametrize("subject", [b"S.x..*", b"S.x..>"])
+def test_copied_message_may_have_an_invalid_subject(queues: World, subject: bytes) -> None:
+    """An origin can send any subject. In the index, an empty token is the key of the consumers."""
+    queues.consumer("short", filter_subject="S.x")
+    queues.consumer("all")
+    stream = queues.jetstream.accounts["A"].streams["S"].stream
+    readers = stream.context.readers
+    assert {*selection.Selection(stream.context).candidates(subject)} == {*readers.values()}
+    stream.copies.store(subject, b"", b"", queues.now())
+    assert messages(queues) == 1

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from pubsub import steps
+from pubsub.jetstream.consumers.consumer import Consumer
 from tests.jetstream.world import World
 
 
@@ -139,3 +141,25 @@ def test_no_purge_uses_up_the_sequences(world: World) -> None:
     answer = world.request("STREAM.PURGE.S", {"seq": 2**64 - 1})
     assert answer["error"]["description"] == "sequence must not exceed 4611686018427387904"
     assert world.publish("S.a")["seq"] == 1
+
+
+def test_consumers_hear_once_of_purges_that_were_requested_together(
+    filled: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    filled.consumer()
+    filled.pull({"batch": 6})
+    notified: list[Consumer] = []
+    purged = Consumer.purged
+
+    def record(self: Consumer) -> steps.Steps[None]:
+        notified.append(self)
+        return purged(self)
+
+    monkeypatch.setattr(Consumer, "purged", record)
+    monkeypatch.setattr(steps, "TURN", 0.0)
+    for seq in (2, 3, 4):
+        filled.begin("$JS.API.STREAM.PURGE.S", b'{"seq":%d}' % seq)
+    filled.advance()
+    assert (len(notified), filled.request("CONSUMER.INFO.S.c")["num_ack_pending"]) == (1, 3)
+    filled.request("STREAM.PURGE.S")
+    assert (len(notified), filled.request("CONSUMER.INFO.S.c")["num_ack_pending"]) == (2, 0)
