@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -15,6 +16,10 @@ __all__ = ["CROWDS"]
 #: The default of ``default_max_consumers``.
 CONSUMERS = 1_000
 MESSAGES = 1_000
+#: The number of messages that are removed one by one, and the least at any scale: they have to be
+#: more than the backlog of a stream holds.
+FLOOD, _LEAST = 10_000, 3_000
+_HOUR = 3600 * 10**9
 
 
 def _crowded(
@@ -87,10 +92,13 @@ def _beginning_large_files(busy: int) -> Prepare:
     return prepare
 
 
+def _request(subject: bytes, reply: bytes, body: bytes) -> bytes:
+    return b"PUB $JS.API.%b %b %d\r\n%b\r\n" % (subject, reply, len(body), body)
+
+
 def _pull(client: Client, name: bytes, count: int) -> list[bytes]:
-    """Pull messages from a consumer, and return their reply subjects."""
-    body = b"%d" % count
-    client.send(b"PUB $JS.API.CONSUMER.MSG.NEXT.S.%b pulled %d\r\n%b\r\n" % (name, len(body), body))
+    """Pull messages of a consumer to the subscription 3, and return their reply subjects."""
+    client.send(_request(b"CONSUMER.MSG.NEXT.S." + name, b"pulled", b"%d" % count))
     data = b""
     while len(replies := re.findall(rb"MSG \S+ 3 (\$JS\.ACK\.\S+) ", data)) < count:
         data += client.sock.recv(1 << 20)
@@ -124,6 +132,51 @@ def _acknowledging(retention: str, filters: int) -> Prepare:
     return prepare
 
 
+def _pending(server: Server, scale: int, others: str, **stream: Any) -> tuple[Client, list[bytes]]:
+    """Create a stream whose messages the consumer c0 has delivered; return their reply subjects.
+
+    The stream has all its consumers at any scale, since it needs no backlog for a few.
+
+    :param others: the filter of the other consumers.
+    """
+    count = max(FLOOD // scale, _LEAST)
+    own = {"filter_subject": "s.>", "max_ack_pending": count, "ack_wait": _HOUR}
+    client = _crowded(server, 1, lambda n: {"filter_subject": others} if n else own, **stream)
+    _publish(client, count - MESSAGES)
+    client.send(b"SUB pulled 3\r\n")
+    return client, _pull(client, b"c0", count)
+
+
+def _deleting(server: Server, scale: int) -> Callable[[], None]:
+    """Delete each message with a request, while one consumer waits for its acknowledgement."""
+    client, replies = _pending(server, scale, "s.>")
+    bodies = (b'{"seq":%d,"no_erase":true}' % seq for seq in range(1, len(replies) + 1))
+    requests = b"".join(_request(b"STREAM.MSG.DELETE.S", b"deleted", body) for body in bodies)
+
+    def delete() -> None:
+        client.send(b"SUB deleted 4\r\n" + requests)
+        # the answers arrive all the time, so that a slow server causes no timeout
+        data = b""
+        while data.count(b"MSG deleted 4 ") < len(replies):
+            data += client.sock.recv(1 << 20)
+        assert b'"messages":0,' in call_api(client, "STREAM.INFO.S")
+
+    return delete
+
+
+def _terminating(server: Server, scale: int) -> Callable[[], None]:
+    """Terminate messages that no other consumer needs. Unlike plain acknowledgements, these are not
+    handled together."""
+    client, replies = _pending(server, scale, "s.*.x", retention="interest")
+
+    def terminate() -> None:
+        client.send(b"".join(b"PUB %b 5\r\n+TERM\r\n" % reply for reply in replies))
+        while b'"messages":0,' not in call_api(client, "STREAM.INFO.S"):
+            time.sleep(0.2)
+
+    return terminate
+
+
 CROWDS = (
     Action("a bucket with 1,000 watchers changes", _changing_a_bucket, CONFIG),
     Action("new files next to 1,000 consumers", _beginning_files, CONFIG),
@@ -140,4 +193,6 @@ CROWDS = (
         _acknowledging("interest", 5),
         CONFIG,
     ),
+    Action("10,000 deletions next to 1,000 consumers", _deleting, CONFIG),
+    Action("10,000 terminations next to 1,000 consumers", _terminating, CONFIG),
 )

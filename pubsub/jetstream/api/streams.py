@@ -263,9 +263,13 @@ def _get_message(request: ApiRequest) -> Steps[dict[str, Any]]:
     return {"message": shown}
 
 
-def _delete_message(request: ApiRequest) -> Answer:
+def _delete_message(request: ApiRequest) -> Steps[dict[str, Any]]:
     body = request.read(_DeleteRequest)
-    request.stream().stream.delete_message(body.seq, erase=not body.no_erase)
+    stream = request.stream().stream
+    yield from stream.context.notices.make_room()
+    # commits that have failed meanwhile do not concern this request
+    request.commits_before = stream.context.commits.begun
+    stream.delete_message(body.seq, erase=not body.no_erase)
     return {"success": True}
 
 

@@ -3,8 +3,9 @@
 Each consumer has to look at each removed message: a thousand watchers of a bucket and a thousand
 replaced values are seconds of work. So a stream with many consumers appends its removals to a
 backlog, which the consumers read in steps. A consumer reads its part at once before it delivers
-or answers a request for its info; only monitoring pages can show older counts. Publishers and
-purges wait while the backlog is long, which keeps that part short.
+or answers a request for its info; only monitoring pages can show older counts. Publishers, purges,
+requests to delete a message and the removal of acknowledged messages wait while the backlog is
+long, which keeps that part short.
 
 Two kinds of objects are notified. An *observer* is the cursor of a consumer, which counts the
 undelivered messages, or the stream's scheduler. A *reader* is the consumer itself, which keeps the
@@ -15,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IStreamObserver, IStreamReader
@@ -28,14 +29,16 @@ __all__ = ["Notices", "Subjects"]
 
 #: The sequences of removed messages, by their subjects.
 Subjects = Mapping[bytes, Sequence[int]]
+_Recipient = TypeVar("_Recipient")
 
 #: Consumers are notified at once if their number times that of the messages is at most this. A
 #: removal counts as ``_EACH`` more messages, because one turn can have hundreds of small ones.
 _AT_ONCE, _EACH = 8192, 256
-#: The number of messages in the backlog at which publishers begin to wait.
-_LONG = 512
-#: The number of removals that the backlog can hold. Acknowledgements and requests to delete a
-#: message do not wait, so above this number the oldest removal is passed to all consumers at once.
+#: The number of messages at which the backlog is long, and the number of removals. A removal takes
+#: 20 microseconds of a consumer that waits for the acknowledgement of the message.
+_LONG, _MANY = 512, 128
+#: The number of removals that the backlog can hold. Work waits only between two of its steps, so
+#: this bounds the memory: above it, the oldest removal is passed to all consumers at once.
 _MOST = 2048
 
 
@@ -184,11 +187,20 @@ class Notices:
         """Whether all consumers have seen the removals up to an earlier value of :attr:`end`."""
         return end <= self._first
 
+    @property
+    def is_long(self) -> bool:
+        """Whether further removals have to wait."""
+        return self._size >= _LONG or len(self.backlog) >= _MANY
+
+    def make_room(self) -> Steps[None]:
+        """Pass the backlog on in steps if it is long; otherwise return at once."""
+        if self.is_long:
+            yield from self._pass_all()
+
     def pause(self) -> Steps[None]:
         """End a step that has removed messages; if the backlog is long, pass it on first."""
         yield
-        if self._size >= _LONG:
-            yield from self._pass_all()
+        yield from self.make_room()
 
     def paced(self, receive: Receiver) -> Receiver:
         """Wrap a function that stores messages, so that it waits if the backlog is long.
@@ -199,7 +211,7 @@ class Notices:
 
         def paced(batch: Batch, end: float) -> Steps[None] | None:
             nonlocal has_waited
-            has_waited = self._size >= _LONG and not has_waited
+            has_waited = self.is_long and not has_waited
             return self._pass_all() if has_waited else receive(batch, end)
 
         return paced
@@ -220,14 +232,10 @@ class Notices:
 
         :param end: the number of the first removal to leave out; 0 for none.
         """
-        first, end = self._observers.get(observer, self.end), end or self.end
-        if first >= end:
-            return
-        unseen = self.backlog[first - self._first : end - self._first]
+        unseen = self._take_unseen(self._observers, observer, end)
         if purged := _PURGE in unseen:
             # the observer counts what the store has now, so it must have seen all removals by then
-            unseen, end = self.backlog[first - self._first :], self.end
-        self._observers[observer] = end
+            unseen += self._take_unseen(self._observers, observer)
         for removal in unseen:
             if removal.seqs:
                 observer.removing(removal.seqs, removal.by_subject)
@@ -236,14 +244,19 @@ class Notices:
 
     def update_reader(self, reader: IStreamReader, end: int = 0) -> None:
         """The same as :meth:`update_observer` for a consumer."""
-        first, end = self._readers.get(reader, self.end), end or self.end
-        if first >= end:
-            return
-        unseen = self.backlog[first - self._first : end - self._first]
-        self._readers[reader] = end
-        for removal in unseen:
+        for removal in self._take_unseen(self._readers, reader, end):
             if removal.seqs:
                 reader.removed(removal.seqs, removal.reason)
+
+    def _take_unseen(
+        self, positions: dict[_Recipient, int], recipient: _Recipient, end: int = 0
+    ) -> list[_Removal]:
+        """Return the removals that a recipient has not seen, and count them as seen."""
+        first, end = positions.get(recipient, self.end), end or self.end
+        if first >= end:
+            return []
+        positions[recipient] = end
+        return self.backlog[first - self._first : end - self._first]
 
     def _pass_oldest(self) -> None:
         end = self._first + 1

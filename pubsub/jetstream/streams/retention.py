@@ -254,6 +254,9 @@ class Retention:
         """A consumer acknowledged a message: remove it if no other consumer needs it."""
         if not self.follows_consumers:
             return
+        if self._stream.notices.is_long:
+            self._examine_later([seq])
+            return
         subject = self._stream.store.subject_of(seq)
         if subject and not self._is_needed(seq, subject):
             self._stream.remove(seq, BY_INTEREST)
@@ -262,19 +265,24 @@ class Retention:
     def acknowledged_all(self, seqs: Sequence[int]) -> None:
         """A consumer acknowledged these messages: remove those that no other consumer needs.
 
-        If many consumers have to be asked, the rest is done in steps, which later requests wait
-        for.
+        If many consumers have to be asked, or have not seen many earlier removals, the rest is done
+        in steps, which later requests wait for.
         """
         if not self.follows_consumers or not seqs:
             return
         stream, ordered = self._stream, sorted({*seqs})
         if len(stream.readers) == 1:
             self._remove_done([*filter(stream.store.subject_of, ordered)])
+        elif stream.notices.is_long:
+            self._examine_later(ordered)
         elif rest := self._remove_if_unneeded(ordered):
-            is_planned = bool(self._acknowledged)
-            self._acknowledged.extend(rest)
-            if not is_planned:
-                stream.work.run(self._examine_acknowledged)
+            self._examine_later(rest)
+
+    def _examine_later(self, seqs: Sequence[int]) -> None:
+        is_planned = bool(self._acknowledged)
+        self._acknowledged.extend(seqs)
+        if not is_planned:
+            self._stream.work.run(self._examine_acknowledged)
 
     def _remove_if_unneeded(self, seqs: list[int]) -> list[int]:
         """Remove the messages that no consumer needs; return those for which there was no time.

@@ -8,6 +8,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from twisted.internet.defer import Deferred
 
 from pubsub import steps
 from pubsub.jetstream.consumers.config import ConsumerConfig
@@ -153,6 +154,65 @@ def test_publishers_wait_while_the_backlog_is_long(
         if turn == 30:
             assert sum(map(len, answers)) == longest == 2
     assert [answer.json["seq"] for (answer,) in answers] == [*range(11, 41)]
+
+
+def _longest_backlog(world: World, turns: int) -> int:
+    longest = 0
+    for _ in range(turns):
+        world.turn()
+        longest = max(longest, len(backlog(world)))
+    return longest
+
+
+@pytest.mark.parametrize("limit", ["_LONG", "_MANY"])
+def test_requests_to_delete_a_message_wait_while_the_backlog_is_long(
+    crowded: World, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    monkeypatch.setattr(notices, limit, 2)
+    subject = "$JS.API.STREAM.MSG.DELETE.S"
+    answers = [crowded.begin(subject, b'{"seq":%d}' % seq) for seq in range(1, 10)]
+    assert _longest_backlog(crowded, 40 * MANY) == 2
+    assert [answer.json["success"] for (answer,) in answers] == [True] * 9
+    assert _state(crowded, "c7")[0] == 1
+
+
+def test_waiting_request_succeeds_although_an_earlier_commit_has_failed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    full = Full()
+    world, room = full.world, Deferred[None]()
+    world.stream()
+    world.publish("S.a")
+    monkeypatch.setattr(Notices, "make_room", lambda self: steps.awaited(room))
+    answers = world.send("$JS.API.STREAM.MSG.DELETE.S", b'{"seq":1}')
+    full.fill()
+    assert "error" in world.publish("S.a")
+    full.clear()
+    room.callback(None)
+    world.advance()
+    assert answers[0].json.get("success")
+    world.close()
+
+
+@pytest.mark.parametrize("policy", ["explicit", "none"])
+def test_acknowledged_messages_are_removed_together_while_the_backlog_is_long(
+    world: World, monkeypatch: pytest.MonkeyPatch, policy: str
+) -> None:
+    world.stream(retention="interest")
+    world.consumer(filter_subject="S.a", ack_policy=policy)
+    for number in range(MANY):
+        world.consumer(f"c{number}", filter_subject="S.b")
+    for _ in range(20):
+        world.publish("S.a")
+    monkeypatch.setattr(notices, "_MANY", 2)
+    monkeypatch.setattr(steps, "TURN", 0.0)
+    if policy == "none":
+        world.begin("$JS.API.CONSUMER.MSG.NEXT.S.c", b"20")
+    else:
+        for message in world.pull({"batch": 20}):
+            world.begin(message.reply, b"+TERM")
+    assert _longest_backlog(world, 20 * MANY) == 3
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 0
 
 
 def test_waiting_messages_are_stored_when_the_server_stops(
