@@ -36,14 +36,10 @@ pytestmark = [
     ),
 ]
 
-#: Other limits for the router in Python, where a delivery is never interrupted.
+#: Other limits for the router in Python.
 PYTHON = {
-    "300,000 subscriptions get a message": 400.0,
-    "200,000 queue groups get a message": 400.0,
-    "a maze of wildcards": 200.0,
-    "publishing to subscribers that do not read": 100.0,
-    "a hundred publish at once": 60.0,
-    "large messages replace small ones": 40.0,
+    # A PING can wait for two turns, each with one whole read and a hundred short ones: 15-20 ms.
+    "a hundred publish at once": 40.0,
 }
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from pubsub.interfaces import PeerKind
-from tests.router.recording import QUIET, World, native_backend
+from tests.router.recording import QUIET, World
 from tests.router.test_turns import Turns
 
 SUBJECTS = [b"a.b", b"a.*", b"*.b", b"*.*", b"a.>", b">"]
@@ -22,9 +22,8 @@ def turns() -> Turns:
 
 
 @pytest.fixture
-def stepwise(turns: Turns) -> World:
-    """A compiled router that interrupts each delivery; the Python one does not support this."""
-    world = World(native_backend())
+def stepwise(world: World, turns: Turns) -> World:
+    """A router that interrupts each delivery."""
     world.router.share_turns(turns, 0.0, 1)
     return world
 
@@ -204,3 +203,41 @@ def test_subscriptions_come_and_go_during_deliveries(
     for sid in range(1, 9):
         payloads = [payload for number, payload in got if number == sid]
         assert sorted(payloads) == [b"%d" % (n // 2) for n in range(10)]
+
+
+def test_next_message_waits_if_a_subscriber_resumes_the_publisher(
+    stepwise: World, turns: Turns
+) -> None:
+    reader = stepwise.attach("reader", kind=PeerKind.INTERNAL)
+    for sid in (b"1", b"2", b"3"):
+        reader.subscribe(b"a", b"", sid)
+    link = stepwise.attach("publisher")
+    stepwise.peers["reader"].on["message_received"] = lambda *_: link.resume_input()
+    stepwise.feed("publisher", b"PUB a 1\r\nx\r\nPUB a 1\r\ny\r\n")
+    turns.finish()
+    payloads = [call[-1] for call in stepwise.calls() if call[1] == "message_received"]
+    assert payloads == [b"x"] * 3 + [b"y"] * 3
+
+
+def test_subscription_that_begins_during_matching_gets_the_next_message(
+    stepwise: World, turns: Turns
+) -> None:
+    subscribe(stepwise, "reader", *SUBJECTS)
+    stepwise.attach("publisher")
+    stepwise.feed("publisher", b"PUB a.b 1\r\nx\r\n")
+    subscribe(stepwise, "late", b"a.b")
+    turns.finish()
+    stepwise.feed("publisher", b"PUB a.b 1\r\ny\r\n")
+    turns.finish()
+    assert received(stepwise, "late") == [(1, b"y")]
+
+
+def test_message_of_another_server_is_delivered_in_turns(stepwise: World, turns: Turns) -> None:
+    subscribe(stepwise, "reader", b"a p", b"a q", b"a r", b"a s")
+    stepwise.attach("route", kind=PeerKind.ROUTE)
+    stepwise.feed("route", b"RMSG $G a | p r s 1\r\nx\r\n")
+    while not received(stepwise, "reader"):
+        turns.next()
+    assert len(received(stepwise, "reader")) < 3
+    turns.finish()
+    assert received(stepwise, "reader") == [(1, b"x"), (3, b"x"), (4, b"x")]

@@ -14,11 +14,12 @@ from pubsub.interfaces import (
     TrafficCounters,
 )
 from pubsub.router.python.cache import ResultCache
-from pubsub.router.python.index import Entry, Result, SubscriptionIndex
+from pubsub.router.python.index import UNLIMITED, Entry, Result, SubscriptionIndex
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.prefixes import MappedReplies
 from pubsub.router.python.subscription import Forwarder, Subscription
 from pubsub.router.subjects import has_wildcard
+from pubsub.steps import Steps
 from pubsub.values.links import COUNTED, SERVER
 
 if TYPE_CHECKING:
@@ -173,20 +174,32 @@ class Account:
 
     # --- matching -----------------------------------------------------------------------
 
-    def find(self, subject: bytes) -> Result:
-        """The subscriptions for ``subject``; not counted as a match."""
+    def find(self, subject: bytes, most: int = UNLIMITED) -> Result:
+        """The subscriptions for ``subject``; not counted as a match.
+
+        :raises LongMatching: the result is not cached, and takes more work than ``most``.
+        """
         result = self.cache.results.get(subject)
         if result is None:
-            result = self.index.match(subject)
+            result = self.index.match(subject, most)
             if self.caching:
                 self.cache.keep(subject, result)
         return result
 
-    def match(self, subject: bytes) -> Result:
-        """The subscriptions for ``subject``; counted as a match."""
+    def find_in_steps(self, subject: bytes) -> Steps[Result]:
+        """The subscriptions for a subject whose matching takes long."""
+        version = self.version
+        result = yield from self.index.match_in_steps(subject)
+        # After a change, the result may be incomplete for later messages.
+        if self.caching and self.version == version:
+            self.cache.keep(subject, result)
+        return result
+
+    def match(self, subject: bytes, most: int = UNLIMITED) -> Result:
+        """The same as :meth:`find`, but counted as a match."""
         self.matches += 1
         self.hits += subject in self.cache.results
-        return self.find(subject)
+        return self.find(subject, most)
 
     def set_caching(self, caching: bool) -> None:
         """Switch the cache of match results on or off."""

@@ -19,6 +19,7 @@ from pubsub.router.python.message_traces import deliver_traced
 from pubsub.router.python.prefixes import ack_end, has_prefix
 from pubsub.router.python.server_delivery import Targets
 from pubsub.router.python.subscription import Forwarder, RemoteSubscription, Subscription
+from pubsub.steps import Steps
 from pubsub.values.links import BATCHED, CALLED_BACK, COUNTED, LIMITED, SERVER
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from pubsub.router.python.state import Link, Router
 
 __all__ = [
+    "Fanout",
+    "deliver_at_once",
     "deliver_to_subscriber",
     "match_and_deliver",
     "frame_head",
@@ -40,6 +43,9 @@ _log = Logger()
 #: limit. nats-server's stallClientMinDuration and stallClientMaxDuration.
 _SHORT_STALL = 0.002
 _LONG_STALL = 0.005
+#: Payloads of this size are shared by the output of all subscribers, as in the compiled router.
+#: Copying a smaller one takes less time than the rest of its delivery.
+_SHARED_PAYLOAD = 16384
 
 
 def match_and_deliver(
@@ -54,59 +60,130 @@ def match_and_deliver(
     :return: the number of deliveries, including those to other servers.
     """
     result = account.match(message.subject)
-    delivered = 0
-    served: list[bytes] = []
-    targets: Targets | None = None
-    for entry in result.plain:
-        if isinstance(entry, RemoteSubscription):
-            targets = targets or Targets(publisher, message)
-            if entry.active and targets.accepts_plain(entry):
-                targets.add(entry)
-        else:
-            delivered += _deliver_to_one(router, publisher, entry, message, payload)
-    # A server chooses the groups that get its message here.
-    if result.groups and (
-        result.remote or (publisher is not None and publisher.capabilities & SERVER)
-    ):
-        targets = targets or Targets(publisher, message)
-        served = _deliver_to_groups(router, publisher, result, message, payload, targets)
-    else:
-        for members in result.groups:
-            start = router.random.next() % len(members)
-            for entry in members[start:] + members[:start]:
-                if _deliver_to_one(router, publisher, entry, message, payload):
-                    served.append(entry.queue)
-                    break
-    delivered += len(served)
-    if targets is not None:
-        delivered += targets.send(account, payload)
-        served += targets.served
-    return delivered + send_to_gateways(router, account, publisher, message, payload, served)
+    return deliver_at_once(router, account, publisher, result, message, payload)
 
 
-def _deliver_to_groups(
+def deliver_at_once(
     router: Router,
+    account: Account,
     publisher: Link | None,
     result: Result,
     message: Message,
     payload: bytes,
-    targets: Targets,
-) -> list[bytes]:
-    """Deliver to groups with members on other servers; return the groups served here."""
-    groups = result.groups
-    passed_on = publisher is not None and publisher.capabilities & SERVER
-    if passed_on and (message.queues or not message.any_queue):
+) -> int:
+    """The same as :func:`match_and_deliver`, with the result of matching."""
+    plain = result.plain
+    if len(plain) <= 1 and not (result.groups or (plain and plain[0].remote)):
+        # Most messages have one subscriber at most, and need no record of their progress.
+        delivered = _deliver_to_one(router, publisher, plain[0], message, payload) if plain else 0
+        if router.gateways.links:
+            delivered += send_to_gateways(router, account, publisher, message, payload, ())
+        return delivered
+    return Fanout(router, account, publisher, result, message, payload).at_once()
+
+
+class Fanout:
+    """One message on its way to the subscriptions in ``result``: first the plain ones, then the
+    queue groups, and then the other servers.
+
+    Both ways of delivering return the number of deliveries.
+    """
+
+    __slots__ = (
+        "_account", "_delivered", "_message", "_payload", "_publisher", "_result", "_router",
+        "_served", "_targets",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        router: Router,
+        account: Account,
+        publisher: Link | None,
+        result: Result,
+        message: Message,
+        payload: bytes,
+    ) -> None:
+        self._router = router
+        self._account = account
+        self._publisher = publisher
+        self._result = result
+        self._message = message
+        self._payload = payload
+        #: the number of deliveries to plain subscriptions
+        self._delivered = 0
+        #: the queue groups that have received the message here
+        self._served: list[bytes] = []
+        self._targets: Targets | None = None
+
+    def at_once(self) -> int:
+        """Deliver without interruption."""
+        if self._result.plain:
+            self._to_plain(self._result.plain)
+        if self._result.groups:
+            self._to_groups(self._result.groups)
+        return self._to_servers()
+
+    def in_steps(self, size: int) -> Steps[int]:
+        """Deliver to ``size`` subscriptions or queue groups in each step."""
+        plain, groups = self._result.plain, self._result.groups
+        for start in range(0, len(plain), size):
+            self._to_plain(plain[start : start + size])
+            yield
+        for start in range(0, len(groups), size):
+            self._to_groups(groups[start : start + size])
+            yield
+        if self._targets is not None:
+            self._targets.replace_ended()
+        return self._to_servers()
+
+    def _to_plain(self, entries: tuple[Entry, ...]) -> None:
+        router, publisher, message = self._router, self._publisher, self._message
+        for entry in entries:
+            if isinstance(entry, RemoteSubscription):
+                targets = self._targets = self._targets or Targets(publisher, message)
+                if entry.active and targets.accepts_plain(entry):
+                    targets.add(entry)
+            else:
+                self._delivered += _deliver_to_one(router, publisher, entry, message, self._payload)
+
+    def _to_groups(self, groups: tuple[tuple[Entry, ...], ...]) -> None:
+        router, publisher, message = self._router, self._publisher, self._message
+        passed_on = publisher is not None and publisher.capabilities & SERVER
+        if not (self._result.remote or passed_on):
+            for members in groups:
+                start = router.random.next() % len(members)
+                for entry in members[start:] + members[:start]:
+                    if _deliver_to_one(router, publisher, entry, message, self._payload):
+                        self._served.append(entry.queue)
+                        break
+            return
         # The sender names the groups that it has chosen this server for.
-        groups = tuple(members for members in groups if members[0].queue in message.queues)
+        only_named = passed_on and (message.queues or not message.any_queue)
+        targets = self._targets = self._targets or Targets(publisher, message)
+        for members in groups:
+            queue = members[0].queue
+            if only_named and queue not in message.queues:
+                continue
+            if deliver_to_group(members, publisher, targets, router.random, self._to_member):
+                self._served.append(queue)
 
-    def deliver_to_member(entry: Entry) -> bool:
-        return bool(_deliver_to_one(router, publisher, entry, message, payload))
+    def _to_member(self, entry: Entry) -> bool:
+        return bool(
+            _deliver_to_one(self._router, self._publisher, entry, self._message, self._payload)
+        )
 
-    return [
-        members[0].queue
-        for members in groups
-        if deliver_to_group(members, publisher, targets, router.random, deliver_to_member)
-    ]
+    def _to_servers(self) -> int:
+        """Send to the other servers; return the number of all deliveries."""
+        router, served = self._router, self._served
+        delivered = self._delivered + len(served)
+        if self._targets is not None:
+            delivered += self._targets.send(self._account, self._payload)
+            served += self._targets.served
+        if router.gateways.links:
+            delivered += send_to_gateways(
+                router, self._account, self._publisher, self._message, self._payload, served
+            )
+        return delivered
 
 
 def _deliver_to_one(
@@ -194,7 +271,11 @@ def _send_to_link(
     if publisher is not None and publisher.capabilities & SERVER and is_tracked(message.reply):
         track_request(link, message.subject, message.reply)
     head = frame_head(sub, message)
-    link.write(b"%b\r\n%b\r\n" % (head, payload))
+    if message.size < _SHARED_PAYLOAD:
+        link.write(b"%b\r\n%b\r\n" % (head, payload))
+    else:
+        for piece in (head + b"\r\n", payload, b"\r\n"):
+            link.write(piece)
     if link.trace:
         verb, _, rest = head.partition(b" ")
         link.handler.traced("out", verb.decode(), rest)

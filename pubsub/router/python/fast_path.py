@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.router.python.delivery import stall_limit
-from pubsub.router.python.index import Entry
+from pubsub.router.python.index import Entry, LongMatching
 from pubsub.router.python.latency_tracking import is_tracked
 from pubsub.router.python.message import parse_size
 from pubsub.router.python.prefixes import gateway_prefix_of
@@ -297,8 +297,13 @@ def _compute_route(link: PythonLink, subject: bytes, with_headers: bool) -> Rout
     ):
         return _ODD_ROUTE
     missed = subject not in link.home.cache.results
-    result = link.home.find(subject)
-    if len(result.plain) + sum(map(len, result.groups)) > MAX_READERS:
+    try:
+        result = link.home.find(subject, link.router.turns.at_once)
+    except LongMatching:
+        return _ODD_ROUTE
+    room = MAX_READERS - len(result.plain)
+    # Counting the members of very many groups would take long.
+    if len(result.groups) > room or (result.groups and sum(map(len, result.groups)) > room):
         return _ODD_ROUTE
     readers = []
     for entry in result.plain:

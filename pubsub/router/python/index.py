@@ -3,20 +3,36 @@
 A published subject is looked up whole among the literals and token by token in the trie. Each
 :class:`Node` stores plain subscriptions and queue groups in order of subscribing, so only the
 result for a subject that matches several nodes has to be sorted.
+
+One subject can lead through the whole trie, and match a million subscriptions. So matching can also
+be done in steps (:mod:`pubsub.steps`). Subscriptions come and go between them: the result has no
+new ones, and may have some that have ended.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+import sys
+from collections.abc import Iterator, Sequence
 from itertools import chain
 from operator import attrgetter
 
 from pubsub.router.subjects import has_empty_token, has_wildcard
+from pubsub.steps import Steps, collect, for_each, sort
 
-__all__ = ["NOTHING", "Entry", "Result", "SubscriptionIndex"]
+__all__ = ["NOTHING", "UNLIMITED", "Entry", "LongMatching", "Result", "SubscriptionIndex"]
+
+#: A limit for matching that is never reached.
+UNLIMITED = sys.maxsize
+#: Paths through the trie that one step follows. Each takes about a microsecond.
+_PATHS = 128
 
 _serial = attrgetter("serial")
+_remote = attrgetter("remote")
+
+
+class LongMatching(Exception):
+    """Matching a subject takes more work than the caller allows at once."""
 
 
 class Entry:
@@ -55,26 +71,20 @@ class Result:
     :ivar plain: subscriptions without a queue group, the oldest first.
     :ivar groups: the members of each queue group, the oldest first; the group with the
         oldest member first.
+    :ivar remote: whether some members of queue groups are on other servers.
     """
 
-    __slots__ = ("_remote", "groups", "plain")
+    __slots__ = ("groups", "plain", "remote")
 
     def __init__(
         self,
         plain: tuple[Entry, ...] = (),
         groups: tuple[tuple[Entry, ...], ...] = (),
+        remote: bool = False,
     ) -> None:
         self.plain = plain
         self.groups = groups
-        self._remote: bool | None = None
-
-    @property
-    def remote(self) -> bool:
-        """Whether some members of queue groups are on other servers."""
-        if self._remote is None:
-            # not in __init__, since many results are never used
-            self._remote = any(sub.remote for members in self.groups for sub in members)
-        return self._remote
+        self.remote = remote
 
     @property
     def fanout(self) -> int:
@@ -120,6 +130,11 @@ class Node:
     def _interested(self, queue: bytes, members: int) -> int:
         return members if self.uncounted is None else members - self.uncounted.get(queue, 0)
 
+    def __iter__(self) -> Iterator[Entry]:
+        """All subscriptions; the node may change meanwhile."""
+        for members in (self.plain, *self.queues.values()):
+            yield from tuple(members)
+
     @property
     def empty(self) -> bool:
         """Whether there are no subscriptions."""
@@ -149,11 +164,13 @@ class _Level:
 class SubscriptionIndex:
     """The subscriptions of one account."""
 
-    __slots__ = ("_literals", "_root", "count", "inserts", "removes")
+    __slots__ = ("_literals", "_newest", "_root", "count", "inserts", "removes")
 
     def __init__(self) -> None:
         self._literals: dict[bytes, Node] = {}
         self._root = _Level()
+        #: the highest serial so far
+        self._newest = 0
         self.count = 0
         self.inserts = 0
         self.removes = 0
@@ -162,6 +179,7 @@ class SubscriptionIndex:
         """Add a subscription to a valid pattern; return the result of :meth:`Node.add`."""
         self.count += 1
         self.inserts += 1
+        self._newest = max(self._newest, sub.serial)
         if not has_wildcard(sub.subject):
             node = self._literals.get(sub.subject)
             if node is None:
@@ -190,8 +208,12 @@ class SubscriptionIndex:
             return left
         return _remove(self._root, sub.subject.split(b"."), 0, sub)
 
-    def match(self, subject: bytes) -> Result:
-        """The subscriptions for ``subject``."""
+    def match(self, subject: bytes, most: int = UNLIMITED) -> Result:
+        """The subscriptions for ``subject``.
+
+        :raises LongMatching: there are more than ``most`` paths to follow through the trie, or
+            subscriptions and queue groups to sort.
+        """
         if has_empty_token(subject):
             return NOTHING
         found: list[Node] = []
@@ -200,14 +222,32 @@ class SubscriptionIndex:
             found.append(node)
         root = self._root
         if root.tokens or root.any is not None or root.rest is not None:
-            _collect(root, subject.split(b"."), 0, found)
+            paths = [(root, 0)]
+            _follow(paths, subject.split(b"."), found, most)
+            if paths:
+                raise LongMatching
         if not found:
             return NOTHING
         if len(found) == 1:
             (node,) = found
             if not node.queues:
                 return Result(tuple(node.plain))
+        for node in found:
+            most -= len(node.plain) + len(node.queues)
+        if most < 0:
+            raise LongMatching
         return _merge(found)
+
+    def match_in_steps(self, subject: bytes) -> Steps[Result]:
+        """The same as :meth:`match`, in steps."""
+        if has_empty_token(subject):
+            return NOTHING
+        found = [self._literals[subject]] if subject in self._literals else []
+        paths, row, newest = [(self._root, 0)], subject.split(b"."), self._newest
+        while paths:
+            _follow(paths, row, found, _PATHS)
+            yield
+        return (yield from _merge_in_steps(found, newest))
 
 
 def _descend(level: _Level, token: bytes) -> _Level:
@@ -247,21 +287,31 @@ def _remove(level: _Level, row: list[bytes], at: int, sub: Entry) -> int:
     return left
 
 
-def _collect(level: _Level, row: list[bytes], at: int, found: list[Node]) -> None:
-    """The nodes below ``level`` that match the tokens from ``at`` on."""
+def _follow(
+    paths: list[tuple[_Level, int]], row: list[bytes], found: list[Node], most: int
+) -> None:
+    """Follow at most ``most`` paths through the trie, and add the matching nodes to ``found``.
+
+    :param paths: those that are left: a level, and the place of its token in ``row``. Each ``*``
+        on the way begins another one.
+    """
     last = len(row)
-    while at < last:
-        if level.rest is not None:
-            found.append(level.rest)
-        if level.any is not None:
-            _collect(level.any, row, at + 1, found)
-        below = level.tokens.get(row[at])
-        if below is None:
-            return
-        level = below
-        at += 1
-    if level.here is not None:
-        found.append(level.here)
+    while paths and most:
+        most -= 1
+        level, at = paths.pop()
+        while at < last:
+            if level.rest is not None:
+                found.append(level.rest)
+            if level.any is not None:
+                paths.append((level.any, at + 1))
+            below = level.tokens.get(row[at])
+            if below is None:
+                break
+            level = below
+            at += 1
+        else:
+            if level.here is not None:
+                found.append(level.here)
 
 
 def _merge(found: Sequence[Node]) -> Result:
@@ -271,7 +321,25 @@ def _merge(found: Sequence[Node]) -> Result:
         for queue, members in node.queues.items():
             queues.setdefault(queue, []).append(members)
     groups = sorted(map(_in_order, queues.values()), key=lambda members: members[0].serial)
-    return Result(_in_order(plain), tuple(groups))
+    return Result(_in_order(plain), tuple(groups), any(map(_remote, chain.from_iterable(groups))))
+
+
+def _merge_in_steps(found: Sequence[Node], newest: int) -> Steps[Result]:
+    """The same as :func:`_merge`, which is faster, for the serials up to ``newest``."""
+    by_queue: dict[bytes, list[Entry]] = {}
+    remote = False
+
+    def add(entry: Entry) -> None:
+        nonlocal remote
+        if entry.serial <= newest:
+            by_queue.setdefault(entry.queue, []).append(entry)
+            remote = remote or (entry.remote and bool(entry.queue))
+
+    yield from for_each((yield from sort(chain.from_iterable(found), _serial)), add)
+    plain = tuple(by_queue.pop(b"", ()))
+    # Each list is freed in its step, not all at the end.
+    groups = yield from collect(tuple(by_queue.pop(queue)) for queue in list(by_queue))
+    return Result(plain, tuple(groups), remote)
 
 
 def _in_order(parts: Sequence[dict[Entry, None]]) -> tuple[Entry, ...]:

@@ -105,7 +105,7 @@ def _parse_piece(link: PythonLink, data: bytes) -> bytes:
         link.kept = b""
     pos, end = 0, len(data)
     publishes = link.capabilities & COUNTED and not turns.single_steps
-    while pos < end and not (link.closed or link.input_paused or link.ending):
+    while pos < end and not (link.closed or link.input_paused or link.waiting or link.ending):
         if link.state == START:
             if pos and turns.slice_over():
                 turns.wait_for_turn(link)

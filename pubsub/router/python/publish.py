@@ -1,4 +1,11 @@
-"""The steps between parsing a message and matching it: checks, hooks and mappings."""
+"""The steps between parsing a message and matching it: checks, hooks and mappings.
+
+A message that the parser has read may have more subscribers than a slice of a turn has time for.
+Its link then keeps the delivery, and parses no more input until later turns have finished it. So
+subscribers get the messages of one publisher in order, even if it disconnects meanwhile. A
+subscription that ends in between gets nothing more; one that begins does not get this message.
+(Compare ``native/long_delivery.pyx``.)
+"""
 
 from __future__ import annotations
 
@@ -7,13 +14,14 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.errors import ClientFault, PublishPermissionViolation, ReplyPermissionViolation
 from pubsub.interfaces import ILink, PeerKind
-from pubsub.router.python.delivery import match_and_deliver, traced_payload
+from pubsub.router.python.delivery import Fanout, deliver_at_once, traced_payload
 from pubsub.router.python.gateway_replies import (
     deliver_gateway_reply,
     find_mapped_reply,
     lacks_interest,
     send_gateway_reply,
 )
+from pubsub.router.python.index import UNLIMITED, LongMatching, Result
 from pubsub.router.python.latency_tracking import is_tracked, track_answer
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
@@ -21,6 +29,7 @@ from pubsub.router.python.message_traces import names_trace, publish_traced, unt
 from pubsub.router.python.prefixes import without_prefix
 from pubsub.router.python.subscription import Subscription
 from pubsub.router.python.verbs import write_ok
+from pubsub.steps import Steps
 from pubsub.values.links import COUNTED, LIMITED, SERVER
 
 if TYPE_CHECKING:
@@ -56,10 +65,13 @@ def publish_parsed(link: Link, message: Message, payload: bytes) -> None:
 
 
 def _publish_message(link: Link, message: Message, payload: bytes) -> None:
+    router = link.router
+    # The trace of a message ends when this function returns.
+    most = router.turns.at_once if router.trace is None else UNLIMITED
     if link.capabilities & SERVER:
-        _publish_routed(link, link.message_account or link.home, message, payload)
+        _publish_routed(link, link.message_account or link.home, message, payload, most)
     else:
-        _publish(link, message, payload, link.options.verbose)
+        _publish(link, message, payload, link.options.verbose, most)
 
 
 def publish_as(link: Link, message: Message, payload: bytes) -> int:
@@ -68,12 +80,15 @@ def publish_as(link: Link, message: Message, payload: bytes) -> int:
         # The router is delivering another message.
         with untraced(link.router):
             return publish_as(link, message, payload)
+    if link.delivery is not None:
+        # Subscribers get the messages of a link in order.
+        link.finish_delivery()
     if link.capabilities & SERVER:
-        return _publish_routed(link, link.home, message, payload)
-    return _publish(link, message, payload, False)
+        return _publish_routed(link, link.home, message, payload, UNLIMITED)
+    return _publish(link, message, payload, False, UNLIMITED)
 
 
-def _publish_routed(link: Link, home: Account, message: Message, payload: bytes) -> int:
+def _publish_routed(link: Link, home: Account, message: Message, payload: bytes, most: int) -> int:
     """Publish a message of another server in the account that it has named."""
     link.in_msgs += 1
     link.in_bytes += message.size
@@ -104,7 +119,7 @@ def _publish_routed(link: Link, home: Account, message: Message, payload: bytes)
         link.handler.interest_missing(home.name, message.subject)
     if link.closed:
         return 0
-    return match_and_deliver(link.router, home, link, message, payload)
+    return _deliver(link, home, message, payload, most)
 
 
 def _server_may_publish(link: Link, subject: bytes) -> bool:
@@ -123,7 +138,7 @@ def _server_may_publish(link: Link, subject: bytes) -> bool:
     return False
 
 
-def _publish(link: Link, message: Message, payload: bytes, verbose: bool) -> int:
+def _publish(link: Link, message: Message, payload: bytes, verbose: bool, most: int) -> int:
     link.in_msgs += 1
     link.in_bytes += message.size
     link.last_activity = link.last_input = link.router.clock()
@@ -150,10 +165,37 @@ def _publish(link: Link, message: Message, payload: bytes, verbose: bool) -> int
     if whole is not None:
         message.subject = whole
         return send_gateway_reply(link.router, link.home, link, message, payload)
-    delivered = match_and_deliver(link.router, link.home, link, message, payload)
-    if not delivered and message.reply and link.options.no_responders:
+    return _deliver(link, link.home, message, payload, most)
+
+
+def _deliver(link: Link, home: Account, message: Message, payload: bytes, most: int) -> int:
+    """Deliver a message that has passed all checks; return the number of deliveries.
+
+    :param most: a longer delivery is left to the link, and the result is 0.
+    """
+    try:
+        result = home.match(message.subject, most)
+    except LongMatching:
+        result = None
+    if result is None or len(result.plain) + len(result.groups) > most:
+        link.deliver_in_turns(_long_delivery(link, home, result, message, payload))
+        return 0
+    delivered = deliver_at_once(link.router, home, link, result, message, payload)
+    if not delivered and message.reply:
         _notify_no_responders(link, message)
     return delivered
+
+
+def _long_delivery(
+    link: Link, home: Account, result: Result | None, message: Message, payload: bytes
+) -> Steps[None]:
+    """The same in steps; ``result`` is ``None`` if matching takes long, too."""
+    if result is None:
+        result = yield from home.find_in_steps(message.subject)
+    fanout = Fanout(link.router, home, link, result, message, payload)
+    delivered = yield from fanout.in_steps(link.router.turns.at_once)
+    if not delivered and message.reply:
+        _notify_no_responders(link, message)
 
 
 def _map_subject(link: Link, mapping: Mapping, message: Message) -> None:
@@ -215,6 +257,8 @@ def _is_allowed_reply(link: Link, subject: bytes) -> bool:
 
 def _notify_no_responders(link: Link, message: Message) -> None:
     """Send status 503 to the requester's inbox, if the requester itself subscribes to that."""
+    if link.capabilities & SERVER or not link.options.no_responders:
+        return
     for sub in link.home.match(message.reply).plain:
         if isinstance(sub, Subscription) and sub.link is link:
             size = 32 + len(message.subject)

@@ -332,7 +332,10 @@ class PythonRouter(Router):
 
     @property
     def many_dirty(self) -> bool:
-        """Whether so many links have output that the last of them would wait long."""
+        """Whether other links have so much output that the last one would wait long."""
+        if self._unflushed and not self._flushing:
+            # A few links with much output take several turns, too.
+            return True
         return len(self.dirty) + len(self._unflushed) > _PROMPT
 
     def flush(self) -> None:

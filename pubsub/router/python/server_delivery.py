@@ -50,8 +50,8 @@ class Targets:
         self._message = message
         # A message that an account imported through a service was not published there.
         self._origin = b"" if message.via else _origin_of(publisher, message)
-        #: the first matching subscription of each server, and the queue groups chosen there
-        self._found: dict[Link, tuple[RemoteSubscription, list[bytes]]] = {}
+        #: the matching subscriptions of each server, and the queue groups chosen there
+        self._found: dict[Link, tuple[list[RemoteSubscription], list[bytes]]] = {}
         #: queue groups that the message was sent to on other servers
         self.served: list[bytes] = []
 
@@ -59,9 +59,15 @@ class Targets:
         """Send the message to the server of ``entry``, and to its queue group if it has one."""
         found = self._found.get(entry.link)
         if found is None:
-            found = self._found[entry.link] = (entry, [])
+            found = self._found[entry.link] = ([], [])
+        found[0].append(entry)
         if entry.queue:
             found[1].append(entry.queue)
+
+    def replace_ended(self) -> None:
+        """Send to each server for its first subscription that has not ended since :meth:`add`."""
+        for entries, _ in self._found.values():
+            entries[0] = next((entry for entry in entries if entry.active), entries[0])
 
     def accepts_plain(self, entry: RemoteSubscription) -> bool:
         """Whether the server of ``entry``, which has no queue group, may receive the message."""
@@ -121,8 +127,8 @@ class Targets:
     def send(self, account: Account, payload: bytes) -> int:
         """Write the frames and return their number; adds to :attr:`served`."""
         sent = 0
-        for entry, queues in list(self._found.values()):
-            if self._send(account, entry, queues, payload):
+        for entries, queues in list(self._found.values()):
+            if self._send(account, entries[0], queues, payload):
                 sent += 1
                 self.served += queues
         return sent

@@ -1,9 +1,9 @@
 """The time budget of a reactor turn: no link delays the others for long.
 
-Parsing stops between two operations, and flushing between two links, when the slice of the turn
-that a link may have is over. The rest of the work stays with the link, which waits in a list until
-a later turn. Nothing more is read from it meanwhile. The native backend does the same, with a
-longer explanation in ``native/turns.pyx``.
+Parsing stops between two operations, a long delivery between two steps, and flushing between two
+links, when the slice of the turn that a link may have is over. The rest of the work stays with the
+link, which waits in a list until a later turn. Nothing more is read from it meanwhile. The native
+backend does the same, with a longer explanation in ``native/turns.pyx``.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from pubsub.router.python.index import UNLIMITED
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
@@ -25,6 +26,9 @@ __all__ = ["Turns"]
 #: A turn has at most this number of slices, however many links wait: with shorter ones, too much
 #: time would be spent on switching between links.
 _MOST_SLICES = 16
+#: A message is delivered to this number of subscribers without interruption. They take less than
+#: half a millisecond.
+_AT_ONCE = 128
 
 
 class Turns:
@@ -34,6 +38,8 @@ class Turns:
     :param go_on: called in the next turn if work is left.
 
     :ivar waiting: links with work left, the one that has waited longest first.
+    :ivar at_once: the subscriptions that a message is matched with, or delivered to, without
+        interruption.
     """
 
     __slots__ = (
@@ -43,6 +49,7 @@ class Turns:
         "_slice_end",
         "_turn",
         "_turn_planned",
+        "at_once",
         "waiting",
     )
 
@@ -53,12 +60,17 @@ class Turns:
         self._turn = TURN
         self._slice_end = 0.0
         self._turn_planned = False
+        self.at_once = UNLIMITED
         self.waiting: deque[Waiting] = deque()
 
     def share(self, scheduler: IReactorTime | None, turn: float) -> None:
         """See :meth:`IRouter.share_turns <pubsub.interfaces.IRouter.share_turns>`."""
         self._scheduler = scheduler
         self._turn = turn
+        if scheduler is None:
+            self.at_once = UNLIMITED
+        else:
+            self.at_once = 1 if self.single_steps else _AT_ONCE
 
     @property
     def single_steps(self) -> bool:

@@ -1,4 +1,4 @@
-"""Frame headers, and the limit above which producers are delayed."""
+"""Frame headers, shared payloads, and the limit above which producers are delayed."""
 
 from __future__ import annotations
 
@@ -7,9 +7,12 @@ from typing import Any, cast
 import pytest
 
 from pubsub.interfaces import RouterSettings
+from pubsub.router.python.backend import PythonBackend
 from pubsub.router.python.delivery import frame_head, stall_limit
+from pubsub.router.python.link import PythonLink
 from pubsub.router.python.message import Message
 from pubsub.router.python.subscription import Subscription
+from tests.router.recording import World
 
 SUB = Subscription(cast(Any, None), cast(Any, None), b">", b"", b"s1", 1)
 
@@ -31,3 +34,16 @@ def test_frame_headers(message: Message, head: bytes) -> None:
 @pytest.mark.parametrize(("most", "limit"), [(100, 75), (64 << 20, 48 << 20), (7, 3)])
 def test_stall_limit_is_rounded_as_in_nats_server(most: int, limit: int) -> None:
     assert stall_limit(RouterSettings(max_pending=most)) == limit
+
+
+def test_subscribers_share_a_large_payload() -> None:
+    """Copies for thousands of subscribers would take long, and much memory."""
+    world = World(PythonBackend())
+    links = [cast(PythonLink, world.attach(name)) for name in "ab"]
+    for link in links:
+        link.subscribe(b"big", b"", b"1")
+    payload = b"x" * 16384
+    world.router.publish("$G", b"big", b"", b"", payload)
+    first, second = (max(link.out, key=len) for link in links)
+    assert first is second
+    assert world.output("a") == world.output("b") == b"MSG big 1 16384\r\n%b\r\n" % payload

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from pubsub.interfaces import PeerKind, RouterSettings
-from pubsub.router.python.backend import PythonRouter
-from tests.router.recording import QUIET, Recorder
+from pubsub.router.python.backend import PythonBackend, PythonRouter
+from tests.router.recording import QUIET, Recorder, World
+from tests.router.test_turns import Turns
 
 
 def test_times_come_from_the_given_clocks() -> None:
@@ -53,3 +54,14 @@ def test_closed_link_is_removed() -> None:
     link.close()
     assert router._links == {}
     assert router.account_for("$G").links == {}
+
+
+def test_pong_does_not_wait_for_the_output_of_earlier_turns() -> None:
+    world = World(PythonBackend())
+    world.router.share_turns(Turns(), 0.0, 1)
+    for name in "abcde":
+        world.attach(name).write(b"much output")
+    world.attach("other")
+    world.router.flush()
+    assert world.feed("other", b"PING\r\n") == b"PONG\r\n"
+    assert world.peers["e"].output == b""
