@@ -33,6 +33,16 @@ def test_unused_modules_are_not_imported() -> None:
     assert run(f"print([name for name in {heavy} if name in sys.modules])") == "[]"
 
 
+def test_plain_configuration_file_needs_no_unused_modules() -> None:
+    program = """
+with lean_imports():
+    from pubsub.config.flags import parse_command_line
+parse_command_line(["-c", "server.conf"], {}, lambda path: b"port: 4000")
+print([name for name in ("_hashlib", "decimal", "urllib.parse") if name in sys.modules])
+"""
+    assert run(program) == "[]"
+
+
 def test_later_imports_get_the_real_modules() -> None:
     program = """
 import asyncio, http.cookiejar

@@ -7,13 +7,12 @@ their bytes. So layout and comments do not affect it, and included files do.
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections.abc import Mapping
 from datetime import datetime
-from decimal import Decimal
 
 from pubsub.config.tokens import Token, plain
+from pubsub.values.digests import sha256
 
 __all__ = ["config_digest"]
 
@@ -28,7 +27,7 @@ _ESCAPES = {
 def config_digest(entries: Mapping[str, Token]) -> str:
     """``"sha256:"`` and 64 hexadecimal digits."""
     text = _json(plain(dict(entries))) + "\n"
-    return "sha256:" + hashlib.sha256(text.encode()).hexdigest()
+    return "sha256:" + sha256(text.encode()).hexdigest()
 
 
 def _json(value: object) -> str:
@@ -56,6 +55,9 @@ def _string(text: str) -> str:
 
 def _float(number: float) -> str:
     """The shortest digits, with an exponent only below 1e-6 and from 1e21 on."""
+    # imported here, because few configurations have fractions
+    from decimal import Decimal
+
     if number == 0 or 1e-6 <= abs(number) < 1e21:
         return format(Decimal(repr(number)), "f").removesuffix(".0")
     mantissa, _, exponent = repr(number).partition("e")

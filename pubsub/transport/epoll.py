@@ -8,6 +8,7 @@ from __future__ import annotations
 import select
 import time
 from collections import OrderedDict, deque
+from functools import partial
 from typing import Any
 
 from twisted.internet.epollreactor import EPollReactor
@@ -21,6 +22,9 @@ _READING = select.EPOLLIN | select.EPOLLRDHUP
 _ENDED = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
 #: The number of bytes to read from a connection if a turn has no time for more.
 _SHORT = 128
+#: From this number of ready connections on, these short reads take a good part of a turn. Then the
+#: other reads are limited, too: the router in Python needs 4 ms for 64 KiB of tiny messages.
+_CROWD, _PART = 32, 16384
 #: reported only if Twisted has asked for them, for example after output that had to wait
 _WANTED = _READING | select.EPOLLOUT
 
@@ -108,8 +112,9 @@ class PubSubEPollReactor(EPollReactor):
         """
         first, self._passed = self._passed, 0
         end = time.monotonic() + TURN / 2
+        serve = self._serve if len(events) < _CROWD else partial(self._serve_part, _PART)
         for number, (descriptor, event) in enumerate(events[first:], first + 1):
-            self._serve(descriptor, event)
+            serve(descriptor, event)
             if time.monotonic() >= end and number < len(events):
                 self._passed = number
                 self.serve_briefly(events[number:])
@@ -122,15 +127,19 @@ class PubSubEPollReactor(EPollReactor):
         :param events: descriptors with their events.
         """
         for descriptor, event in events:
-            selectable: Any = self._selectables.get(descriptor)
-            if not hasattr(selectable, "bufferSize"):
-                self._serve(descriptor, event)
-                continue
-            usual, selectable.bufferSize = selectable.bufferSize, _SHORT
-            try:
-                self._serve(descriptor, event)
-            finally:
-                selectable.bufferSize = usual
+            self._serve_part(_SHORT, descriptor, event)
+
+    def _serve_part(self, size: int, descriptor: int, event: int) -> None:
+        """Process an event, but read at most ``size`` bytes."""
+        selectable: Any = self._selectables.get(descriptor)
+        if not hasattr(selectable, "bufferSize"):
+            self._serve(descriptor, event)
+            return
+        usual, selectable.bufferSize = selectable.bufferSize, size
+        try:
+            self._serve(descriptor, event)
+        finally:
+            selectable.bufferSize = usual
 
     def _serve(self, descriptor: int, event: int) -> None:
         selectable = self._selectables.get(descriptor)

@@ -36,12 +36,6 @@ pytestmark = [
     ),
 ]
 
-#: Other limits for the router in Python.
-PYTHON = {
-    # A PING can wait for two turns, each with one whole read and a hundred short ones: 15-20 ms.
-    "a hundred publish at once": 40.0,
-}
-
 
 def quiet(server: Server) -> None:
     """Wait until the server is idle, that is, until it uses no more processor time than for a
@@ -86,6 +80,4 @@ def test_hostile_client_does_not_delay_a_bystander(
         # it takes most of the time to fill the streams
         scale *= rounds(10, 1)
     act = action.prepare(server, scale)
-    limits = PYTHON if python else {}
-    most = limits.get(action.name, MOST)
-    assert additional_wait(server, action, act) <= most
+    assert additional_wait(server, action, act) <= MOST

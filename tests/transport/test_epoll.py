@@ -130,6 +130,29 @@ def test_busy_connections_take_turns(make: Callable[[], Any]) -> None:
         each.close()
 
 
+@pytest.mark.parametrize(("count", "largest"), [(31, 65536), (32, 16384)])
+def test_reads_of_a_crowd_are_shorter_for_the_router_in_python(count: int, largest: int) -> None:
+    reactor = python_reactor()()
+    sizes: list[int] = []
+
+    class Busy(Reader):
+        bufferSize = 65536
+
+        def doRead(self) -> None:
+            sizes.append(self.bufferSize)
+
+    readers = [Busy([], "") for _ in range(count)]
+    for each in readers:
+        reactor.addReader(each)
+        each.theirs.send(b"PING\r\n")
+    reactor.doPoll(0)
+    for each in readers:
+        reactor.removeReader(each)
+        each.close()
+    assert max(sizes) == largest
+    assert {each.bufferSize for each in readers} == {65536}
+
+
 def test_reader_without_a_log_prefix_is_called_directly(
     make: Callable[[], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from typing import Any
-from urllib.parse import urlsplit
 
 from pubsub.config.blocks.authorization.read import shown_key
 from pubsub.config.blocks.tls.read import read_tls
@@ -138,6 +137,9 @@ def _by_name(text: str, token: Token) -> ResolverOptions:
     match = match or _URL.search(text)
     if match is None:
         raise invalid(_NO_RESOLVER, token)
+    # imported here, because each start with a file loads this module
+    from urllib.parse import urlsplit
+
     url = match[1] or ""
     try:
         parts = urlsplit(url)
