@@ -73,13 +73,19 @@ def deliver_at_once(
 ) -> int:
     """The same as :func:`match_and_deliver`, with the result of matching."""
     plain = result.plain
-    if len(plain) <= 1 and not (result.groups or (plain and plain[0].remote)):
-        # Most messages have one subscriber at most, and need no record of their progress.
-        delivered = _deliver_to_one(router, publisher, plain[0], message, payload) if plain else 0
-        if router.gateways.links:
-            delivered += send_to_gateways(router, account, publisher, message, payload, ())
-        return delivered
-    return Fanout(router, account, publisher, result, message, payload).at_once()
+    if len(plain) > 1 or result.groups:
+        return Fanout(router, account, publisher, result, message, payload).at_once()
+    # Most messages have one subscriber at most, and need no record of their progress.
+    delivered = 0
+    for entry in plain:
+        if not isinstance(entry, RemoteSubscription):
+            delivered = _deliver_to_one(router, publisher, entry, message, payload)
+        elif entry.active and (targets := Targets(publisher, message)).accepts_plain(entry):
+            targets.add(entry)
+            delivered = targets.send(account, payload)
+    if router.gateways.links:
+        delivered += send_to_gateways(router, account, publisher, message, payload, ())
+    return delivered
 
 
 class Fanout:
