@@ -27,7 +27,7 @@ _ESCAPES = {
 def config_digest(entries: Mapping[str, Token]) -> str:
     """``"sha256:"`` and 64 hexadecimal digits."""
     text = _json(plain(dict(entries))) + "\n"
-    return "sha256:" + sha256(text.encode()).hexdigest()
+    return f"sha256:{sha256(text.encode()).hexdigest()}"
 
 
 def _json(value: object) -> str:
