@@ -62,6 +62,28 @@ def _changing_a_bucket(server: Server, scale: int) -> Callable[[], None]:
     return change
 
 
+def _replacing_values(watchers: int) -> Prepare:
+    """Replace each value of a bucket several times in each write."""
+
+    def prepare(server: Server, scale: int) -> Callable[[], None]:
+        client = server.client(headers=True)
+        call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"], max_msgs_per_subject=1)
+        _publish(client, MESSAGES)
+        for name in (f"c{number}" for number in range(max(watchers // scale, 30))):
+            subject, fields = consumer_request(name, durable_name=name, filter_subject="s.0.*")
+            call_api(client, subject, **fields)
+        data = b"".join(b"PUB s.0.%d 0\r\n\r\n" % number for number in range(MESSAGES))
+
+        def replace() -> None:
+            for _ in range(3):
+                client.send(data * 4)
+                _publish(client, 1)
+
+        return replace
+
+    return prepare
+
+
 def _beginning_files(server: Server, scale: int) -> Callable[[], None]:
     """Let a stream begin new files, which repeat the state of all consumers."""
     client = _crowded(server, scale, lambda _: {"filter_subject": "s.x"})
@@ -179,6 +201,8 @@ def _terminating(server: Server, scale: int) -> Callable[[], None]:
 
 CROWDS = (
     Action("a bucket with 1,000 watchers changes", _changing_a_bucket, CONFIG),
+    Action("values are replaced next to 30 watchers", _replacing_values(30), CONFIG),
+    Action("values are replaced next to 1,000 watchers", _replacing_values(CONSUMERS), CONFIG),
     Action("new files next to 1,000 consumers", _beginning_files, CONFIG),
     Action("new files next to 1,000 busy consumers", _beginning_large_files(CONSUMERS), CONFIG),
     Action("new files next to scattered pending messages", _beginning_large_files(1), CONFIG),

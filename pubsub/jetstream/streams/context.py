@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.streams.commits import Commits
@@ -148,6 +150,23 @@ class StreamContext:
             self.commits.changed()
         self.notices.removed(seq, subject, reason)
         return True
+
+    @contextmanager
+    def removing_together(self) -> Iterator[Callable[[int], None]]:
+        """Provide a function that removes an existing message because of a limit. The consumers are
+        notified once, at the end: each notification takes time of each consumer."""
+        subjects: dict[bytes, list[int]] = {}
+
+        def remove(seq: int) -> None:
+            subjects.setdefault(self.store.remove(seq), []).append(seq)
+
+        try:
+            yield remove
+        finally:
+            if subjects:
+                self.commits.changed()
+                seqs = sorted(chain.from_iterable(subjects.values()))
+                self.notices.remove_all(seqs, lambda: subjects, BY_LIMITS, lambda: None)
 
     def remove_all(
         self,

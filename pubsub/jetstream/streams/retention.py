@@ -34,7 +34,7 @@ _SINGLE, _TOGETHER = 256, 1024
 _BLOCK = 4096
 #: Up to this number of messages of a subject, it is faster to remove them one by one.
 _FEW = 32
-#: The number of subjects from which on compiled code saves time.
+#: The number of subjects from which on it saves time to trim them together.
 _SEVERAL = 4
 #: Seconds for which consumers are asked at once whether they need acknowledged messages.
 _ASKING = TURN / 2
@@ -103,7 +103,11 @@ class Retention:
         :param subjects: the subjects that may have too many messages.
         """
         most = self._stream.config.max_msgs_per_subject
-        for subject in self._remove_firsts(subjects, most):
+        others = self._remove_firsts(subjects, most)
+        if len(others) >= _SEVERAL:
+            with self._stream.removing_together() as remove:
+                others = [each for each in others if not self._remove_few(each, most, remove)]
+        for subject in others:
             if self._keep_last(subject, most):
                 known = self._stream.store.subject_state(subject)
                 rest = known.messages if known is not None else 0
@@ -227,17 +231,28 @@ class Retention:
         """Remove messages until ``count`` ones of a subject are left; return whether there are more
         to remove."""
         stream = self._stream
+        if self._remove_few(subject, count, stream.remove):
+            return False
         known = stream.store.subject_state(subject)
+        assert known is not None
+        excess = known.messages - count
+        found, _ = stream.store.search(SubjectFilter([subject]), known.first, excess)
+        stream.remove_all(found, BY_LIMITS)
+        return excess > len(found)
+
+    def _remove_few(self, subject: bytes, count: int, remove: Callable[[int], object]) -> bool:
+        """Do the same one by one, unless there are many to remove; return whether it is done."""
+        store = self._stream.store
+        known = store.subject_state(subject)
         excess = known.messages - count if known is not None and count > 0 else 0
-        if known is not None and excess > _FEW:
-            found, _ = stream.store.search(SubjectFilter([subject]), known.first, excess)
-            stream.remove_all(found, BY_LIMITS)
-            return excess > len(found)
+        if excess > _FEW:
+            return False
         while known is not None and excess > 0:
-            stream.remove(known.first)
-            known = stream.store.subject_state(subject)
+            remove(known.first)
             excess -= 1
-        return False
+            if excess:
+                known = store.subject_state(subject)
+        return True
 
     def has_interest(self, subject: bytes) -> bool:
         """Whether to store a new message: with ``interest`` only if a consumer selects it."""

@@ -141,6 +141,20 @@ def test_one_turn_notifies_few_consumers(
     assert _state(crowded, "c7")[0] == left
 
 
+def test_values_that_one_batch_replaces_repeatedly_are_one_removal(crowded: World) -> None:
+    """Single removals would exceed the backlog, and reach all consumers in that turn."""
+    stream = crowded.jetstream.accounts["A"].streams["S"].stream
+    subjects = [b"S.%d" % number for number in range(10)]
+    for subject in subjects * 3:
+        stream.context.store.append(1, subject, b"", b"")
+    stream.retention.trim_run(subjects)
+    stream.context.appended()
+    assert [list(removal.seqs) for removal in backlog(crowded)] == [[*range(1, 31)]]
+    for _ in range(20 * MANY):
+        crowded.turn()
+    assert _state(crowded, "c7")[0] == 10
+
+
 def test_publishers_wait_while_the_backlog_is_long(
     crowded: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
