@@ -17,7 +17,7 @@ mappings (the first use of a subject), hooks, and subscribers inside this proces
 """
 
 from cpython.ref cimport PyObject
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from pubsub import errors
@@ -284,17 +284,19 @@ cdef int deliver_to_groups(Core* core, Conn* origin, Result* result, Message* m)
     cdef Sub** subs = members(result)
     cdef size_t at = result.plain
     cdef size_t count
-    cdef size_t start
+    cdef size_t chosen
     cdef size_t i
     cdef size_t group
     cdef int delivered = 0
     for group in range(result.groups):
         count = (<size_t*>subs)[at]
-        start = random32(core) % count
+        # The whole delivery waits for this division, so it is the only one, and has 32 bits.
+        chosen = <uint32_t>random32(core) % <uint32_t>count
         for i in range(count):
-            if deliver_to_one(core, origin, subs[at + 1 + (start + i) % count], m):
+            if deliver_to_one(core, origin, subs[at + 1 + chosen], m):
                 delivered += 1
                 break
+            chosen = chosen + 1 if chosen + 1 < count else 0
         at += 1 + count
     return delivered
 
