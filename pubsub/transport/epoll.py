@@ -22,9 +22,11 @@ _READING = select.EPOLLIN | select.EPOLLRDHUP
 _ENDED = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
 #: The number of bytes to read from a connection if a turn has no time for more.
 _SHORT = 128
-#: From this number of ready connections on, these short reads take a good part of a turn. Then the
-#: other reads are limited, too: the router in Python needs 4 ms for 64 KiB of tiny messages.
-_CROWD, _PART = 32, 16384
+#: With at least this number of ready connections, those short reads take much of a turn.
+_CROWD = 32
+#: The most bytes of the other reads in such a turn: the router in Python needs 4 ms for 64 KiB of
+#: tiny messages.
+_PART = 16384
 #: reported only if Twisted has asked for them, for example after output that had to wait
 _WANTED = _READING | select.EPOLLOUT
 

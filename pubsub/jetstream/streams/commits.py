@@ -28,7 +28,7 @@ __all__ = ["Commits"]
 #: Seconds until changes are committed that no client waits for. A crash before the commit causes
 #: redeliveries.
 _LATER = 0.05
-#: So many of them are committed without that delay: more would take too long in one turn.
+#: The number of such changes that is committed at once: more would take too long in one turn.
 _MANY = 16_384
 
 

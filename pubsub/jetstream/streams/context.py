@@ -154,7 +154,7 @@ class StreamContext:
     @contextmanager
     def removing_together(self) -> Iterator[Callable[[int], None]]:
         """Provide a function that removes an existing message because of a limit. The consumers are
-        notified once, at the end: each notification takes time of each consumer."""
+        notified once, at the end: every consumer needs time for each notification."""
         subjects: dict[bytes, list[int]] = {}
 
         def remove(seq: int) -> None:

@@ -86,8 +86,8 @@ class Checkpoints:
             log.checkpoint = log.active.number
             return
         self._add_stream(0)
-        if not self.is_incomplete:
-            # an earlier segment with this number could not be written
+        if log.checkpoint == log.active.number:
+            # An earlier segment with this number had a small checkpoint, but was never written.
             log.checkpoint = 0
 
     def advance(self) -> None:

@@ -179,6 +179,43 @@ def test_step_does_not_copy_a_part_of_uncommitted_changes() -> None:
     assert state_of(files.streams["S"]) == expected
 
 
+def test_large_checkpoint_replaces_a_small_one_that_could_not_be_written() -> None:
+    files = Files()
+    stream: Any = files.create()
+    kept = stream.add_consumer("A", b"")
+    fill_segment(files, stream)
+    for number in range(1, 9):
+        kept.delivered(number, number * APART, number, 1)
+    with files.full_disk():
+        files.settle(stream.commit()).trap(StoreFailed)
+    expected = state_of(stream)
+    stream.remove_before(stream.last_seq + 1)
+    assert files.settle(stream.commit()) is None
+    turns(files)
+    assert names(files, ".log") == ["00000002.log"]
+    files.crash(1)
+    assert state_of(files.streams["S"]) == expected
+
+
+def test_consumer_from_an_older_segment_stays_if_its_copy_is_damaged() -> None:
+    files = Files()
+    # the large message keeps the first segment from being joined
+    stream = in_checkpoint(files, bytes(10_000))
+    turns(files)
+    expected, file = state_of(stream), files.disk.tree[stream.log.active.path]
+    assert file is not None
+    assert files.settle(stream.commit()) is None
+    stream.settle()
+    found = records.undamaged(bytes(file.data), 0, stream.log.salt)
+    offset = next(at for at, each in found if each.kind == records.CONSUMER)
+    files.disk.kill()
+    file.write(b"?", offset + records.FIXED)
+    for path in [path for path in files.disk.tree if path.endswith(".hint")]:
+        files.disk.remove(path)
+    files.restart()
+    assert state_of(files.streams["S"]) == expected
+
+
 def test_hint_is_not_used_instead_of_the_only_complete_checkpoint() -> None:
     """The hint is written when a small checkpoint is in the buffer. If that cannot be written, a
     large one may take its place."""
