@@ -173,7 +173,8 @@ if "{end}" != "mute":
     (directory / f"stub_{{os.getpid()}}.ports").write_text(text[:5])
     (directory / f"stub_{{os.getpid()}}.ports").write_text(text)
 while True:
-    signal.pause()
+    # not signal.pause(), which waits for ever after a signal that came just before it
+    time.sleep(0.05)
 """
 
 
