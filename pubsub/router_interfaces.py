@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.errors import ClientFault
+    from pubsub.steps import Steps
 
 __all__ = [
     "IInterestListener",
@@ -73,7 +74,15 @@ class IRouter(Interface):
         """Publish a message, and return the number of links that receive it. ``headers`` is a whole
         header block, from ``NATS/1.0`` to the blank line, or ``b""``. The message is sent at the
         next :meth:`flush`.
+
+        If the message takes too much work for this turn, later turns deliver it, and the result is
+        1. Further messages of the server in this account, also those of INTERNAL and SINK links,
+        wait behind it; above ``max_pending`` bytes they are dropped, and the result is 0.
         """
+
+    def waiting_messages(account: str) -> range:
+        """The numbers, which increase with gaps, from the first to the last message of the server
+        that waits in an account (see :meth:`publish`); empty if there is none."""
 
     def flush() -> None:
         """Send the pending output of all links. Called once per reactor turn."""
@@ -103,10 +112,9 @@ class IRouter(Interface):
         Pending requests still receive their answers.
         """
 
-    def expire_responses() -> int:
+    def expire_responses() -> Steps[int]:
         """Remove requests to imported services that have expired, or whose requester has
-        disconnected; return their number. Called about once per second. The cost is proportional to
-        the number of pending requests.
+        disconnected, in steps; return their number. Called about once per second.
         """
 
     def set_hook(hook: IMessageHook | None) -> None:
@@ -156,11 +164,11 @@ class IRouter(Interface):
     def pending_answers(
         account: str, limit: int
     ) -> Sequence[tuple[bytes, str, bytes, bool, bool, object]]:
-        """Return the oldest requests of other accounts to services of ``account`` that have no
-        answer yet, ``limit`` at most. Each is a tuple: the reply subject that the service received;
-        the account of the requester, and its reply subject; whether it is described to the service,
-        whether the service is measured, and the export
-        (:attr:`pubsub.values.services.ServiceRoute.export`)."""
+        """Return the requests of other accounts to services of ``account`` that have no answer yet,
+        ``limit`` at most; the oldest ones, unless there have been thousands. Each is a tuple: the
+        reply subject that the service received; the account of the requester, and its reply
+        subject; whether it is described to the service, whether the service is measured, and the
+        export (:attr:`pubsub.values.services.ServiceRoute.export`)."""
 
     def subscriptions(account: str | None = None) -> Iterable[SubscriptionInfo]:
         """Every subscription, by link; see :meth:`ILink.each_subscription`."""
@@ -171,6 +179,10 @@ class IRouter(Interface):
 
     def matching(account: str, subject: bytes) -> Sequence[SubscriptionInfo]:
         """The subscriptions that match ``subject``, including all members of queue groups."""
+
+    def few_matching(account: str, subject: bytes, most: int) -> Sequence[SubscriptionInfo] | None:
+        """The same in bounded time: ``None`` if there are more than ``most``, or if matching takes
+        long."""
 
     def stats() -> Mapping[str, int | float]:
         """nats-server's ``/subsz`` figures over all accounts: num_subscriptions, num_cache,
@@ -417,7 +429,10 @@ class IOutlet(Interface):
         """
 
     def has_interest(subject: bytes) -> bool:
-        """Whether a subject has subscriptions. Slow, since this finds all of them."""
+        """Whether a subject has subscriptions; also True if finding out would take long."""
+
+    def waiting_messages() -> range:
+        """See :meth:`IRouter.waiting_messages`."""
 
 
 class ISubjectMapper(Interface):

@@ -138,6 +138,7 @@ class PubSubServer:
         self._read_options, self._on_stopped = read_options, on_stopped
         self._notifier = notifier
         self._stopping: Deferred[None] | None = None
+        self._expiring: Deferred[int] | None = None
         self._clock = LoopingCall(self._tick)
         self._clock.clock = reactor
         self._server_log = ReloadedLog(log)
@@ -362,7 +363,8 @@ class PubSubServer:
         )
 
     def _tick(self) -> None:
-        self.router.expire_responses()
+        if self._expiring is None or self._expiring.called:
+            self._expiring = self.context.slices.begin(self.router.expire_responses())
         self._parts.each("tick")
 
     def close(self) -> Deferred[None]:

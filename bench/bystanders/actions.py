@@ -10,37 +10,20 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 
-from bench.bystanders.action import Action, Client, Prepare, Server
+from bench.bystanders.action import Action, Prepare, Server
 from bench.bystanders.consumers import CROWDS
+from bench.bystanders.fanouts import FANOUTS
 from bench.bystanders.streams import STREAMS
+from bench.bystanders.subscribers import drained, subscribe, subscribe_to_maze
 from bench.bystanders.timers import TIMERS
 
 __all__ = ["ACTIONS", "IDENTITY", "NOTHING"]
 
 CLUSTER = 'server_name: s\ncluster { name: c, listen: "127.0.0.1:-1" }\n'
+GATEWAY = 'server_name: s\ngateway { name: c, listen: "127.0.0.1:-1" }\n'
 PUBLISH, SUBSCRIBE = 'publish: ["ok.>"]', 'subscribe: ["t.>"]'
 USER = f"authorization {{ users: [ {{user: u, password: p, permissions: {{{PUBLISH}}}}} ] }}\n"
 IDENTITY = {"user": "u", "pass": "p"}
-
-
-def _subscribe(client: Client, line: bytes, count: int) -> None:
-    """Subscribe ``count`` times; each ``%d`` in the line is replaced by the number."""
-    for start in range(0, count, 10_000):
-        numbers = range(start, min(start + 10_000, count))
-        client.send(b"".join(line.replace(b"%d", b"%d" % number) for number in numbers))
-        client.ping()
-
-
-def _drained(client: Client) -> Client:
-    """Read and discard all output of the server in a thread."""
-
-    def read() -> None:
-        with suppress(OSError):
-            while client.sock.recv(1 << 20):
-                pass
-
-    threading.Thread(target=read, daemon=True).start()
-    return client
 
 
 def _nothing(server: Server, scale: int) -> Callable[[], None]:
@@ -52,7 +35,7 @@ def _leaving(line: bytes, count: int) -> Prepare:
 
     def prepare(server: Server, scale: int) -> Callable[[], None]:
         client = server.client()
-        _subscribe(client, line, count // scale)
+        subscribe(client, line, count // scale)
         return client.hang_up
 
     return prepare
@@ -62,7 +45,7 @@ def _subscribing(line: bytes, count: int) -> Prepare:
     """Let the tables of subscriptions grow."""
 
     def prepare(server: Server, scale: int) -> Callable[[], None]:
-        return partial(_subscribe, server.client(), line, count // scale)
+        return partial(subscribe, server.client(), line, count // scale)
 
     return prepare
 
@@ -70,7 +53,7 @@ def _subscribing(line: bytes, count: int) -> Prepare:
 def _unsubscribing(server: Server, scale: int) -> Callable[[], None]:
     """End many subscriptions on one subject."""
     client = server.client()
-    _subscribe(client, b"SUB a %d\r\n", 30_000 // scale)
+    subscribe(client, b"SUB a %d\r\n", 30_000 // scale)
     lines = b"".join(b"UNSUB %d\r\n" % number for number in range(30_000 // scale))
     return lambda: client.send(lines)
 
@@ -78,7 +61,7 @@ def _unsubscribing(server: Server, scale: int) -> Callable[[], None]:
 def _connecting_again(server: Server, scale: int) -> Callable[[], None]:
     """Send CONNECT again, which ends all subscriptions."""
     client = server.client()
-    _subscribe(client, b"SUB s.%d %d\r\n", 300_000 // scale)
+    subscribe(client, b"SUB s.%d %d\r\n", 300_000 // scale)
     return lambda: client.send(b'CONNECT {"verbose":false}\r\n')
 
 
@@ -86,7 +69,7 @@ def _sending(line: bytes, count: int, identity: Mapping[str, str] = {}) -> Prepa
     """Send many operations at once from one client."""
 
     def prepare(server: Server, scale: int) -> Callable[[], None]:
-        client = _drained(server.client(**identity))
+        client = drained(server.client(**identity))
         lines = b"".join(line.replace(b"%d", b"%d" % number) for number in range(count // scale))
 
         def send() -> None:
@@ -137,8 +120,8 @@ def _publishing(line: bytes, count: int, subject: bytes) -> Prepare:
 
     def prepare(server: Server, scale: int) -> Callable[[], None]:
         reader = server.client()
-        _subscribe(reader, line, count // scale)
-        _drained(reader)
+        subscribe(reader, line, count // scale)
+        drained(reader)
         publisher = server.client()
 
         def publish() -> None:
@@ -154,8 +137,8 @@ def _publishing(line: bytes, count: int, subject: bytes) -> Prepare:
 def _tracing(server: Server, scale: int) -> Callable[[], None]:
     """Publish traced messages: many to nobody, and one to many subscriptions."""
     reader = server.client()
-    _subscribe(reader, b"SUB a %d\r\n", 300_000 // scale)
-    publisher = _drained(server.client(headers=True))
+    subscribe(reader, b"SUB a %d\r\n", 300_000 // scale)
+    publisher = drained(server.client(headers=True))
     headers = b"NATS/1.0\r\nNats-Trace-Dest: t\r\nNats-Trace-Only: true\r\n\r\n"
     message = b"HPUB %b %d %d\r\n%b\r\n"
     messages = [message % (b"b", len(headers), len(headers), headers)] * (20_000 // scale)
@@ -174,17 +157,9 @@ def _publishing_into_a_maze(last: bytes) -> Prepare:
     """
 
     def prepare(server: Server, scale: int) -> Callable[[], None]:
-        depth = (65_536 // scale).bit_length() - 1
         reader = server.client()
-        paths = (
-            b".".join(b"*" if number >> bit & 1 else b"a" for bit in range(depth))
-            for number in range(1 << depth)
-        )
-        lines = [b"SUB %b.end %d\r\n" % (path, sid) for sid, path in enumerate(paths)]
-        for start in range(0, len(lines), 10_000):
-            reader.send(b"".join(lines[start : start + 10_000]))
-            reader.ping()
-        _drained(reader)
+        depth = subscribe_to_maze(reader, scale)
+        drained(reader)
         publisher = server.client()
 
         def publish() -> None:
@@ -227,15 +202,15 @@ def _publishing_together(server: Server, scale: int) -> Callable[[], None]:
 def _losing_permissions(server: Server, scale: int) -> Callable[[], None]:
     """Remove the permission for all subscriptions of a client by a reload."""
     client = server.client(**IDENTITY)
-    _subscribe(client, b"SUB s.%d %d\r\n", 100_000 // scale)
-    _drained(client)
+    subscribe(client, b"SUB s.%d %d\r\n", 100_000 // scale)
+    drained(client)
     return lambda: server.reload(PUBLISH, SUBSCRIBE)
 
 
 def _listing(server: Server, scale: int) -> Callable[[], None]:
     """Request monitoring pages that list many subscriptions."""
     client = server.client()
-    _subscribe(client, b"SUB s.%d %d\r\n", 300_000 // scale)
+    subscribe(client, b"SUB s.%d %d\r\n", 300_000 // scale)
 
     def download() -> None:
         assert client  # keeps it connected until now
@@ -250,6 +225,11 @@ NOTHING = Action("nothing", _nothing)
 
 ACTIONS = (
     Action("a million subscriptions begin", _subscribing(b"SUB s.%d %d\r\n", 1_000_000)),
+    Action(
+        "a million queue groups begin in a cluster",
+        _subscribing(b"SUB s.%d q %d\r\n", 1_000_000),
+        CLUSTER,
+    ),
     Action("a million subscriptions end", _leaving(b"SUB s.%d %d\r\n", 1_000_000)),
     Action(
         "300,000 subscriptions end in a cluster", _leaving(b"SUB s.%d %d\r\n", 300_000), CLUSTER
@@ -277,10 +257,17 @@ ACTIONS = (
     Action("traced messages", _tracing),
     Action("a maze of wildcards without an exit", _publishing_into_a_maze(b"wall%d")),
     Action("a maze of wildcards", _publishing_into_a_maze(b"end")),
+    Action("a maze of wildcards in a supercluster", _publishing_into_a_maze(b"end"), GATEWAY),
+    Action(
+        "200,000 queue groups in a supercluster",
+        _publishing(b"SUB a group%d %d\r\n", 200_000, b"a"),
+        GATEWAY,
+    ),
     Action("5,000 hang up", _hanging_up),
     Action("a hundred publish at once", _publishing_together),
     Action("a reload takes away permissions", _losing_permissions, USER, IDENTITY),
     Action("pages with 300,000 subscriptions", _listing),
+    *FANOUTS,
     *STREAMS,
     *TIMERS,
     *CROWDS,

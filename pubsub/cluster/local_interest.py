@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from zope.interface import implementer
 
 from pubsub.interfaces import ILink, ISubscriptionListener, PeerKind
+from pubsub.router.large_dicts import BytesDict
 
 if TYPE_CHECKING:
     from pubsub.cluster.interest_interfaces import InterestView
@@ -71,8 +72,8 @@ class _Account:
     __slots__ = ("local", "others")
 
     def __init__(self) -> None:
-        self.local: dict[tuple[bytes, bytes], int] = {}
-        self.others: dict[tuple[bytes, bytes], dict[Source, int]] = {}
+        self.local: dict[tuple[bytes, bytes], int] = BytesDict()
+        self.others: dict[tuple[bytes, bytes], dict[Source, int]] = BytesDict()
 
 
 @implementer(ISubscriptionListener)

@@ -131,8 +131,9 @@ class JetStreamAccount:
         return self._router.requester()
 
     def is_subscribed(self, subject: bytes) -> bool:
-        """Whether there is a subscription to exactly that subject."""
-        return any(found.subject == subject for found in self._router.matching(self.name, subject))
+        """Whether there is a subscription to exactly that subject, or very many that match it."""
+        found = self._router.few_matching(self.name, subject, most=256)
+        return found is None or any(each.subject == subject for each in found)
 
     def change_limits(self, limits: JetStreamLimits) -> None:
         """Apply new limits to later requests. Existing streams and consumers are kept."""

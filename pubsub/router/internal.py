@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     from pubsub.errors import ClientFault
     from pubsub.steps import Slices, Steps
 
-__all__ = ["BatchClient", "InternalClient", "MessageSink"]
+__all__ = ["BatchClient", "InternalClient", "MessageSink", "BacklogPace", "has_interest"]
 
 #: headers, and no limits on the size of messages or the number of subscriptions
 _OPTIONS = LinkOptions(
@@ -46,6 +47,38 @@ _OPTIONS = LinkOptions(
 )
 #: The number of random bytes in the inbox of a client.
 _SECRET = 8
+#: Among more subscriptions than this, not all belong to links that are closing.
+_SOME = 16
+
+
+def has_interest(router: IRouter, account: str, subject: bytes) -> bool:
+    """Whether a subject has subscriptions; also True if finding out would take long."""
+    found = router.few_matching(account, subject, _SOME)
+    return found is None or bool(found)
+
+
+class BacklogPace:
+    """Keeps a source of the server's messages from publishing faster than they are delivered.
+
+    A source waits only for the messages that waited when it first asked. So all sources of an
+    account take turns, however much each one has to publish.
+    """
+
+    __slots__ = ("_last", "_outlet")
+
+    def __init__(self, outlet: IOutlet) -> None:
+        self._outlet = outlet
+        #: the number of the last message to wait for; 0 for none
+        self._last = 0
+
+    def must_wait(self) -> bool:
+        """Whether to ask again in the next turn, instead of doing a piece of work now."""
+        waiting = self._outlet.waiting_messages()
+        if waiting and not self._last:
+            self._last = waiting[-1]
+        elif not waiting or waiting[0] > self._last:
+            self._last = 0
+        return bool(self._last)
 
 
 @implementer(IInternalClient, ILinkHandler, IOutlet)
@@ -108,8 +141,12 @@ class InternalClient:
             self._flushing = self._clock.callLater(0, self._flush)
 
     def has_interest(self, subject: bytes) -> bool:
-        """Whether a subject has subscriptions. Slow, since all of them are looked up."""
-        return bool(self._router.matching(self._account, subject))
+        """Whether a subject has subscriptions; also True if finding out would take long."""
+        return has_interest(self._router, self._account, subject)
+
+    def waiting_messages(self) -> range:
+        """The numbers of the server's messages that later turns deliver in this account."""
+        return self._router.waiting_messages(self._account)
 
     def request(
         self, subject: bytes, payload: bytes, timeout: float, headers: bytes = b""
@@ -242,6 +279,7 @@ class BatchClient(InternalClient, ABC):
     def __init__(self, router: IRouter, account: str, clock: IReactorTime, slices: Slices) -> None:
         super().__init__(router, account, clock)
         self._slices = slices
+        self._pace = BacklogPace(self)
         #: the messages that wait for later turns; the router keeps those that arrive meanwhile
         self._rest: Batch = deque()
 
@@ -255,11 +293,12 @@ class BatchClient(InternalClient, ABC):
         """
 
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
-        """Process the messages of a turn, at least some of them."""
+        """Process the first messages of a turn, unless the answers to earlier ones still wait."""
         batch: Any = deque(messages) if isinstance(messages, list) else messages
         work = None
         try:
-            work = self._process(batch, self._clock.seconds() + self._piece)
+            if not self._pace.must_wait():
+                work = self._process(batch, self._clock.seconds() + self._piece)
         finally:
             if batch or work is not None:
                 self._rest = batch
@@ -274,6 +313,8 @@ class BatchClient(InternalClient, ABC):
         while self._rest or work is not None:
             if work is not None:
                 yield from work
+            while self._rest and self._pace.must_wait():
+                yield deferLater(self._clock, 0)
             end = self._clock.seconds() + self._piece
             work = self._process_more(end) if self._rest else None
             yield

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import go_json
+from pubsub.router.internal import has_interest
 from pubsub.wire.event_ids import EventIds
 from pubsub.wire.gotime import rfc3339
 
@@ -46,9 +47,8 @@ class SystemBus:
 
         :param account: the account, by default the system account.
         """
-        matching = self.server.router.matching
-        return self._has_other_clusters() or bool(
-            matching(account or self.account, subject.encode())
+        return self._has_other_clusters() or has_interest(
+            self.server.router, account or self.account, subject.encode()
         )
 
     def stamp(self) -> dict[str, Any]:

@@ -29,6 +29,8 @@ _TIMEOUT = 0.5
 #: Maximum number of concurrent requests; further ones are not answered, because each causes a
 #: search on all servers.
 _MOST = 256
+#: If more subscriptions than this match, those of the whole account are searched in steps.
+_LISTED = 512
 
 
 def count_subscribers(
@@ -39,21 +41,27 @@ def count_subscribers(
     :param clients: the ids of the clients that count.
     :param queue: count only the members of this queue group; ``b""`` for all subscribers.
     """
-    literal = subjects.is_valid_literal(subject)
+    few = None
+    if subjects.is_valid_literal(subject):
+        few = router.few_matching(account, subject, _LISTED)
     found = 0
 
     def count_client(row: SubscriptionInfo) -> None:
         nonlocal found
-        if (literal or subjects.is_subset(row.subject, subject)) and (
+        if (few is not None or _overlaps(row.subject, subject)) and (
             not queue or row.queue == queue
         ):
             found += row.cid in clients
 
-    yield from for_each(
-        router.matching(account, subject) if literal else router.subscriptions(account),
-        count_client,
-    )
+    yield from for_each(router.subscriptions(account) if few is None else few, count_client)
     return found
+
+
+def _overlaps(subscribed: bytes, subject: bytes) -> bool:
+    """Whether a subscription gets a literal subject, or is a part of one with wildcards."""
+    if subjects.is_valid_literal(subject):
+        return subjects.is_subset(subject, subscribed)
+    return subjects.is_subset(subscribed, subject)
 
 
 class SubscriberCounts:

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 __all__ = [
+    "BACKLOG_IS_FULL",
     "BATCHED",
     "CALLED_BACK",
     "COUNTED",
@@ -36,6 +37,12 @@ __all__ = [
 #: delay below 20 ms, which leaves room for steps that cannot be divided. With less than 2 ms, a
 #: read of 1 MiB of small messages, the most efficient size, would not be processed in one piece.
 TURN = 0.003
+
+#: The line that both routers log when they begin to drop messages of the server.
+BACKLOG_IS_FULL = (
+    "Account {account}: more than {size} bytes (max_pending) of the server's own messages wait for "
+    "very many subscriptions, so further ones are dropped; max_subscriptions limits their number"
+)
 
 
 #: The capabilities of a link: bits of :attr:`PeerKind.capabilities`. The routers test these, so

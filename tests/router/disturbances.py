@@ -29,6 +29,7 @@ from pubsub.interfaces import (
     ServiceRoute,
     ShadowSubscription,
 )
+from pubsub.steps import complete
 from tests.router.recording import World
 from tests.router.serving import NAMES, gateway, leaf, route
 from tests.router.tracing import Trace
@@ -235,7 +236,7 @@ def _requests(world: World) -> None:
     world.feed("b", b"PUB inbox.3 2\r\nok\r\n")
     world.feed("route", b"RMSG B s.x _R_.account.token.server.T 0\r\n\r\n")
     world.feed("b", b"PUB _R_.account.token.server.T 2\r\nok\r\n")
-    world.router.expire_responses()
+    complete(world.router.expire_responses())
 
 
 def _traced_messages(world: World) -> None:
@@ -334,7 +335,7 @@ def use_the_router(world: World) -> None:
     world.peers["c"].link.feed(b"PUB s.x 3\r\nnew\r\nSUB s.x 77\r\nUNSUB 2\r\n")
     list(router.subscriptions())
     router.stats()
-    router.expire_responses()
+    complete(router.expire_responses())
     router.flush()
 
 

@@ -25,6 +25,7 @@ from pubsub.interfaces import (
     ShadowSubscription,
 )
 from pubsub.router.subjects import is_valid_pattern, overlaps
+from pubsub.steps import complete
 from tests.router.importing import Interest, Observer
 from tests.router.recording import World
 from tests.router.serving import NAMES, Subscriptions, stop_clock
@@ -371,7 +372,7 @@ class Player:
             self._feed(name, line, [])
 
     def do_expire(self) -> None:
-        self.world.log.append(("expired", self.world.router.expire_responses()))
+        self.world.log.append(("expired", complete(self.world.router.expire_responses())))
 
     def do_forget(self, name: str) -> None:
         self._link(name).forget_request_info()

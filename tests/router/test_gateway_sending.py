@@ -9,6 +9,7 @@ import pytest
 from pubsub.interfaces import LinkOptions, PeerKind, RouterSettings, ServerPeer, ServiceRoute
 from tests.router.recording import QUIET, World
 from tests.router.serving import Subscriptions, add_interest, gateway, leaf, route, use
+from tests.router.test_turns import Turns
 
 
 @pytest.fixture
@@ -471,3 +472,48 @@ def test_messages_of_another_worker_are_counted(between: World) -> None:
     between.router.relay(link, b"RMSG $G y 3\r\nyes\r\n", 1, 3)
     between.router.flush()
     assert between.output("g") == b""
+
+
+# --- many subscriptions -----------------------------------------------------------------
+
+
+@pytest.mark.parametrize("stepwise", [False, True])
+def test_each_of_many_queue_groups_is_served_by_one_cluster(between: World, stepwise: bool) -> None:
+    """Groups 0 to 19 have members here, 10 to 39 at ``g``, and 30 to 59 at ``h``."""
+    turns, reader = Turns(), between.attach("reader")
+    for number in range(20):
+        reader.subscribe(b"x", b"q%d" % number, b"%d" % number)
+    for name, numbers in (("g", range(10, 40)), ("h", range(30, 60))):
+        for subject in (b"x", b"*"):
+            for number in numbers:
+                between.peers[name].link.add_interest("$G", subject, b"q%d" % number, 1, b"")
+    if stepwise:
+        between.router.share_turns(turns, 0.0, 1)
+    between.feed("a", b"PUB x 0\r\n\r\n")
+    if stepwise:
+        assert between.output("g") == b""
+    turns.finish()
+    assert between.output("reader").count(b"MSG x ") == 20
+    for name, numbers in (("g", range(20, 40)), ("h", range(40, 60))):
+        names = b" ".join(b"q%d" % number for number in numbers)
+        assert between.output(name) == b"RMSG $G x | %b 0\r\n\r\n" % names
+
+
+@pytest.mark.parametrize("turn", range(1, 40, 3))
+def test_cluster_that_leaves_during_a_delivery_gets_nothing(between: World, turn: int) -> None:
+    turns, reader = Turns(), between.attach("reader")
+    for number in range(50):
+        reader.subscribe(b"x", b"", b"%d" % number)
+        for name in "gh":
+            between.peers[name].link.add_interest("$G", b"x", b"q%d" % number, 1, b"")
+    between.router.share_turns(turns, 0.0, 1)
+    between.feed("a", b"PUB x 0\r\n\r\n")
+    for _ in range(turn):
+        turns.next()
+    gone = between.peers.pop("g")
+    gone.link.close()
+    use(between, "h")
+    del gone.link
+    turns.finish()
+    assert gone.output == b""
+    assert between.output("h").count(b" q") == 50

@@ -12,7 +12,7 @@ from zope.interface.verify import verifyObject
 
 from pubsub.errors import InvalidSubject, RequestTimeout
 from pubsub.interfaces import IInternalClient, ILinkHandler, InternalMessage, PeerKind, ServiceRoute
-from pubsub.router.internal import InternalClient, MessageSink
+from pubsub.router.internal import BacklogPace, InternalClient, MessageSink
 from pubsub.router_interfaces import Batch
 from pubsub.steps import Slices, Steps
 from tests.router.recording import World
@@ -380,6 +380,30 @@ def test_waiting_messages_can_be_processed_at_once(slow: Slow) -> None:
     slow.work = one_step()
     slow.sink.process_all()
     assert slow.stored == [b"1", b"2", b"3"]
+
+
+class Outlet:
+    """Shows the numbers of waiting messages that a test sets."""
+
+    waiting = range(0)
+
+    def waiting_messages(self) -> range:
+        return self.waiting
+
+
+def test_source_waits_only_for_the_messages_that_waited_when_it_first_asked() -> None:
+    outlet: Any = Outlet()
+    pace, answers = BacklogPace(outlet), []
+    for outlet.waiting in (range(0), range(3, 6), range(5, 9), range(6, 9), range(6, 9), range(0)):
+        answers.append(pace.must_wait())
+    assert answers == [False, True, True, False, True, False]
+
+
+def test_subject_with_many_subscriptions_has_interest(server: Server) -> None:
+    assert not server.client.has_interest(b"a")
+    for _ in range(100):
+        server.client.subscribe(b"a", server.received.append)
+        assert server.client.has_interest(b"a")
 
 
 def one_step() -> Steps[None]:

@@ -80,7 +80,7 @@ def test_message_published_by_a_handler_follows_the_unfinished_one(
     subscribe(stepwise, "reader", b"a", b"a")
     link = stepwise.attach("publisher")
     stepwise.feed("publisher", b"PUB a 1\r\n1\r\n")
-    assert link.publish(b"a", b"", b"", b"2") == 2
+    assert link.publish(b"a", b"", b"", b"2") == 1, "it waits"
     turns.finish()
     assert received(stepwise, "reader") == [(1, b"1"), (2, b"1"), (1, b"2"), (2, b"2")]
 

@@ -10,6 +10,7 @@ import pytest
 from zope.interface import implementer
 
 from pubsub.interfaces import ILink, IServiceObserver, PeerKind, ResponseType, ServiceRoute
+from pubsub.steps import complete
 from tests.router.importing import Observer, Prefix
 from tests.router.recording import QUIET, World
 
@@ -54,7 +55,7 @@ def test_request_and_answer_cross_two_imports(chain: World) -> None:
     assert first[:11] != second[:11], "each account on the way gave a reply of its own"
     chain.feed("c", b"PUB %b 2\r\nok\r\n" % second)
     assert chain.output("a") == b"MSG _INBOX.1 1 2\r\nok\r\n"
-    assert chain.router.expire_responses() == 0
+    assert complete(chain.router.expire_responses()) == 0
 
 
 def test_first_import_limits_the_shared_information(chain: World) -> None:
@@ -115,7 +116,7 @@ def test_chain_without_a_responder_gets_status_503(chain: World) -> None:
     chain.peers["c"].link.close()
     output = chain.feed("a", SEND_REQUEST)
     assert output == (b"HMSG _INBOX.1 1 36 36\r\nNATS/1.0 503\r\nNats-Subject: help\r\n\r\n\r\n")
-    assert chain.router.expire_responses() == 0
+    assert complete(chain.router.expire_responses()) == 0
 
 
 def test_every_request_of_a_chain_expires(chain: World) -> None:
@@ -126,7 +127,7 @@ def test_every_request_of_a_chain_expires(chain: World) -> None:
     for account, route in zip("AB", routes, strict=True):
         set_routes(chain, account, route)
     chain.feed("a", SEND_REQUEST)
-    assert chain.router.expire_responses() == 2
+    assert complete(chain.router.expire_responses()) == 2
 
 
 def test_every_request_of_a_chain_ends_with_the_requester(chain: World) -> None:
@@ -144,7 +145,7 @@ def test_every_request_of_a_chain_ends_with_the_requester(chain: World) -> None:
     chain.feed("late", b"SUB _INBOX.* 1\r\n")
     chain.feed("c", b"PUB %b 2\r\nok\r\n" % reply)
     assert chain.output("late") == b""
-    assert chain.router.expire_responses() == 0
+    assert complete(chain.router.expire_responses()) == 0
 
 
 def test_chain_may_return_a_stream_of_answers(chain: World) -> None:
@@ -161,7 +162,7 @@ def test_chain_may_return_a_stream_of_answers(chain: World) -> None:
     assert chain.output("a") == b"".join(
         b"MSG _INBOX.1 1 %d\r\n%b\r\n" % (len(text), text) for text in (b"1", b"2", b"")
     )
-    assert chain.router.expire_responses() == 0
+    assert complete(chain.router.expire_responses()) == 0
 
 
 def test_one_single_response_import_limits_the_chain(chain: World) -> None:
@@ -264,7 +265,7 @@ def test_request_and_first_answer_are_observed(measured: World) -> None:
         measured.feed("b", b"PUB %b 2\r\nok\r\n" % reply)
     assert observer_calls(measured) == [("answered", 2, 2), ("answered", 1, 2)]
     measured.feed("a", b"UNSUB 1\r\n")
-    assert measured.router.expire_responses() == 0
+    assert complete(measured.router.expire_responses()) == 0
     assert observer_calls(measured) == [], "there was an answer"
 
 
@@ -280,14 +281,14 @@ def test_unmeasured_request_is_not_observed_further(measured: World) -> None:
     measured.feed("a", SEND_REQUEST)
     measured.feed("b", b"PUB %b 2\r\nok\r\n" % replies(measured, "b")[0])
     measured.feed("a", SEND_REQUEST + b"UNSUB 1\r\n")
-    measured.router.expire_responses()
+    complete(measured.router.expire_responses())
     assert observer_calls(measured) == [("requested", 1, b"_INBOX.1", b"")] * 2
 
 
 def test_missing_answer_is_reported_with_a_reason(measured: World) -> None:
     measure(measured, threshold=-1.0)
     measured.feed("a", SEND_REQUEST)
-    measured.router.expire_responses()
+    complete(measured.router.expire_responses())
     measure(measured)
     measured.feed("a", SEND_REQUEST + b"UNSUB 1\r\n")
     measured.feed("b", b"UNSUB 1\r\n")
@@ -368,7 +369,7 @@ def test_requester_may_close_during_request_info(measured: World) -> None:
     measured.peers["a"].on["request_info"] = lambda detailed: link.close()
     measured.feed("a", SEND_REQUEST)
     assert len(replies(measured, "b")) == 1
-    assert measured.router.expire_responses() == 0
+    assert complete(measured.router.expire_responses()) == 0
 
 
 def test_import_may_be_removed_during_a_request(measured: World) -> None:

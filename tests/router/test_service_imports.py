@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from pubsub.interfaces import PeerKind, ResponseType, ServiceRoute
+from pubsub.steps import complete
 from tests.router.importing import Interest, Prefix
 from tests.router.recording import QUIET, World
 
@@ -421,7 +422,7 @@ def test_without_a_service_the_requester_gets_status_503(accounts: World) -> Non
     """The status has the subject of the request, not the mapped one."""
     serve(accounts, ServiceRoute(b"help", "B", mapper=Prefix(b"x.")))
     assert accounts.feed("a", SEND_REQUEST) == no_responders()
-    assert accounts.router.expire_responses() == 0, "no request is pending"
+    assert complete(accounts.router.expire_responses()) == 0, "no request is pending"
 
 
 def test_local_subscription_counts_as_a_responder(accounts: World) -> None:
@@ -444,11 +445,11 @@ def test_request_expires(accounts: World) -> None:
     serve(accounts, replace(ROUTE, threshold=-1.0))
     accounts.feed("a", SEND_REQUEST * 2)
     replies = [match[2] for match in REQUEST.findall(accounts.output("b"))]
-    assert accounts.router.expire_responses() == 2
+    assert complete(accounts.router.expire_responses()) == 2
     for reply in replies:
         answer(accounts, reply)
     assert accounts.output("a") == b""
-    assert accounts.router.expire_responses() == 0
+    assert complete(accounts.router.expire_responses()) == 0
 
 
 def test_answer_after_the_expiry_is_ignored(accounts: World) -> None:
@@ -457,17 +458,17 @@ def test_answer_after_the_expiry_is_ignored(accounts: World) -> None:
     accounts.feed("a", SEND_REQUEST)
     answer(accounts, REQUEST.findall(accounts.output("b"))[0][2])
     assert accounts.output("a") == b""
-    assert accounts.router.expire_responses() == 0, "no request is pending"
+    assert complete(accounts.router.expire_responses()) == 0, "no request is pending"
 
 
 def test_request_ends_when_its_reply_has_no_subscription(accounts: World) -> None:
     serve(accounts, ROUTE)
     accounts.feed("a", SEND_REQUEST)
-    assert accounts.router.expire_responses() == 0
+    assert complete(accounts.router.expire_responses()) == 0
     matches = accounts.router.stats()["num_matches"]
     accounts.feed("a", b"UNSUB 1\r\n")
     assert accounts.router.stats()["num_matches"] == matches, "the look-up is not counted"
-    assert accounts.router.expire_responses() == 0, "the request was removed at once"
+    assert complete(accounts.router.expire_responses()) == 0, "the request was removed at once"
     accounts.feed("a", b"SUB _INBOX.* 1\r\n")
     answer(accounts, received_reply(accounts))
     assert accounts.output("a") == b""
@@ -498,7 +499,7 @@ def test_requests_end_with_the_last_subscription_for_their_replies(
     assert accounts.output("late") == b""
     answer(accounts, kept)
     assert b"mine" in accounts.output("other")
-    assert accounts.router.expire_responses() == 0
+    assert complete(accounts.router.expire_responses()) == 0
 
 
 def test_very_many_requests_are_removed_in_parts(accounts: World) -> None:
@@ -507,7 +508,7 @@ def test_very_many_requests_are_removed_in_parts(accounts: World) -> None:
     for number in range(65):
         accounts.feed("a", b"PUB help _INBOX.%d 0\r\n\r\n" % number)
     accounts.feed("a", b"UNSUB 1\r\n")
-    assert accounts.router.expire_responses() == 65
+    assert complete(accounts.router.expire_responses()) == 65
 
 
 def test_answers_to_one_reply_arrive_in_any_order(accounts: World) -> None:
@@ -521,7 +522,7 @@ def test_answers_to_one_reply_arrive_in_any_order(accounts: World) -> None:
     accounts.feed("a", b"SUB _INBOX.* 1\r\n")
     answer(accounts, replies[2])
     assert accounts.output("a") == b""
-    assert accounts.router.expire_responses() == 0
+    assert complete(accounts.router.expire_responses()) == 0
 
 
 def test_any_subscription_in_the_account_keeps_the_request(accounts: World) -> None:
@@ -529,7 +530,7 @@ def test_any_subscription_in_the_account_keeps_the_request(accounts: World) -> N
     accounts.feed("watcher", b"SUB > q 9\r\n")
     serve(accounts, ROUTE)
     accounts.feed("a", SEND_REQUEST + b"UNSUB 1\r\n")
-    assert accounts.router.expire_responses() == 0
+    assert complete(accounts.router.expire_responses()) == 0
     answer(accounts, received_reply(accounts))
     assert frame().replace(b" 1 2", b" 9 2") in accounts.output("watcher")
 
@@ -538,7 +539,9 @@ def test_responder_may_disconnect(accounts: World) -> None:
     serve(accounts, ROUTE)
     accounts.feed("a", SEND_REQUEST)
     accounts.peers["b"].link.close()
-    assert accounts.router.expire_responses() == 0, "another may have taken the request over"
+    assert complete(accounts.router.expire_responses()) == 0, (
+        "another may have taken the request over"
+    )
     assert accounts.feed("a", SEND_REQUEST) == no_responders()
 
 
@@ -548,7 +551,7 @@ def test_requester_may_disconnect(accounts: World) -> None:
     accounts.peers["a"].link.close()
     answer(accounts, received_reply(accounts))
     assert accounts.output("a") == b""
-    assert accounts.router.expire_responses() == 0
+    assert complete(accounts.router.expire_responses()) == 0
 
 
 # --- listeners and lists ----------------------------------------------------------------

@@ -7,8 +7,11 @@ from typing import Any
 
 import pytest
 
+from pubsub.router.python.backend import PythonBackend
+from pubsub.steps import complete
 from pubsub.system import subscriber_counts
-from pubsub.system.subscriber_counts import SubscriberCounts
+from pubsub.system.subscriber_counts import SubscriberCounts, count_subscribers
+from tests.router.recording import World
 from tests.system.fakes import FakeServer, Listener
 
 NSUBS = "$SYS.REQ.ACCOUNT.NSUBS"
@@ -77,3 +80,16 @@ def test_number_of_requests_is_limited_and_stop_ends_them(monkeypatch: pytest.Mo
     case.counts.stop()
     case.server.clock.advance(1)
     assert case.answers() == []
+
+
+@pytest.mark.parametrize("each", [2, 300])
+@pytest.mark.parametrize(("subject", "kinds"), [(b"a.b", 2), (b"a.*", 3), (b"x", 0)])
+def test_subscribers_are_counted_in_steps_if_they_are_many(
+    each: int, subject: bytes, kinds: int
+) -> None:
+    world = World(PythonBackend())
+    link = world.attach("a")
+    for sid, pattern in enumerate([b"a.b", b"a.*", b"a.c"] * each):
+        link.subscribe(pattern, b"", b"%d" % sid)
+    steps = count_subscribers(world.router, {link.cid}, "$G", subject, b"")
+    assert complete(steps) == kinds * each

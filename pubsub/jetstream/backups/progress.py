@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import InvalidJson
-from pubsub.jetstream.large_dicts import SequenceDict
 from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 

@@ -155,7 +155,7 @@ class Consumer:
         self._busy = True
         try:
             self._removed.update(self, self._cursor)
-            more = not self.is_paused and self._deliver()
+            more = not self.is_paused and (self._runs.must_wait() or self._deliver())
         finally:
             self._busy = False
         self._plan(soon=more)

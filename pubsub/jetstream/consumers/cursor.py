@@ -20,8 +20,8 @@ from pubsub.jetstream.consumers.config import (
 )
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.interfaces import IStreamObserver
-from pubsub.jetstream.large_dicts import BytesDict, SequenceDict
 from pubsub.jetstream.streams.search import each_subject, last_message
+from pubsub.router.large_dicts import BytesDict, SequenceDict
 from pubsub.steps import Collected, discard, empty, sort
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.large_dicts import SequenceDict
+from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each, sort_sequences
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.compiled import compiled_delivery
+from pubsub.router.internal import BacklogPace
 
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.config import ConsumerConfig
@@ -45,12 +46,19 @@ class Runs:
     ) -> None:
         self._stream = stream
         self._answers = answers
+        self._pace = BacklogPace(stream.outlet)
         self.is_held = False
         self.configure(config)
 
     def configure(self, config: ConsumerConfig) -> None:
         """Apply a new configuration."""
         self._compiled = compiled_delivery(config, self._stream)
+
+    def must_wait(self) -> bool:
+        """Whether earlier messages of the server have to be delivered first. The consumer asks this
+        before each attempt to deliver, which also ends :attr:`is_held`."""
+        self.is_held = False
+        return self._pace.must_wait()
 
     def deliver(
         self, run: Run | None, cursor: Cursor, seq: int, consumer_seq: int, most: int

@@ -17,7 +17,7 @@ from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.delivery cimport deliver_to_one, publish
 from pubsub.router.native.engine cimport NativeLink
 from pubsub.router.native.index cimport members
-from pubsub.router.native.matching cimport lookup, state_of
+from pubsub.router.native.matching cimport peek, state_of
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.text cimport write_number
 from pubsub.router.native.types cimport (
@@ -34,6 +34,8 @@ cdef enum:
     LOOK_AFTER = 32
     # The router counts the work of larger messages.
     SMALL = 4096
+    # The most deliveries of a run, to all subscribers together.
+    DELIVERIES = 131072
     # room for five numbers and the dots between them
     NUMBERS = 105
 
@@ -54,10 +56,11 @@ cdef inline size_t pending_of(Conn* conn) noexcept:
     return 0 if batch is None else batch.end - batch.start
 
 
-cdef size_t survey(Account* account, bytes target, bint* direct, Sub** only) except? 0:
+cdef size_t survey(Account* account, bytes target, size_t* most_messages, Sub** only) except? 0:
     """The largest pending output of all subscribers to a subject.
 
-    :param direct: set to False if a subscriber is in this process, or behind an import.
+    :param most_messages: lowered to the length that a run may have. This is 1 if a subscriber is in
+        this process, or behind an import, or if matching takes long.
     :param only: set to the subscription if there is no other one, else to NULL. It is valid while
         ``state_of`` the account is the same.
     """
@@ -67,14 +70,14 @@ cdef size_t survey(Account* account, bytes target, bint* direct, Sub** only) exc
     cdef size_t group
     cdef size_t place
     cdef size_t most = 0
-    # Exclude this lookup from the statistics of /subsz.
-    cdef uint64_t matches = account.matches
-    cdef uint64_t hits = account.hits
     enter_delivery(account.core)
     try:
-        result = lookup(account, target, <int>len(target))
-        subs = members(result)
+        result = peek(account, target, <int>len(target))
         only[0] = NULL
+        if result == NULL:
+            most_messages[0] = 1
+            return 0
+        subs = members(result)
         if (
             result.plain == 1 and result.groups == 0 and not result.remote
             and account.mapped_replies == NULL and subs[0].role == ORDINARY
@@ -82,22 +85,21 @@ cdef size_t survey(Account* account, bytes target, bint* direct, Sub** only) exc
             only[0] = subs[0]
         for i in range(result.plain):
             if may_run_python(subs[i]):
-                direct[0] = False
+                most_messages[0] = 1
             else:
                 most = max(most, pending_of(subs[i].conn))
         place = result.plain
         for group in range(result.groups):
             for i in range((<size_t*>subs)[place]):
                 if may_run_python(subs[place + 1 + i]):
-                    direct[0] = False
+                    most_messages[0] = 1
                 else:
                     most = max(most, pending_of(subs[place + 1 + i].conn))
             place += 1 + (<size_t*>subs)[place]
+        most_messages[0] = min(most_messages[0], 1 + DELIVERIES // (1 + place))
         return most
     finally:
         exit_delivery(account.core)
-        account.matches = matches
-        account.hits = hits
 
 
 cdef class Delivered:
@@ -182,8 +184,7 @@ cdef class CompiledDelivery:
         cdef int64_t size
         cdef int64_t total = 0
         cdef Core* core = self.link.conn.core
-        if not self.are_direct(targets):
-            most = 1
+        most = min(most, <Py_ssize_t>self.longest_run(targets))
         if self.full:
             return (), 0
         self.head = head
@@ -213,15 +214,15 @@ cdef class CompiledDelivery:
                 cursor.left = max(self.left, 0)
         return done.sequences(), total
 
-    cdef bint are_direct(self, list targets) except -1:
-        """Whether no subscriber is in this process, or behind an import; also set ``full``."""
-        cdef bint direct = True
+    cdef size_t longest_run(self, list targets) except 0:
+        """The number of messages that the subscribers allow in a run; also set ``full``."""
+        cdef size_t most = DELIVERIES
         self.full = False
         for target in targets:
-            if survey(self.link.conn.account, target, &direct, &self.only) > FULL:
+            if survey(self.link.conn.account, target, &most, &self.only) > FULL:
                 self.full = True
         self.end_survey(targets)
-        return direct
+        return most
 
     cdef int end_survey(self, list targets) noexcept:
         """Keep the only subscription only if messages go straight to it."""
@@ -242,8 +243,8 @@ cdef class CompiledDelivery:
 
     cdef bint is_full(self, list targets) except -1:
         """Whether a subscriber to the first target has too much pending output."""
-        cdef bint direct
-        self.full = survey(self.link.conn.account, targets[0], &direct, &self.only) > FULL
+        cdef size_t most = DELIVERIES
+        self.full = survey(self.link.conn.account, targets[0], &most, &self.only) > FULL
         self.end_survey(targets)
         return self.full
 
@@ -300,7 +301,10 @@ cdef class CompiledDelivery:
         """
         cdef Conn* conn = &self.link.conn
         m.reply = self.reply
-        if self.only == NULL or self.state != state_of(conn.account) or m.size > SMALL:
+        if (
+            self.only == NULL or self.state != state_of(conn.account) or m.size > SMALL
+            or conn.account.behind
+        ):
             m.subject = target
             m.slen = <int>len(target)
             m.rlen = rlen + 1 + record.slen

@@ -2,8 +2,8 @@
 from libc.stdint cimport uint32_t, uint64_t
 
 from pubsub.jetstream.native.index_parts cimport BlockFields, IndexedSubject
-from pubsub.jetstream.native.large_dicts cimport HashParts
 from pubsub.jetstream.native.subject_cache cimport SubjectCache
+from pubsub.router.native.large_dicts cimport HashParts
 
 
 cdef class IndexTail:

@@ -11,8 +11,8 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp
 
 from pubsub.jetstream.native.index_parts cimport BLOCK, BlockFields, IndexedSubject
-from pubsub.jetstream.native.large_dicts cimport Parts
 from pubsub.jetstream.native.subject_cache cimport SubjectCache
+from pubsub.router.native.large_dicts cimport Parts
 
 cdef enum:
     # The number of subjects from which a cache is faster than the dictionary alone.

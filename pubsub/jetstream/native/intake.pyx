@@ -22,7 +22,6 @@ from pubsub.jetstream.native.fast_batches cimport FastTail, is_fast
 from pubsub.jetstream.native.headers cimport Wishes, read_wishes
 from pubsub.jetstream.native.index_parts cimport IndexedSubject
 from pubsub.jetstream.native.index_tail cimport IndexTail
-from pubsub.jetstream.native.large_dicts cimport HashParts
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.named_pairs cimport named_pair
 from pubsub.jetstream.native.records cimport UNCOUNTED, Record
@@ -30,6 +29,7 @@ from pubsub.jetstream.native.republishing cimport RepublishedMessages
 from pubsub.jetstream.native.subject_cache cimport SubjectCache
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
 from pubsub.router.native.engine cimport NativeLink
+from pubsub.router.native.large_dicts cimport HashParts
 
 cdef enum:
     # as in ``streams/headers.py``

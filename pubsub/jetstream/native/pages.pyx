@@ -10,7 +10,6 @@ from libc.string cimport memcpy
 from pubsub.jetstream.native.records cimport Record
 from pubsub.jetstream.native.stored cimport StoredRecords
 from pubsub.router.native.engine cimport NativeLink
-from pubsub.router.native.long_delivery cimport finish_delivery
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.server_publish cimport publish_as_peer
 from pubsub.router.native.text cimport write_number
@@ -134,7 +133,6 @@ cdef class PackedPage:
             # router is delivering.
             if not conn.parsing:
                 conn.stalled = False
-            finish_delivery(conn)
             publish_as_peer(conn, &m)
         self.outlet.flush_later()
 

@@ -13,8 +13,8 @@ from pubsub.jetstream.store.files.consumers import MOST_ACKNOWLEDGED, FileConsum
 from pubsub.jetstream.store.files.runs import add_delivered
 from pubsub.store_interfaces import PendingAck
 
-from pubsub.jetstream.native.large_dicts cimport RangeParts, find_seq, low_bits, put_seq, take_seq
 from pubsub.jetstream.native.named_pairs cimport named_pair
+from pubsub.router.native.large_dicts cimport RangeParts, find_seq, low_bits, put_seq, take_seq
 
 
 cdef class PendingDelivery:

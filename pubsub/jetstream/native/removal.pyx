@@ -12,8 +12,8 @@ from libc.stdint cimport uint32_t, uint64_t
 from pubsub.jetstream.store.removed import Removed
 
 from pubsub.jetstream.native.index_parts cimport BlockFields, IndexedSubject
-from pubsub.jetstream.native.large_dicts cimport HashParts, RangeParts
 from pubsub.jetstream.native.named_pairs cimport new_tuple
+from pubsub.router.native.large_dicts cimport HashParts, RangeParts
 
 cdef enum:
     # ``_STEPS`` and ``_FARTHEST`` in ``store/index.py``

@@ -4,7 +4,7 @@
 from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 
-from pubsub.jetstream.native.large_dicts cimport Parts
+from pubsub.router.native.large_dicts cimport Parts
 
 cdef extern from "Python.h":
     # borrowed; raises an exception if the object is no tuple, or too short

@@ -16,9 +16,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate, compress, islice
 from typing import TYPE_CHECKING, Any
 
-from pubsub.jetstream.large_dicts import BytesDict, SequenceDict
 from pubsub.jetstream.store.blocks import BLOCK, Block, RemovedPart
 from pubsub.jetstream.store.subjects import IndexedSubject, remove_from_subjects
+from pubsub.router.large_dicts import BytesDict, SequenceDict
 from pubsub.steps import current_items
 from pubsub.store_interfaces import SubjectState
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from pubsub.jetstream.large_dicts import SequenceDict
+from pubsub.router.large_dicts import SequenceDict
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 
 __all__ = ["KeptProgress"]

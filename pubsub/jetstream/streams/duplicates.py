@@ -6,7 +6,7 @@ from collections import deque
 from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.jetstream.large_dicts import BytesDict
+from pubsub.router.large_dicts import BytesDict
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps

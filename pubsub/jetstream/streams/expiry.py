@@ -9,9 +9,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from pubsub.config.durations import format_duration
-from pubsub.jetstream.large_dicts import SequenceDict
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.context import BY_LIMITS
+from pubsub.router.large_dicts import SequenceDict
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:

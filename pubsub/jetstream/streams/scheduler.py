@@ -22,11 +22,11 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamObserver
-from pubsub.jetstream.large_dicts import BytesDict, SequenceDict
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
 from pubsub.jetstream.streams.search import each_message
+from pubsub.router.large_dicts import BytesDict, SequenceDict
 from pubsub.steps import current_items, empty
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN

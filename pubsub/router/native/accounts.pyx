@@ -11,17 +11,20 @@ from libc.stdlib cimport free
 from pubsub.interfaces import PeerKind, TrafficCounters
 from pubsub.values.links import TURN
 
+from pubsub.router.native.backlog cimport waiting_numbers
 from pubsub.router.native.deferred_free cimport (
     assign_object, enter_delivery, exit_delivery, free_deferred,
 )
+from pubsub.router.native.descriptions cimport describe_matching
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.imports cimport AccountMapping, ServiceImport
 from pubsub.router.native.index cimport (
     convert_to_service, free_account, insert, new_account, remove, subject_of,
 )
 from pubsub.router.native.interest cimport end_shadows, subscriptions_by_age
+from pubsub.router.native.large_dicts cimport HashParts
 from pubsub.router.native.output cimport monotonic
-from pubsub.router.native.pending_requests cimport abandon, expired_requests, pending_answers
+from pubsub.router.native.pending_requests cimport abandon_if_outdated, pending_answers
 from pubsub.router.native.permissions cimport Decisions
 from pubsub.router.native.scheduler cimport serve_waiting
 from pubsub.router.native.shadows cimport add_shadows
@@ -35,6 +38,10 @@ cdef enum:
     # Places of the tables that are looked into for the fan-out: a random sample where there are
     # more. To check those of a million subjects would take a tenth of a second.
     SAMPLE = 16384
+    # Pending requests that are checked in one step.
+    CHECKED_AT_ONCE = 16
+
+NO_MESSAGES = range(0)
 
 
 @cython.no_gc_clear
@@ -231,7 +238,7 @@ cdef class NativeAccounts:
         return address
 
     def agent_address(self, str account):
-        """The link in ``account`` that owns its service imports; a ``Conn*``."""
+        """The link in ``account`` that owns its service imports and its backlog; a ``Conn*``."""
         cdef Account* at = self.account_for(account)
         if at.agent == NULL:
             link = self.attach(None, PeerKind.INTERNAL, 0, account)
@@ -265,18 +272,31 @@ cdef class NativeAccounts:
 
     def expire_responses(self):
         cdef Account* at
-        cdef double now = monotonic()
-        cdef uint64_t matches
-        cdef uint64_t hits
         cdef int count = 0
+        cdef int checked = 0
         for address in list(self._accounts.values()):
             at = <Account*><size_t>address
-            if at.expected_answers == NULL or not <dict>at.expected_answers:
+            if at.expected_answers == NULL:
                 continue
-            for reply, reason in expired_requests(at, now):
-                abandon(at, reply, reason)
-                count += 1
+            for part in list((<HashParts>at.expected_answers).parts.values()):
+                for reply in list(part):
+                    count += abandon_if_outdated(at, reply, monotonic())
+                    checked += 1
+                    if checked % CHECKED_AT_ONCE == 0:
+                        yield
         return count
+
+    def waiting_messages(self, str account):
+        address = self._accounts.get(account)
+        if address is None or not (<Account*><size_t>address).behind:
+            return NO_MESSAGES
+        return waiting_numbers(self.conn_of(<object>(<Account*><size_t>address).agent))
+
+    def matching(self, str account, bytes subject):
+        return describe_matching(self.account_for(account), subject, -1)
+
+    def few_matching(self, str account, bytes subject, int most):
+        return describe_matching(self.account_for(account), subject, max(most, 0))
 
 
 def link_order(link):

@@ -16,7 +16,6 @@ cdef int match_and_deliver(
 cdef int match_and_deliver_parsed(
     Conn* conn, Account* account, Message* message, uint64_t h
 ) except -1
-cdef int notify_no_responders(Conn* conn, Message* message) except -1
 cdef bytes map_in_account(Account* account, bytes subject)
 cdef bytes map_subject(Conn* conn, Message* message)
 

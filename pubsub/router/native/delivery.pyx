@@ -4,8 +4,7 @@
 The steps of a message, each a function that calls the next::
 
     publish                 counters, mapping, permissions, reserved subjects, hook, +OK
-    match_and_deliver       find the subscriptions; match_and_deliver_parsed leaves what takes long
-                            to later turns: see long_delivery
+    match_and_deliver       find the subscriptions; later turns do what takes long: see backlog
     deliver_to_all          all without a queue group, one of each group
     deliver_to_one          a subscription of any role: forward requests to imported services
     deliver_to_subscriber   echo, permissions, the maximum of UNSUB
@@ -30,7 +29,8 @@ from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport delivered_to, members, primary_of, queue_of, sid_of
 from pubsub.router.native.interest cimport end_subscription
 from pubsub.router.native.latency_tracking cimport is_tracked, track_answer, track_request
-from pubsub.router.native.matching cimport lookup, lookup_within
+from pubsub.router.native.matching cimport BRIEF, lookup_within
+from pubsub.router.native.no_responders cimport notify_if_undelivered
 from pubsub.router.native.output cimport (
     block_data, finish_frame, flush_descriptor, make_dirty, new_block, queue_bytes, release_block,
     reserve_frame,
@@ -41,7 +41,7 @@ from pubsub.router.native.prefixes cimport (
 )
 from pubsub.router.native.random_choice cimport random32
 from pubsub.router.native.text cimport starts_with, write_field, write_number
-from pubsub.router.native.turns cimport end_slice, slice_over, spend, spend_all
+from pubsub.router.native.turns cimport UNLIMITED, end_slice, slice_over, spend, spend_all
 from pubsub.router.native.types cimport (
     ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, LEAF_KIND, LIMITED, ORDINARY, PARSED,
     PREFIXED_REPLY, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER, Account, Block, Conn, Core,
@@ -53,11 +53,16 @@ cdef enum:
     # parsing it.
     FEW = 8
     SMALL = 4096
+    # Matching that takes up to so many units of work is as cheap.
+    TRIVIAL = 16
+    # What is delivered at once between two flushes, in reads of the clock: about a millisecond.
+    AT_ONCE = 128
+    # An entry in a trace takes as long as so many deliveries.
+    TRACED = 32
+    # A list of queue groups from this length on takes long to search.
+    LONG_LIST = 256
     # Cached mapped subjects of an account; then the cache is emptied.
     MAPPED = 4096
-    # Units of work to find the inbox of a requester, a millisecond. A reply subject that takes more
-    # to match is no inbox: it would hold up all connections.
-    INBOX = 16384
 
 
 # --- frames -----------------------------------------------------------------------------
@@ -332,12 +337,38 @@ cdef int deliver_shared_payload(Core* core, Conn* origin, Result* result, Messag
 
 
 cdef int match_and_deliver(Core* core, Account* account, Conn* origin, Message* m) except -1:
-    """Match and deliver at once; the number of deliveries."""
+    """Deliver a message of this server, or one that an import forwards; the number of deliveries.
+
+    The caller may have thousands of them, and cannot be interrupted. So those that take much work
+    share a budget, which each flush renews; the rest is left to later turns: see :mod:`backlog`.
+    """
     cdef Result* result
+    cdef int64_t units = core.units
+    cdef int64_t left = UNLIMITED
+    cdef int64_t matching = UNLIMITED
+    cdef int64_t count
+    cdef bint behind = (
+        origin.behind if origin != NULL and origin.capabilities & PARSED else account.behind
+    )
+    if core.scheduler != NULL:
+        left = 0 if behind else AT_ONCE * core.units_per_clock_read - core.spent_at_once
+        matching = BRIEF if left > 0 else TRIVIAL
     enter_delivery(core)
     try:
-        result = lookup(account, m.subject, m.slen)
-        if m.size >= SHARED_PAYLOAD and m.block == NULL and result.plain + result.groups > 1:
+        result = lookup_within(
+            account, m.subject, m.slen, hash_bytes(m.subject, m.slen, &core.hash_key), matching
+        )
+        if units - core.units > TRIVIAL:
+            core.spent_at_once += units - core.units
+        if result == NULL or (behind and (result.plain or result.groups or result.remote)):
+            return core.postpone(account, origin, m)
+        count = result.plain + result.groups
+        if count > FEW:
+            units = count * (1 + (m.size >> 9) + (0 if core.trace == NULL else TRACED))
+            if units > left:
+                return core.postpone(account, origin, m)
+            core.spent_at_once += units
+        if m.size >= SHARED_PAYLOAD and m.block == NULL and count > 1:
             return deliver_shared_payload(core, origin, result, m)
         return deliver_to_all(core, origin, result, m)
     finally:
@@ -368,9 +399,11 @@ cdef int match_and_deliver_parsed(
 cdef int deliver_parsed(
     Conn* conn, Account* account, Message* m, uint64_t since, Result* result
 ) except -1:
-    """Deliver now, or in later turns; for the parameters see ``long_delivery.deliver_long``."""
+    """Deliver now, or in later turns; for the parameters see ``backlog.deliver_long``."""
     cdef Core* core = conn.core
-    if result == NULL or result.plain + result.groups > core.short_delivery:
+    if result == NULL or result.plain + result.groups > core.short_delivery or (
+        result.groups > FEW and m.qlen >= LONG_LIST
+    ):
         return core.deliver_long(conn, account, m, since, result)
     if m.size >= SHARED_PAYLOAD and m.block == NULL and result.plain + result.groups > 1:
         return deliver_shared_payload(core, conn, result, m)
@@ -378,34 +411,6 @@ cdef int deliver_parsed(
 
 
 # --- publishing -------------------------------------------------------------------------
-
-cdef int notify_no_responders(Conn* conn, Message* m) except -1:
-    """Notify a requester that there are no responders: status 503."""
-    cdef Core* core = conn.core
-    cdef Result* result
-    cdef Sub** subs
-    cdef size_t i
-    cdef bytes line
-    enter_delivery(core)
-    try:
-        result = lookup_within(
-            conn.account, m.reply, m.rlen, hash_bytes(m.reply, m.rlen, &core.hash_key), INBOX
-        )
-        if result == NULL:
-            return 0
-        subs = members(result)
-        for i in range(result.plain):
-            if subs[i].conn == conn:
-                line = b"HMSG %b %b %d %d\r\nNATS/1.0 503\r\nNats-Subject: %b\r\n\r\n\r\n" % (
-                    m.reply[:m.rlen], (sid_of(subs[i]))[:subs[i].sid_len],
-                    32 + m.slen, 32 + m.slen, m.subject[:m.slen],
-                )
-                queue_bytes(conn, line, len(line))
-                break
-    finally:
-        exit_delivery(core)
-    return 0
-
 
 cdef bytes map_in_account(Account* account, bytes subject):
     """The subject after the mapping of an account; cached if it is always the same."""
@@ -524,8 +529,8 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
         delivered = match_and_deliver_parsed(conn, account, m, h)
     else:
         delivered = match_and_deliver(conn.core, account, conn, m)
-    if delivered == 0 and m.rlen and conn.no_responders:
-        notify_no_responders(conn, m)
+    if m.rlen and conn.no_responders and (delivered == 0 or conn.backlog != NULL):
+        notify_if_undelivered(conn, m, delivered)
     return delivered
 
 
@@ -560,8 +565,8 @@ cdef int publish_repeated(Conn* conn, Message* m) except -1:
         delivered = deliver_parsed(conn, account, m, since, known)
     finally:
         exit_delivery(core)
-    if delivered == 0 and m.rlen and conn.no_responders:
-        notify_no_responders(conn, m)
+    if m.rlen and conn.no_responders and (delivered == 0 or conn.backlog != NULL):
+        notify_if_undelivered(conn, m, delivered)
     return delivered
 
 

@@ -5,27 +5,24 @@ import os
 
 cimport cython
 from cpython.ref cimport PyObject
-from libc.stdint cimport uint64_t
 from libc.stdlib cimport free, malloc
 
 from zope.interface import classImplements
 
 from pubsub.interfaces import ILink, IRouter, LinkCounters, LinkOptions, PeerKind, ServerPeer
-from pubsub.interfaces import SubscriptionInfo
 from pubsub.router.native.accounts import link_order
+from pubsub.router.native.backlog cimport deliver_long, drop_backlog, postpone
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport assign_object, drop_deferred
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.delivery import requester
+from pubsub.router.native.descriptions cimport describe
 from pubsub.router.native.gateway_delivery cimport send_gateway_reply, send_to_gateways
 from pubsub.router.native.gateways cimport NativeGateways
 from pubsub.router.native.hashing cimport secret_key
-from pubsub.router.native.index cimport account_of, delivered_to, is_remote, members, queue_of
-from pubsub.router.native.index cimport remove_all, sid_of, subject_of
+from pubsub.router.native.index cimport remove_all
 from pubsub.router.native.interest cimport subscriptions_by_age
 from pubsub.router.native.literal_index cimport forget_results
-from pubsub.router.native.long_delivery cimport deliver_long, drop_delivery, finish_delivery
-from pubsub.router.native.matching cimport lookup
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.output cimport drop_output, free_pool, monotonic, queue_bytes, wall_clock
 from pubsub.router.native.parser cimport forget_input, forget_tail, parse_input
@@ -44,8 +41,8 @@ from pubsub.router.native.subscribing cimport subscribe, unsubscribe
 from pubsub.router.native.text cimport write_number
 from pubsub.router.native.turns cimport begin_slice
 from pubsub.router.native.types cimport (
-    BATCHED, GATEWAY_KIND, NO_VERB, PAUSED_BY_HANDLER, READ_SIZE, REMOTE, SERVER, SHADOW, Account,
-    Conn, Core, Message, Result, Sub,
+    BATCHED, GATEWAY_KIND, NO_VERB, PAUSED_BY_HANDLER, READ_SIZE, SERVER, Account, Conn, Core,
+    Message, Sub,
 )
 from pubsub.router.native.unsubscribe_all cimport drop_ending, unsubscribe_all
 
@@ -60,22 +57,6 @@ cdef enum:
 new_tuple = tuple.__new__
 # Faster than a look-up by value: listeners call this at each subscription.
 _KINDS = tuple(PeerKind)
-
-
-cdef inline bint is_there(Sub* sub) noexcept:
-    """Whether a subscription is neither removed nor about to be."""
-    return sub.conn != NULL and not sub.conn.no_deliveries
-
-
-cdef object describe(Sub* sub):
-    """The description of a subscription; the call may run Python code that removes it."""
-    cdef bint remote = is_remote(sub)
-    cdef bytes sid = (sid_of(sub))[:sub.sid_len]
-    return new_tuple(SubscriptionInfo, (
-        <object>account_of(sub).name, sub.conn.cid, b"" if remote else sid,
-        subject_of(sub), (queue_of(sub))[:sub.queue_len], delivered_to(sub),
-        0 if remote else sub.max, sid.partition(b" ")[0] if remote else b"",
-    ))
 
 
 cdef int fill_message(
@@ -112,7 +93,7 @@ cdef class NativeLink:
         unregister_link(conn)
         if conn.dirty:
             remove_dirty(conn)
-        drop_delivery(conn)
+        drop_backlog(conn)
         # Without notifications: links that need them are closed before they are freed.
         drop_ending(conn)
         remove_all(conn)
@@ -351,7 +332,6 @@ cdef class NativeLink:
             return 0
         if not self.conn.parsing:
             self.conn.stalled = False
-        finish_delivery(&self.conn)
         data = headers + payload + b"\r\n"
         fill_message(&m, subject, reply, headers, data, digits)
         return publish_as_peer(&self.conn, &m)
@@ -451,6 +431,7 @@ cdef class NativeRouter(NativeGateways):
         core.send_gateway_reply = send_gateway_reply
         core.send_to_gateways = send_to_gateways
         core.deliver_long = deliver_long
+        core.postpone = postpone
         core.rng = settings.seed or int.from_bytes(os.urandom(8), "little") | 1
         self._interest_listeners = []
         self._subscription_listeners = []
@@ -559,39 +540,6 @@ cdef class NativeRouter(NativeGateways):
                 for info in link.each_subscription():
                     if info.account == account:
                         yield info
-
-    def matching(self, str account, bytes subject):
-        cdef Account* at = self.account_for(account)
-        cdef Result* result
-        cdef Sub** subs
-        cdef Sub* sub
-        cdef size_t i
-        cdef size_t group
-        cdef size_t place
-        cdef list found = []
-        # This is not counted in the statistics of /subsz.
-        cdef uint64_t matches = at.matches
-        cdef uint64_t hits = at.hits
-        enter_delivery(&self.core)
-        try:
-            result = lookup(at, subject, <int>len(subject))
-            subs = members(result)
-            for i in range(result.plain):
-                if is_there(subs[i]) and (subs[i].role <= SHADOW or subs[i].role >= REMOTE):
-                    found.append((subs[i].serial, describe(subs[i])))
-            place = result.plain
-            for group in range(result.groups):
-                for i in range((<size_t*>subs)[place]):
-                    sub = subs[place + 1 + i]
-                    # a server has an entry for each of its members
-                    if is_there(sub) and (i == 0 or sub != subs[place + i]):
-                        found.append((sub.serial, describe(sub)))
-                place += 1 + (<size_t*>subs)[place]
-        finally:
-            exit_delivery(&self.core)
-            at.matches = matches
-            at.hits = hits
-        return [info for _, info in sorted(found)]
 
 
 DEFAULT_OPTIONS = LinkOptions()

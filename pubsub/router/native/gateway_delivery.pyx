@@ -20,20 +20,22 @@ from libc.string cimport memcmp, memcpy
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.delivery cimport match_and_deliver
 from pubsub.router.native.faults cimport report_slow_consumer
-from pubsub.router.native.gateway_matching cimport Gateway, gateway_matches_of, has_group, leads_to
+from pubsub.router.native.gateway_matching cimport Gateway, gateway_matches_of, leads_to
+from pubsub.router.native.group_names cimport GroupSet, add_group, add_if_new, free_set, start_set
 from pubsub.router.native.index cimport members, queue_of
-from pubsub.router.native.matching cimport lookup, state_of
+from pubsub.router.native.matching cimport BRIEF, peek, state_of
 from pubsub.router.native.output cimport finish_frame, release_block, reserve_frame
 from pubsub.router.native.permissions cimport expect_answer
 from pubsub.router.native.prefixes cimport (
     CLUSTER_AT, CLUSTER_LENGTH, PREFIX_LENGTH, monotonic_of, prefix_length,
 )
 from pubsub.router.native.server_delivery cimport (
-    add_group, count_frame, flush_if_full, is_listed_group, is_service_answer, send_to_one_server,
+    count_frame, flush_if_full, is_listed_group, is_service_answer, send_to_one_server,
     server_may_receive,
 )
 from pubsub.router.native.text cimport write_field, write_number
 from pubsub.router.native.trace_hops cimport begin_hop, end_hop
+from pubsub.router.native.turns cimport spend
 from pubsub.router.native.types cimport (
     GATEWAY_KIND, LEAF_KIND, RETURNED, SERVICE, Account, Block, Conn, Core, GatewayMatch,
     GatewayMatches, GroupNames, Message, Result, Sub,
@@ -41,17 +43,6 @@ from pubsub.router.native.types cimport (
 
 # Seconds for which a subscription is new: other clusters may not know it yet.
 cdef double RECENT = 2.0
-
-
-cdef Result* lookup_uncounted(Account* account, const char* subject, int length) except NULL:
-    """As ``lookup``, but not counted in the statistics of /subsz."""
-    cdef uint64_t matches = account.matches
-    cdef uint64_t hits = account.hits
-    try:
-        return lookup(account, subject, length)
-    finally:
-        account.matches = matches
-        account.hits = hits
 
 
 # --- replies to new subscriptions -------------------------------------------------------
@@ -64,7 +55,11 @@ cdef bint has_recent_subscriber(Account* account, const char* reply, int rlen) e
     cdef size_t i
     if now - account.last_subscribed >= RECENT:
         return False
-    result = lookup_uncounted(account, reply, rlen)
+    result = peek(account, reply, rlen)
+    if result == NULL or result.plain + result.groups > BRIEF:
+        # Finding out would take long, and the prefix does no harm.
+        return True
+    spend(account.core, (result.plain + result.groups) >> 3)
     subs = members(result)
     for i in range(result.plain):
         if now - subs[i].since < RECENT:
@@ -80,6 +75,8 @@ cdef bint has_recent_member(Result* result, double now) noexcept:
     cdef size_t i
     for group in range(result.groups):
         count = (<size_t*>subs)[at]
+        if at + count > BRIEF:
+            return True
         for i in range(count):
             if now - subs[at + 1 + i].since < RECENT:
                 return True
@@ -106,44 +103,79 @@ cdef int send_to_gateways(
     :param served_groups: queue groups that have the message.
     """
     cdef Account* account = gateway_matches_of(result).account
-    cdef GatewayMatches* matches
+    cdef Result* current
+    cdef GatewayMatches* matches = gateway_matches_of(result)
+    cdef GroupSet served
+    cdef size_t remote
+    cdef size_t i
+    if matches.epoch != core.gateways_epoch or state_of(account) != state:
+        # Subscriptions have changed during the delivery.
+        current = peek(account, m.subject, m.slen)
+        if current != NULL:
+            if current.gateway_matches == 0:
+                return 0
+            matches = gateway_matches_of(current)
+    if matches.epoch != core.gateways_epoch:
+        return 0
+    remote = count_groups(matches)
+    if remote == 0:
+        return send_frames(core, origin, matches, m, served_groups, NULL)
+    start_set(&served, core, served_groups.count + remote)
+    try:
+        for i in range(served_groups.count):
+            add_if_new(&served, served_groups.items[i])
+        return send_frames(core, origin, matches, m, served_groups, &served)
+    finally:
+        free_set(&served)
+
+
+cdef size_t count_groups(GatewayMatches* matches) noexcept:
+    """The queue groups of all gateways together."""
+    cdef GatewayMatch* match = <GatewayMatch*>(matches + 1)
+    cdef size_t count = 0
+    cdef size_t number
+    for number in range(matches.count):
+        count += match.groups
+        match = <GatewayMatch*>(<Sub**>(match + 1) + match.groups)
+    return count
+
+
+cdef int send_frames(
+    Core* core, Conn* origin, GatewayMatches* matches, Message* m, GroupNames* names,
+    GroupSet* served,
+) except -1:
+    """One frame for each gateway that needs it; their number.
+
+    :param names: the list to which the queue groups of the frames are appended.
+    :param served: queue groups that have the message; NULL if the gateways have none.
+    """
     cdef GatewayMatch* match
     cdef Sub** groups
-    cdef char* at
+    cdef char* at = <char*>(matches + 1)
     cdef size_t number
     cdef size_t i
     cdef size_t first
-    cdef tuple gateways
+    # a reference: it keeps their links alive
+    cdef tuple gateways = <tuple>core.gateways
     cdef bytes start = None
     cdef int delivered = 0
     # The leaf node, or the server that sent the message there, serves the other groups.
     cdef bint listed = origin != NULL and origin.kind == LEAF_KIND and m.via == NULL
-    if gateway_matches_of(result).epoch != core.gateways_epoch or state_of(account) != state:
-        # A handler that received the message has changed subscriptions.
-        result = lookup_uncounted(account, m.subject, m.slen)
-        if result.gateway_matches == 0:
-            return 0
-    matches = gateway_matches_of(result)
-    if matches.epoch != core.gateways_epoch:
-        return 0
-    # a reference: it keeps their links alive
-    gateways = <tuple>core.gateways
-    at = <char*>(matches + 1)
     for number in range(matches.count):
         match = <GatewayMatch*>at
         groups = <Sub**>(match + 1)
         at = <char*>(groups + match.groups)
-        first = served_groups.count
+        first = names.count
+        spend(core, match.groups)
         for i in range(match.groups):
-            if (not listed or is_listed_group(m, groups[i])) and not has_group(
-                served_groups.items, served_groups.count, groups[i]
-            ):
-                add_group(served_groups, groups[i])
-        if match.plain or served_groups.count > first:
+            if (not listed or is_listed_group(m, groups[i])) and add_if_new(served, groups[i]):
+                add_group(names, groups[i])
+        if match.plain or names.count > first:
             if start is None:
-                start = reply_prefix_for(account, match.conn, m)
+                start = reply_prefix_for(matches.account, match.conn, m)
             delivered += send_frame(
-                core, match.conn, account, m, start, served_groups.items + first, served_groups.count - first
+                core, match.conn, matches.account, m, start, names.items + first,
+                names.count - first,
             )
     return delivered
 
@@ -294,11 +326,13 @@ cdef int deliver_gateway_reply(Conn* conn, Message* m) except -1:
 cdef int report_missing_interest(Conn* origin, Message* m) except -1:
     """Notify a gateway in optimistic mode if a subject has no subscribers here."""
     cdef Core* core = origin.core
+    cdef Result* result
     if m.account.imports_services and is_service_answer(m):
         return 0
     enter_delivery(core)
     try:
-        if has_plain_subscriber(lookup_uncounted(m.account, m.subject, m.slen)):
+        result = peek(m.account, m.subject, m.slen)
+        if result == NULL or has_plain_subscriber(result):
             return 0
     finally:
         exit_delivery(core)

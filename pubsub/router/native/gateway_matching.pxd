@@ -1,5 +1,8 @@
 # cython: language_level=3
-from pubsub.router.native.types cimport Account, Conn, Core, GatewayMatches, Result, Sub
+from pubsub.router.native.index cimport is_remote
+from pubsub.router.native.types cimport (
+    GATEWAY_KIND, Account, Conn, Core, GatewayMatches, Result, Sub,
+)
 
 
 cdef class Gateway:
@@ -11,11 +14,15 @@ cdef class Gateway:
 
 
 cdef bint leads_to(Gateway gateway, const char* subject, int start) noexcept
-cdef bint has_group(Sub** subs, size_t n, Sub* sub) noexcept
 cdef Sub** separate_gateways(Core* core, size_t* count) except NULL
 cdef Result* with_gateways(
     Account* account, Result* result, Sub** remote, size_t n, const char* subject, int length
 ) except NULL
+
+
+cdef inline bint is_distant(Sub* sub) noexcept:
+    """Whether a subscription, which was not removed, is of another cluster."""
+    return sub.conn.kind == GATEWAY_KIND and is_remote(sub)
 
 
 cdef inline GatewayMatches* gateway_matches_of(Result* result) noexcept nogil:

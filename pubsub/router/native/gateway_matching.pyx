@@ -11,28 +11,16 @@ from libc.stdlib cimport free, malloc, qsort, realloc
 from libc.string cimport memcmp, memcpy
 
 from pubsub.router.native.faults cimport log_failure
-from pubsub.router.native.index cimport by_serial, is_remote, members, queue_of
+from pubsub.router.native.group_names cimport GroupSet, add_if_new, free_set, start_set
+from pubsub.router.native.index cimport by_serial, members
 from pubsub.router.native.prefixes cimport (
     CLUSTER_AT, CLUSTER_LENGTH, OLD_CLUSTER_AT, OLD_CLUSTER_LENGTH, PREFIX_LENGTH, prefix_length,
 )
-from pubsub.router.native.types cimport (
-    GATEWAY_KIND, Account, Core, GatewayMatch, GatewayMatches, Result, Sub,
-)
+from pubsub.router.native.types cimport Account, Core, GatewayMatch, GatewayMatches, Result, Sub
 
 
 cdef class Gateway:
     """A link to another cluster; it is not freed as long as results refer to it."""
-
-
-cdef bint has_group(Sub** subs, size_t n, Sub* sub) noexcept:
-    """Whether one of these subscriptions is in the queue group of ``sub``."""
-    cdef size_t i
-    for i in range(n):
-        if subs[i].queue_len == sub.queue_len and memcmp(
-            queue_of(subs[i]), queue_of(sub), sub.queue_len
-        ) == 0:
-            return True
-    return False
 
 
 cdef size_t words_of(Result* result) noexcept:
@@ -67,10 +55,11 @@ cdef bint is_presumed(Gateway gateway, Account* account, const char* subject, in
 cdef void** add_gateway_match(
     void** at, Gateway gateway, Account* account, Sub** remote, size_t n, const char* subject,
     int length, int start,
-) noexcept:
+) except NULL:
     """Write the match of one gateway, if there is one; the place of the next one."""
     cdef GatewayMatch* match = <GatewayMatch*>at
     cdef Sub** groups = <Sub**>(match + 1)
+    cdef GroupSet known
     cdef size_t i
     match.conn = gateway.conn
     match.plain = match.groups = 0
@@ -79,14 +68,16 @@ cdef void** add_gateway_match(
     if start:
         match.plain = leads_to(gateway, subject, start)
         return <void**>groups if match.plain else at
+    start_set(&known, account.core, n)
     for i in range(n):
         if remote[i].conn != gateway.conn:
             continue
         if remote[i].queue_len == 0:
             match.plain = True
-        elif not has_group(groups, match.groups, remote[i]):
+        elif add_if_new(&known, remote[i]):
             groups[match.groups] = remote[i]
             match.groups += 1
+    free_set(&known)
     if not match.plain:
         match.plain = is_presumed(gateway, account, subject, length)
     return <void**>(groups + match.groups) if match.plain or match.groups else at
@@ -95,7 +86,10 @@ cdef void** add_gateway_match(
 cdef Result* with_gateways(
     Account* account, Result* result, Sub** remote, size_t n, const char* subject, int length
 ) except NULL:
-    """The result with the gateways that have subscriptions for the subject at its end."""
+    """The result with the gateways that have subscriptions for the subject at its end.
+
+    :param remote: the ``n`` subscriptions of other clusters, the oldest first.
+    """
     cdef Core* core = account.core
     cdef tuple gateways = <tuple>core.gateways
     cdef int start = prefix_length(subject, length)
@@ -115,11 +109,17 @@ cdef Result* with_gateways(
     matches.epoch = core.gateways_epoch
     matches.count = 0
     at = <void**>(matches + 1)
-    qsort(remote, n, sizeof(Sub*), by_serial)
-    for gateway in gateways:
-        after = add_gateway_match(at, <Gateway>gateway, account, remote, n, subject, length, start)
-        matches.count += after != at
-        at = after
+    try:
+        for gateway in gateways:
+            after = add_gateway_match(
+                at, <Gateway>gateway, account, remote, n, subject, length, start
+            )
+            matches.count += after != at
+            at = after
+    except MemoryError:
+        free(matches)
+        free(result)
+        raise
     if matches.count:
         used = <char*>at - <char*>matches
         size = words_of(result)
@@ -147,11 +147,12 @@ cdef Sub** separate_gateways(Core* core, size_t* count) except NULL:
     count[0] = 0
     for i in range(core.scratch_len):
         sub = core.scratch[i]
-        if sub.conn.kind == GATEWAY_KIND and is_remote(sub):
+        if is_distant(sub):
             separated[count[0]] = sub
             count[0] += 1
         else:
             core.scratch[kept] = sub
             kept += 1
     core.scratch_len = kept
+    qsort(separated, count[0], sizeof(Sub*), by_serial)
     return separated

@@ -17,6 +17,7 @@ from libc.string cimport memcmp, memcpy, memset
 from pubsub.router.native.deferred_free cimport free_later, release_later
 from pubsub.router.native.hashing cimport bucket_of, hash_bytes, prefetch_memory
 from pubsub.router.native.imports cimport AccountMapping
+from pubsub.router.native.large_dicts cimport HashParts
 from pubsub.router.native.literal_index cimport (
     add_node, drop_node, drop_result, find_node, free_nodes,
 )
@@ -50,7 +51,7 @@ cdef Account* new_account(Core* core, object name) except NULL:
         raise MemoryError("no memory for an account")
     Py_INCREF(name)
     account.name = <PyObject*>name
-    members = {}
+    members = HashParts()
     Py_INCREF(members)
     account.members = <PyObject*>members
     encoded = name.encode("utf-8", "surrogateescape")
@@ -139,11 +140,11 @@ cdef int count_member(Account* account, Sub* sub, int change) except -1:
         list_of(sub).plain += change
         return 0
     key = member_key(sub)
-    count = (<dict>account.members).get(key, 0) + change
+    count = (<HashParts>account.members).find(key, 0) + change
     if count:
-        (<dict>account.members)[key] = count
+        (<HashParts>account.members).put(key, count)
     else:
-        del (<dict>account.members)[key]
+        (<HashParts>account.members).take(key, None)
     return 0
 
 
@@ -156,7 +157,7 @@ cdef size_t members_of(Sub* sub) except? 0:
     """The number of local subscriptions with the same subject and queue group."""
     if sub.queue_len == 0:
         return list_of(sub).plain
-    return (<dict>account_of(sub).members).get(member_key(sub), 0)
+    return (<HashParts>account_of(sub).members).find(member_key(sub), 0)
 
 
 cdef void convert_to_service(Sub* sub, AccountMapping service):

@@ -1,14 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Deliveries to very many subscriptions, in slices of a turn.
+"""The delivery of one message in slices of a turn; :mod:`backlog` decides when.
 
-Theory of operation. The message belongs to the link that has published it. If the slice is over
-before all subscriptions have the message, the link waits for a later turn (see :mod:`turns`), and
-its input is not parsed until the delivery is finished. So subscribers get the messages of one
-publisher in order, while the reactor serves all other connections in between. A publisher that
-closes its connection meanwhile stays in memory until the end: its message was accepted.
-
-A subscription that ends in between gets nothing more; one that begins in between does not get this
-message.
+A subscription that ends in between gets nothing more; one that begins after the first slice does
+not get this message.
 """
 
 from cpython.ref cimport PyObject
@@ -16,87 +10,65 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcpy
 
-from pubsub.router.native.deferred_free cimport (
-    assign_object, begin_unfinished, end_unfinished, enter_delivery, exit_delivery,
-)
-from pubsub.router.native.delivery cimport notify_no_responders
+from pubsub.router.native.deferred_free cimport assign_object, begin_unfinished, end_unfinished
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.long_matching cimport free_matching, match_more, start_matching
+from pubsub.router.native.matching cimport peek
 from pubsub.router.native.output cimport block_data, new_block, release_block
 from pubsub.router.native.server_delivery cimport (
     collect_targets, free_targets, send_to_targets, start_targets,
 )
-from pubsub.router.native.turns cimport begin_slice, plan_turn, wait_for_turn
-from pubsub.router.native.types cimport (
-    PAUSED_TO_DELIVER, SHARED_PAYLOAD, Account, Block, Conn, Core, Message, Result, Unfinished,
-)
+from pubsub.router.native.types cimport SHARED_PAYLOAD, Account, Conn, Core, Message, Result, Via
 
 
-cdef int deliver_long(
-    Conn* conn, Account* account, Message* m, uint64_t since, Result* result
-) except -1:
-    """Deliver a message that the parser has read; later turns do what this one has no time for.
-
-    :param since: ``core.deferred_total`` before the matching.
-    :param result: the result of matching; NULL if matching takes long, too.
-    :returns: the number of deliveries; 1 if the message had to be copied, since this function then
-        notifies the publisher when there are none.
-    """
+cdef LongDelivery* new_delivery(Account* account, Conn* origin, Message* m) except NULL:
+    """A delivery that has not begun. It borrows from the message until :c:func:`own_message`."""
+    cdef Core* core = account.core
     cdef LongDelivery* delivery = <LongDelivery*>calloc(1, sizeof(LongDelivery))
     if delivery == NULL:
         raise MemoryError("no memory for a delivery")
     delivery.account = account
+    delivery.origin = origin
     delivery.message = m[0]
+    if core.trace != NULL:
+        (<object>core.trace).hold()
+        assign_object(&delivery.trace, <object>core.trace)
+    return delivery
+
+
+cdef void begin_delivery(LongDelivery* delivery, uint64_t since, Result* result) noexcept:
+    """Keep the subscriptions of the message in memory from now on.
+
+    :param since: ``core.deferred_total`` before the matching.
+    :param result: the result of matching; NULL if matching takes long, too.
+    """
+    begin_unfinished(delivery.account.core, &delivery.unfinished, since)
+    delivery.begun = True
     delivery.result = result
     if result != NULL:
-        start_targets(&delivery.targets, conn, result, m)
-    if conn.core.trace != NULL:
-        (<object>conn.core.trace).hold()
-        assign_object(&delivery.trace, <object>conn.core.trace)
-    begin_unfinished(conn.core, &delivery.unfinished, since)
-    conn.delivery = &delivery.unfinished
-    conn.paused |= PAUSED_TO_DELIVER
-    return deliver_more(conn)
+        start_targets(&delivery.targets, delivery.origin, result, &delivery.message)
 
 
-cdef int deliver_more(Conn* conn) except -1:
-    """Continue the delivery of a link until the slice is over; the result is that above."""
-    cdef Core* core = conn.core
-    cdef LongDelivery* delivery = <LongDelivery*>conn.delivery
+cdef bint deliver_slice(LongDelivery* delivery) except -1:
+    """Match, then deliver, until the slice is over: whether the delivery is finished.
+
+    The caller has called ``enter_delivery``.
+    """
+    cdef Core* core = delivery.account.core
     cdef PyObject* before = core.trace
-    cdef bint finished = True
-    cdef int delivered
-    if delivery.running:
-        return 1
-    delivery.running = True
-    enter_delivery(core)
+    cdef uint64_t since = core.deferred_total
+    if not delivery.begun:
+        begin_delivery(
+            delivery, since, peek(delivery.account, delivery.message.subject, delivery.message.slen)
+        )
     core.trace = delivery.trace
     try:
-        finished = deliver_slice(core, conn, delivery)
-        if not finished:
-            own_message(delivery)
-        elif delivery.text != NULL and not delivery.targets.delivered:
-            notify_publisher(conn, &delivery.message)
-    except BaseException:
-        finished = True
-        raise
+        return match_and_send(core, delivery)
     finally:
         core.trace = before
-        delivery.running = False
-        delivered = delivery.targets.delivered if delivery.text == NULL else 1
-        if finished:
-            drop_delivery(conn)
-        exit_delivery(core)
-    if not finished:
-        wait_for_turn(conn)
-    elif core.deferred_len:
-        # to free that memory
-        plan_turn(core)
-    return delivered
 
 
-cdef bint deliver_slice(Core* core, Conn* conn, LongDelivery* delivery) except -1:
-    """Match, then deliver, until the slice is over: whether the delivery is finished."""
+cdef bint match_and_send(Core* core, LongDelivery* delivery) except -1:
     cdef Message* m = &delivery.message
     if m.size >= SHARED_PAYLOAD and m.block == NULL:
         own_payload(delivery)
@@ -113,48 +85,30 @@ cdef bint deliver_slice(Core* core, Conn* conn, LongDelivery* delivery) except -
             return False
         free_matching(delivery.matching)
         delivery.matching = NULL
-        start_targets(&delivery.targets, conn, delivery.result, m)
+        start_targets(&delivery.targets, delivery.origin, delivery.result, m)
     delivery.targets.units = 1 + (m.size >> 9)
-    if not collect_targets(core, conn, delivery.result, m, &delivery.targets):
+    if not collect_targets(core, delivery.origin, delivery.result, m, &delivery.targets):
         return False
-    send_to_targets(core, conn, delivery.result, m, &delivery.targets)
+    send_to_targets(core, delivery.origin, delivery.result, m, &delivery.targets)
     return True
 
 
-cdef int notify_publisher(Conn* conn, Message* m) except -1:
-    """Notify a requester that there are no responders, if its CONNECT requests it."""
-    if m.rlen and conn.no_responders and not conn.closed:
-        notify_no_responders(conn, m)
-    return 0
-
-
-cdef int finish_delivery(Conn* conn) except -1:
-    """Finish the delivery of a link at once, before it publishes another message: subscribers get
-    its messages in order."""
-    cdef Core* core = conn.core
-    while conn.delivery != NULL and not (<LongDelivery*>conn.delivery).running:
-        begin_slice(core)
-        deliver_more(conn)
-    return 0
-
-
-cdef void drop_delivery(Conn* conn):
-    """Free a delivery, finished or not, and allow the link to be parsed again."""
-    cdef LongDelivery* delivery = <LongDelivery*>conn.delivery
-    if delivery == NULL:
-        return
-    conn.delivery = NULL
-    conn.paused &= ~PAUSED_TO_DELIVER
-    end_unfinished(conn.core, &delivery.unfinished)
+cdef void free_delivery(LongDelivery* delivery) noexcept:
+    """Free a delivery, finished or not. This can run Python code."""
+    cdef object trace = None if delivery.trace == NULL else <object>delivery.trace
+    cdef object borrowed = None if delivery.borrowed == NULL else <object>delivery.borrowed
+    if delivery.begun:
+        end_unfinished(delivery.account.core, &delivery.unfinished)
     free_matching(delivery.matching)
     free_targets(&delivery.targets)
     if delivery.payload != NULL:
         release_block(delivery.payload)
-    if delivery.trace != NULL:
-        (<object>delivery.trace).finish()
-        assign_object(&delivery.trace, None)
+    assign_object(&delivery.trace, None)
+    assign_object(&delivery.borrowed, None)
     free(delivery.text)
     free(delivery)
+    if trace is not None:
+        trace.finish()
 
 
 # --- a message that has to wait ------------------------------------------------------------
@@ -185,22 +139,48 @@ cdef const char* copy_field(char** at, const char* text, int n) noexcept:
 
 
 cdef int own_message(LongDelivery* delivery) except -1:
-    """Copy all that the message borrows from the input of its link."""
+    """Copy all that the message borrows from its publisher, and from the imports on its way."""
     cdef Message* m = &delivery.message
+    cdef size_t hops = 0 if m.via == NULL else m.via.hops
+    cdef size_t size = 1 + m.slen + m.rlen + m.hdb_len + m.szb_len + m.qlen + m.olen
     cdef char* at
     if delivery.text != NULL:
         return 0
     own_payload(delivery)
-    at = <char*>malloc(
-        1 + m.slen + m.rlen + m.hdb_len + m.szb_len + m.qlen + m.olen
-    )
+    at = <char*>malloc(hops * sizeof(Via) + size)
     if at == NULL:
         raise MemoryError("no memory for a message")
     delivery.text = at
+    delivery.size = sizeof(LongDelivery) + size + m.size
+    if hops:
+        own_path(delivery, <Via*>at)
+        at += hops * sizeof(Via)
     m.subject = copy_field(&at, m.subject, m.slen)
     m.reply = copy_field(&at, m.reply, m.rlen)
     m.hdb = copy_field(&at, m.hdb, m.hdb_len)
     m.szb = copy_field(&at, m.szb, m.szb_len)
     m.queues = copy_field(&at, m.queues, m.qlen)
     m.origin = copy_field(&at, m.origin, m.olen)
+    return 0
+
+
+cdef int own_path(LongDelivery* delivery, Via* copy) except -1:
+    """Copy the imports that the message has passed through, which are on the stack."""
+    cdef Via* via = delivery.message.via
+    delivery.message.via = copy
+    while via != NULL:
+        copy[0] = via[0]
+        via = via.up
+        copy.up = NULL if via == NULL else copy + 1
+        # Exports are compared by address, so no other object may get it.
+        hold(delivery, <object>copy.export)
+        copy += 1
+    return 0
+
+
+cdef int hold(LongDelivery* delivery, object borrowed) except -1:
+    """Keep an object alive until the delivery is freed."""
+    if delivery.borrowed == NULL:
+        assign_object(&delivery.borrowed, [])
+    (<list>delivery.borrowed).append(borrowed)
     return 0

@@ -2,7 +2,7 @@
 from libc.stdint cimport uint64_t
 
 from pubsub.router.native.grouping cimport Grouping
-from pubsub.router.native.types cimport Account, Result, Sub, TrieNode
+from pubsub.router.native.types cimport Account, GroupNames, Result, Sub, TrieNode
 
 cdef enum Phase:
     # looking for lists of subscriptions in the trie
@@ -44,6 +44,8 @@ cdef struct LongMatching:
     # the number of subscriptions in these lists
     size_t total
     Grouping grouping
+    # those of other clusters, which are not members of the result
+    GroupNames distant
 
 cdef LongMatching* start_matching(
     Account* account, const char* subject, int length, uint64_t h

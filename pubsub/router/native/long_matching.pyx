@@ -18,6 +18,8 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport calloc, free, realloc
 from libc.string cimport memchr
 
+from pubsub.router.native.gateway_matching cimport is_distant, with_gateways
+from pubsub.router.native.group_names cimport add_group
 from pubsub.router.native.grouping cimport (
     add_to_result, finish_grouping, free_grouping, start_grouping, start_groups, write_member,
 )
@@ -58,6 +60,7 @@ cdef void free_matching(LongMatching* matching) noexcept:
         free_grouping(&matching.grouping)
         free(matching.visits)
         free(matching.heads)
+        free(matching.distant.items)
         free(matching)
 
 
@@ -86,6 +89,12 @@ cdef Result* match_more(LongMatching* matching) except? NULL:
 cdef Result* finish(LongMatching* matching) except NULL:
     cdef Account* account = matching.account
     cdef Result* result = finish_grouping(&matching.grouping)
+    account.core.presumption_made = False
+    if account.core.gateways != NULL:
+        result = with_gateways(
+            account, result, matching.distant.items, matching.distant.count, matching.subject,
+            matching.length,
+        )
     if matching.state != state_of(account):
         # Subscriptions have changed meanwhile, so the result may be incomplete for later messages.
         free_later(account.core, result)
@@ -177,7 +186,9 @@ cdef int merge_next(LongMatching* matching) except -1:
     cdef Head head
     cdef size_t at = 0
     cdef size_t down
-    if sub.conn != NULL:
+    if sub.conn != NULL and is_distant(sub):
+        add_group(&matching.distant, sub)
+    elif sub.conn != NULL:
         add_to_result(&matching.grouping, sub)
     head.sub = sub.next
     if head.sub != NULL and head.sub.serial <= matching.newest:

@@ -2,8 +2,11 @@
 from libc.stdint cimport int64_t, uint64_t
 
 from pubsub.router.native.hashing cimport hash_bytes
-from pubsub.router.native.turns cimport UNLIMITED
 from pubsub.router.native.types cimport Account, Core, Node, Result
+
+cdef enum:
+    # Units of work for matching that cannot be interrupted: a tenth of a millisecond in the trie.
+    BRIEF = 2048
 
 cdef Result* make_result(Core* core) except NULL
 cdef Result* lookup_within(
@@ -14,11 +17,17 @@ cdef Result* keep_result(
 ) except NULL
 
 
-cdef inline Result* lookup(Account* account, const char* subject, int length) except NULL:
-    """The subscriptions that a message on ``subject`` reaches: see :c:func:`lookup_within`."""
-    return lookup_within(
-        account, subject, length, hash_bytes(subject, length, &account.core.hash_key), UNLIMITED
-    )
+cdef inline Result* peek(Account* account, const char* subject, int length) except? NULL:
+    """As :c:func:`lookup_within` with :data:`BRIEF`; not counted in the statistics of /subsz."""
+    cdef uint64_t matches = account.matches
+    cdef uint64_t hits = account.hits
+    try:
+        return lookup_within(
+            account, subject, length, hash_bytes(subject, length, &account.core.hash_key), BRIEF
+        )
+    finally:
+        account.matches = matches
+        account.hits = hits
 
 
 cdef inline uint64_t state_of(Account* account) noexcept nogil:

@@ -38,7 +38,7 @@ from pubsub.router.native.literal_index cimport (
 )
 from pubsub.router.native.text cimport has_empty_token, starts_with
 from pubsub.router.native.trie cimport child_for
-from pubsub.router.native.turns cimport UNLIMITED, spend
+from pubsub.router.native.turns cimport spend
 from pubsub.router.native.types cimport (
     DOORKEEPER, MAX_CACHED, ORDINARY, Account, Core, Node, Result, Sub, SubList, TrieNode,
 )
@@ -242,10 +242,7 @@ cdef Result* lookup_within(
             return result
     state = state_of(account)
     core.presumption_made = False
-    # Matching with gateways is never interrupted: their subscriptions are separated at the end.
-    result = compute_result(
-        account, node, subject, length, UNLIMITED if core.gateways_used else units
-    )
+    result = compute_result(account, node, subject, length, units)
     if result == NULL:
         return NULL
     # Not earlier, since the called function can look up other subjects.

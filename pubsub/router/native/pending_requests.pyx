@@ -13,32 +13,42 @@ from libc.stdint cimport uint64_t
 from pubsub.router.native.deferred_free cimport assign_object, enter_delivery, exit_delivery
 from pubsub.router.native.faults cimport log_failure
 from pubsub.router.native.imports cimport PendingRequest
-from pubsub.router.native.matching cimport lookup
-from pubsub.router.native.types cimport Account, Core
+from pubsub.router.native.large_dicts cimport HashParts
+from pubsub.router.native.matching cimport peek
+from pubsub.router.native.types cimport Account, Result
 
 cdef enum:
     # Maximum number of requests that are checked when a subscription with wildcards ends, as in
-    # nats-server. The others are checked within a second.
+    # nats-server; and of those that are abandoned for one reply subject. The others are checked
+    # within a second.
     MAX_CHECKED = 64
+
+
+cdef class Requests(HashParts):
+    """Pending requests by reply subject."""
+
+    cdef int shrunk(self, uint64_t number, dict part) except -1:
+        # The only part would be created again for each request, if one waits at a time.
+        return HashParts.shrunk(self, number, part) if self.divided else 0
 
 
 cdef int add_pending(Account* exporter, bytes service_reply, PendingRequest pending) except -1:
     """Store a request: the service answers on ``service_reply`` in ``exporter``."""
     cdef Account* importer = pending.importer
-    cdef dict requests
+    cdef HashParts requests
     if exporter.expected_answers == NULL:
-        assign_object(&exporter.expected_answers, {})
+        assign_object(&exporter.expected_answers, Requests())
     if importer.requests == NULL:
-        assign_object(&importer.requests, {})
-    (<dict>exporter.expected_answers)[service_reply] = pending
-    requests = <dict>importer.requests
+        assign_object(&importer.requests, Requests())
+    (<HashParts>exporter.expected_answers).put(service_reply, pending)
+    requests = <HashParts>importer.requests
     pending.exporter = exporter
     pending.service_reply = service_reply
-    before = requests.get(pending.reply)
+    before = requests.find(pending.reply, None)
     if before is not None:
         pending.older = before
         (<PendingRequest>before).newer = pending
-    requests[pending.reply] = pending
+    requests.put(pending.reply, pending)
     exporter.core.pending_requests += 1
     return 0
 
@@ -48,7 +58,7 @@ cdef PendingRequest pop_pending(Account* exporter, bytes service_reply):
     cdef PendingRequest pending
     if exporter.expected_answers == NULL:
         return None
-    found = (<dict>exporter.expected_answers).pop(service_reply, None)
+    found = (<HashParts>exporter.expected_answers).take(service_reply, None)
     if found is None:
         return None
     pending = <PendingRequest>found
@@ -58,9 +68,9 @@ cdef PendingRequest pop_pending(Account* exporter, bytes service_reply):
     if pending.newer is not None:
         pending.newer.older = pending.older
     elif pending.older is not None:
-        (<dict>pending.importer.requests)[pending.reply] = pending.older
+        (<HashParts>pending.importer.requests).put(pending.reply, pending.older)
     else:
-        del (<dict>pending.importer.requests)[pending.reply]
+        (<HashParts>pending.importer.requests).take(pending.reply, None)
     pending.older = pending.newer = None
     return pending
 
@@ -86,41 +96,37 @@ cdef int abandon_all(Account* importer, bytes reply) except -1:
     cdef PendingRequest pending
     if importer.requests == NULL:
         return 0
-    found = (<dict>importer.requests).get(reply)
-    while found is not None:
-        pending = <PendingRequest>found
+    for _ in range(MAX_CHECKED):
+        pending = (<HashParts>importer.requests).find(reply, None)
+        if pending is None:
+            break
         abandon(pending.exporter, pending.service_reply, INTEREST_LOST)
-        found = (<dict>importer.requests).get(reply)
     return 0
 
 
 cdef bint has_no_subscriber(Account* importer, bytes reply) except -1:
-    """Whether a reply subject has no subscribers. Not counted in the statistics of /subsz."""
-    cdef Core* core = importer.core
-    cdef uint64_t matches = importer.matches
-    cdef uint64_t hits = importer.hits
-    enter_delivery(core)
+    """Whether a reply subject has no subscribers; False if finding out would take long."""
+    cdef Result* known
+    enter_delivery(importer.core)
     try:
-        known = lookup(importer, reply, <int>len(reply))
-        return known.plain + known.groups == 0
+        known = peek(importer, reply, <int>len(reply))
+        return known != NULL and known.plain + known.groups == 0
     finally:
-        exit_delivery(core)
-        importer.matches = matches
-        importer.hits = hits
+        exit_delivery(importer.core)
 
 
-cdef list expired_requests(Account* exporter, double now):
-    """The requests that have expired or whose requester is gone: reply subjects and reasons."""
-    cdef PendingRequest pending
-    cdef list found = []
-    # a copy: has_no_subscriber may run Python code
-    for service_reply, entry in list((<dict>exporter.expected_answers).items()):
-        pending = <PendingRequest>entry
-        if now - pending.since > pending.service.threshold:
-            found.append((service_reply, "timeout"))
-        elif has_no_subscriber(pending.importer, pending.reply):
-            found.append((service_reply, INTEREST_LOST))
-    return found
+cdef bint abandon_if_outdated(Account* exporter, bytes service_reply, double now) except -1:
+    """Abandon a request that has expired, or whose requester is gone; whether it was."""
+    cdef PendingRequest pending = (<HashParts>exporter.expected_answers).find(service_reply, None)
+    if pending is None:
+        return False
+    if now - pending.since > pending.service.threshold:
+        abandon(exporter, service_reply, "timeout")
+    elif has_no_subscriber(pending.importer, pending.reply):
+        abandon(exporter, service_reply, INTEREST_LOST)
+    else:
+        return False
+    return True
 
 
 cdef list pending_answers(Account* exporter, int limit):
@@ -130,8 +136,10 @@ cdef list pending_answers(Account* exporter, int limit):
     if exporter.expected_answers == NULL:
         return found
     # a copy, since a new tuple can cause a garbage collection, which may run Python code
-    for service_reply, entry in list(islice((<dict>exporter.expected_answers).items(), limit)):
-        pending = <PendingRequest>entry
+    for service_reply in list(islice(<HashParts>exporter.expected_answers, limit)):
+        pending = (<HashParts>exporter.expected_answers).find(service_reply, None)
+        if pending is None:
+            continue
         found.append((
             service_reply, <str>pending.importer.name, pending.reply, bool(pending.service.share),
             pending.token is not None, pending.service.export,
@@ -141,11 +149,11 @@ cdef list pending_answers(Account* exporter, int limit):
 
 cdef int abandon_unsubscribed(Account* account, bytes subject) except -1:
     """After a removed subscription: abandon the requests whose answers have no subscriber."""
-    cdef dict requests
+    cdef HashParts requests
     cdef list replies
-    if account.requests == NULL or not <dict>account.requests:
+    if account.requests == NULL or (<HashParts>account.requests).size == 0:
         return 0
-    requests = <dict>account.requests
+    requests = <HashParts>account.requests
     if subject in requests:
         replies = [subject]
     elif b"*" not in subject and b">" not in subject or len(requests) > MAX_CHECKED:

@@ -7,28 +7,28 @@ from twisted.logger import Logger
 
 from pubsub import errors
 
+from pubsub.router.native.backlog cimport deliver_more
 from pubsub.router.native.faults cimport report_fault
-from pubsub.router.native.long_delivery cimport deliver_more
 from pubsub.router.native.output cimport monotonic
 from pubsub.router.native.parser cimport parse_tail
 from pubsub.router.native.sockets cimport after_parsing
 from pubsub.router.native.turns cimport begin_slice, next_waiting, plan_turn
-from pubsub.router.native.types cimport Conn, Core
+from pubsub.router.native.types cimport PARSED, Conn, Core
 from pubsub.router.native.unsubscribe_all cimport unsubscribe_more
 
 _log = Logger(namespace="pubsub.router.native")
 
 
 cdef int serve(Conn* conn) except -1:
-    """Continue the work of a link: finish its delivery, remove its ending subscriptions, and parse
-    its input."""
-    if conn.delivery != NULL:
+    """Continue the work of a link: deliver its backlog, remove its ending subscriptions, and
+    parse its input."""
+    if conn.backlog != NULL:
         begin_slice(conn.core)
         deliver_more(conn)
     if conn.ending != NULL:
         begin_slice(conn.core)
         unsubscribe_more(conn)
-    if conn.closed or conn.paused or conn.parsing:
+    if conn.closed or conn.paused or conn.parsing or not conn.capabilities & PARSED:
         return 0
     begin_slice(conn.core)
     conn.parsing = True

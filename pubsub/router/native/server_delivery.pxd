@@ -57,7 +57,6 @@ cdef int send_to_one_server(
     Core* core, Conn* origin, Conn* dest, Account* account, Message* m
 ) except -1
 cdef void count_frame(Conn* dest, Account* account, size_t size) noexcept
-cdef int add_group(GroupNames* names, Sub* sub) except -1
 cdef bint is_for_gateways(Conn* origin, Message* m) noexcept
 cdef bint server_may_receive(Conn* dest, const char* subject, int slen) except -1
 cdef bint is_listed_group(Message* m, Sub* sub) noexcept

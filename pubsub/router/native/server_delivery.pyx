@@ -14,6 +14,7 @@ from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.delivery cimport deliver_to_one
 from pubsub.router.native.faults cimport report_slow_consumer
 from pubsub.router.native.gateway_matching cimport gateway_matches_of
+from pubsub.router.native.group_names cimport add_group
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of
 from pubsub.router.native.matching cimport state_of
@@ -26,7 +27,7 @@ from pubsub.router.native.trace_hops cimport begin_hop, end_hop
 from pubsub.router.native.turns cimport slice_over, spend
 from pubsub.router.native.types cimport (
     LEAF_KIND, ORDINARY, RETURNED, ROUTE_KIND, SERVER, SHADOW, SUPERCLUSTER, Account, Block, Conn,
-    Core, GroupNames, Message, Result, Sub, Traffic,
+    Core, Message, Result, Sub, Traffic,
 )
 
 
@@ -169,20 +170,6 @@ cdef bint is_for_gateways(Conn* origin, Message* m) noexcept:
     if not origin.capabilities & SUPERCLUSTER:
         return True
     return m.gateway_flags & RETURNED and not is_service_answer(m)
-
-
-cdef int add_group(GroupNames* names, Sub* sub) except -1:
-    """Note that a queue group has the message."""
-    cdef Sub** grown
-    if names.count == names.room:
-        grown = <Sub**>realloc(names.items, (names.room * 2 + 8) * sizeof(Sub*))
-        if grown == NULL:
-            raise MemoryError("no memory for routing")
-        names.items = grown
-        names.room = names.room * 2 + 8
-    names.items[names.count] = sub
-    names.count += 1
-    return 0
 
 
 # --- queue groups -----------------------------------------------------------------------
@@ -443,6 +430,8 @@ cdef bint collect_targets(
         count = (<size_t*>subs)[targets.at]
         targets.group += 1
         targets.at += 1 + count
+        # the search in the list
+        spend(core, m.qlen >> 4)
         if m.qlen == 0 or is_listed_group(m, subs[at]):
             if origin != NULL and origin.kind == ROUTE_KIND:
                 here = deliver_to_group_for_route(core, origin, subs + at, count, m, targets)

@@ -25,6 +25,7 @@ from pubsub.router.native.headers cimport replace_headers
 from pubsub.router.native.imports cimport PendingRequest, ServiceImport
 from pubsub.router.native.index cimport insert
 from pubsub.router.native.interest cimport notify_added
+from pubsub.router.native.large_dicts cimport HashParts
 from pubsub.router.native.output cimport monotonic, release_block
 from pubsub.router.native.pending_requests cimport abandon, add_pending, pop_pending
 from pubsub.router.native.random_choice cimport random_word
@@ -280,7 +281,7 @@ cdef int forward_answer(Core* core, Conn* origin, Sub* sub, Message* m) except -
     cdef bint last
     if exporter.expected_answers == NULL:
         return 0
-    found = (<dict>exporter.expected_answers).get(service_reply)
+    found = (<HashParts>exporter.expected_answers).find(service_reply, None)
     if found is None:
         return 0
     pending = <PendingRequest>found

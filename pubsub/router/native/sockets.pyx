@@ -256,6 +256,7 @@ cdef int flush_core(Core* core) except -1:
     """Write the pending output of all links, until the slice is over."""
     cdef Conn* conn
     begin_slice(core)
+    core.spent_at_once = 0
     while core.dirty_head != NULL:
         if slice_over(core):
             if core.unflushed == NULL:

@@ -269,7 +269,7 @@ cdef struct Account:
     PyObject* requests
     # MappedReplies of messages for code in this process
     PyObject* mapped_replies
-    # the number of local members of a queue group on a subject: "subject queue" -> int
+    # the number of local members of a queue group on a subject: "subject queue" -> int, in parts
     PyObject* members
     # buckets of literal subjects: see hashing.bucket_of
     Node** nodes
@@ -301,6 +301,8 @@ cdef struct Account:
     bint imports_services
     # see IRouter.use_traceparent
     bint traceparent
+    # messages of this server wait in the backlog of its agent
+    bint behind
     # time of the last subscription, monotonic
     double last_subscribed
 
@@ -474,8 +476,9 @@ cdef struct Conn:
     Conn* waiting_next
     # its subscriptions that are being removed
     EndingSubs* ending
-    # its message that is being delivered: a long_delivery.LongDelivery
-    Unfinished* delivery
+    # its messages that later turns deliver, a backlog.Backlog; whether some wait in it
+    void* backlog
+    bint behind
     size_t tail_at
     # it is served in a later turn; nothing more is read from it until then
     bint waiting
@@ -589,4 +592,7 @@ cdef struct Core:
     # the first block of ``deferred`` that was not freed yet, and the number of all ever listed there
     size_t deferred_at
     uint64_t deferred_total
+    # units of work since the last flush that no slice limits: see delivery.match_and_deliver
+    int64_t spent_at_once
     int (*deliver_long)(Conn*, Account*, Message*, uint64_t, Result*) except -1
+    int (*postpone)(Account*, Conn*, Message*) except -1

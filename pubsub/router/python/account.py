@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 from pubsub.interfaces import (
@@ -14,7 +15,14 @@ from pubsub.interfaces import (
     TrafficCounters,
 )
 from pubsub.router.python.cache import ResultCache
-from pubsub.router.python.index import UNLIMITED, Entry, Result, SubscriptionIndex
+from pubsub.router.python.index import (
+    BRIEF,
+    UNLIMITED,
+    Entry,
+    LongMatching,
+    Result,
+    SubscriptionIndex,
+)
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.prefixes import MappedReplies
 from pubsub.router.python.subscription import Forwarder, Subscription
@@ -23,6 +31,7 @@ from pubsub.steps import Steps
 from pubsub.values.links import COUNTED, SERVER
 
 if TYPE_CHECKING:
+    from pubsub.router.python.interfaces import Undelivered
     from pubsub.router.python.state import GatewayMatch, Link
 
 __all__ = ["Account", "PendingRequest"]
@@ -80,14 +89,15 @@ class Account:
     :ivar gateways_used: whether gateways are in use; then the time of the last subscription is in
         ``last_subscribed``.
     :ivar mapped_replies: reply subjects that the server itself received without their prefix.
+    :ivar undelivered: the messages of the server itself that later turns deliver here.
     """
 
     __slots__ = (
         "_monotonic", "_notify_change", "_notify_interest", "cache", "caching", "gateway_index",
         "gateway_matches", "gateway_matches_version", "gateways_used", "hits", "imports", "index",
         "is_system", "last_subscribed", "links", "mapped_replies", "mapping", "matches", "name",
-        "past", "reply_prefix", "requests", "server_traffic", "services", "traceparent", "version",
-        "waiting", "wire_name",
+        "past", "reply_prefix", "requests", "server_traffic", "services", "traceparent",
+        "undelivered", "version", "waiting", "wire_name",
     )  # fmt: skip
 
     def __init__(
@@ -114,6 +124,7 @@ class Account:
         self.gateways_used = False
         self.last_subscribed = -math.inf
         self.mapped_replies: MappedReplies | None = None
+        self.undelivered: Undelivered | None = None
         self.caching = caching
         self.matches = 0
         self.hits = 0
@@ -185,6 +196,26 @@ class Account:
             if self.caching:
                 self.cache.keep(subject, result)
         return result
+
+    def find_briefly(self, subject: bytes) -> Result | None:
+        """The same; ``None`` if matching takes long."""
+        try:
+            return self.find(subject, BRIEF)
+        except LongMatching:
+            return None
+
+    def few_matching(self, subject: bytes, most: int) -> list[Entry] | None:
+        """The entries for ``subject``, including all members of queue groups; nothing is cached.
+
+        :return: ``None`` if there are more than ``most``, or if matching takes long.
+        """
+        try:
+            result = self.index.match(subject, max(most, BRIEF))
+        except LongMatching:
+            return None
+        entries = chain(result.plain, chain.from_iterable(result.groups))
+        found = list(islice(entries, min(most + 1, UNLIMITED)))
+        return found if len(found) <= most else None
 
     def find_in_steps(self, subject: bytes) -> Steps[Result]:
         """The subscriptions for a subject whose matching takes long."""

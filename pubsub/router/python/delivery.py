@@ -31,7 +31,6 @@ __all__ = [
     "Fanout",
     "deliver_at_once",
     "deliver_to_subscriber",
-    "match_and_deliver",
     "frame_head",
     "stall_limit",
     "traced_payload",
@@ -48,21 +47,6 @@ _LONG_STALL = 0.005
 _SHARED_PAYLOAD = 16384
 
 
-def match_and_deliver(
-    router: Router,
-    account: Account,
-    publisher: Link | None,
-    message: Message,
-    payload: bytes,
-) -> int:
-    """Deliver to every plain subscription and to one member of each queue group.
-
-    :return: the number of deliveries, including those to other servers.
-    """
-    result = account.match(message.subject)
-    return deliver_at_once(router, account, publisher, result, message, payload)
-
-
 def deliver_at_once(
     router: Router,
     account: Account,
@@ -71,7 +55,10 @@ def deliver_at_once(
     message: Message,
     payload: bytes,
 ) -> int:
-    """The same as :func:`match_and_deliver`, with the result of matching."""
+    """Deliver to every plain subscription in ``result`` and to one member of each queue group.
+
+    :return: the number of deliveries, including those to other servers.
+    """
     plain = result.plain
     if len(plain) > 1 or result.groups:
         return Fanout(router, account, publisher, result, message, payload).at_once()
@@ -166,9 +153,10 @@ class Fanout:
         # The sender names the groups that it has chosen this server for.
         only_named = passed_on and (message.queues or not message.any_queue)
         targets = self._targets = self._targets or Targets(publisher, message)
+        named = frozenset(message.queues)
         for members in groups:
             queue = members[0].queue
-            if only_named and queue not in message.queues:
+            if only_named and queue not in named:
                 continue
             if deliver_to_group(members, publisher, targets, router.random, self._to_member):
                 self._served.append(queue)

@@ -13,10 +13,11 @@ subject of a cluster (:mod:`pubsub.router.python.prefixes`) goes to that cluster
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import TYPE_CHECKING
 
 from pubsub.interfaces import PeerKind
+from pubsub.router.python.index import BRIEF
 from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.prefixes import MAPPED_SECONDS, GatewayPrefix, gateway_prefix_of
 from pubsub.router.python.server_delivery import (
@@ -45,9 +46,9 @@ def _has_recent_subscriber(router: Router, account: Account, reply: bytes) -> bo
     now = router.monotonic()
     if now - account.last_subscribed >= MAPPED_SECONDS:
         return False
-    result = account.index.match(reply)
-    entries = (*result.plain, *(entry for members in result.groups for entry in members))
-    return any(now - entry.since < MAPPED_SECONDS for entry in entries)
+    entries = account.few_matching(reply, BRIEF)
+    # If finding out takes long: the prefix does no harm.
+    return entries is None or any(now - entry.since < MAPPED_SECONDS for entry in entries)
 
 
 def _prefixed_reply(router: Router, account: Account, link: Link, reply: bytes) -> bytes:
@@ -92,7 +93,7 @@ def send_to_gateways(
         only = None
         if publisher is not None and publisher.kind == PeerKind.LEAF and not message.via:
             # The leaf node, or the server that sent the message there, serves the others.
-            only = message.queues
+            only = frozenset(message.queues)
         chosen = _choose(gateways.match(account, message.subject), served, only)
     if not chosen:
         return 0
@@ -105,7 +106,7 @@ def _leads_to(prefix: GatewayPrefix, link: Link) -> bool:
 
 
 def _choose(
-    gateway_matches: Sequence[GatewayMatch], served: Sequence[bytes], only: Sequence[bytes] | None
+    gateway_matches: Sequence[GatewayMatch], served: Sequence[bytes], only: Container[bytes] | None
 ) -> list[tuple[Link, list[bytes]]]:
     """The gateways for a message, and their queue groups: each group is served by one cluster."""
     chosen = []

@@ -18,7 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pubsub.interfaces import PeerKind
-from pubsub.router.python.delivery import match_and_deliver
+from pubsub.router.python.backlog import match_and_deliver
 from pubsub.router.python.gateway_delivery import send_to_gateways
 from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.prefixes import GatewayPrefix, gateway_prefix_of
@@ -92,8 +92,10 @@ def lacks_interest(home: Account, subject: bytes) -> bool:
     """Whether another cluster should be notified that the subject has no subscribers here."""
     if home.services and subject.startswith(ANSWERS):
         return False
-    plain = home.find(subject).plain
-    return all(isinstance(entry, Forwarder) and entry.uncounted for entry in plain)
+    result = home.find_briefly(subject)
+    return result is not None and all(
+        isinstance(entry, Forwarder) and entry.uncounted for entry in result.plain
+    )
 
 
 # --- to other clusters ------------------------------------------------------------------

@@ -20,10 +20,14 @@ from operator import attrgetter
 from pubsub.router.subjects import has_empty_token, has_wildcard
 from pubsub.steps import Steps, collect, for_each, sort
 
-__all__ = ["NOTHING", "UNLIMITED", "Entry", "LongMatching", "Result", "SubscriptionIndex"]
+__all__ = ["BRIEF", "NOTHING", "UNLIMITED", "Entry", "LongMatching", "Result", "SubscriptionIndex"]
 
 #: A limit for matching that is never reached.
 UNLIMITED = sys.maxsize
+#: A limit for matching that cannot be interrupted.
+BRIEF = 128
+#: Copying so many subscriptions of one subject takes as long as following a path.
+_COPIED = 64
 #: Paths through the trie that one step follows. Each takes about a microsecond.
 _PATHS = 128
 
@@ -230,7 +234,7 @@ class SubscriptionIndex:
             return NOTHING
         if len(found) == 1:
             (node,) = found
-            if not node.queues:
+            if not node.queues and len(node.plain) // _COPIED <= most:
                 return Result(tuple(node.plain))
         for node in found:
             most -= len(node.plain) + len(node.queues)

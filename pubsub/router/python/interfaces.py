@@ -2,15 +2,28 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
-__all__ = ["Waiting"]
+if TYPE_CHECKING:
+    from pubsub.router.python.message import Message
+
+__all__ = ["Undelivered", "Waiting"]
 
 
 class Waiting(Protocol):
-    """A link that waits for its slice of a turn."""
+    """A link, or the backlog of an account, that waits for its slice of a turn."""
 
     waiting: bool
 
     def serve(self) -> None:
-        """Continue the work of the link for one slice."""
+        """Continue its work for one slice."""
+
+
+class Undelivered(Waiting, Protocol):
+    """Messages that later turns deliver: a :class:`~pubsub.router.python.backlog.Backlog`."""
+
+    def numbers(self) -> range:
+        """The range of the numbers of the messages that wait."""
+
+    def await_outcome(self, request: Message, delivered: int) -> None:
+        """Notify the publisher at the end if none of the assumed deliveries has happened."""

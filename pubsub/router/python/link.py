@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
 from itertools import accumulate, islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
@@ -41,7 +40,6 @@ from pubsub.router.python.subscription import (
 )
 from pubsub.router.requester_info import describe_requester
 from pubsub.router.subjects import is_valid_pattern
-from pubsub.steps import Steps, complete
 from pubsub.values.links import PARSED
 
 if TYPE_CHECKING:
@@ -70,7 +68,6 @@ class PythonLink(Link):
     :ivar plans: prepared deliveries by control line (``routes``: by subject), made when
         ``home.version`` and ``gateways.version`` were ``plans_version``; ``ordinary`` is whether
         the link may use any.
-    :ivar waiting: whether ``delivery`` and ``backlog`` are to be served in a later turn.
     :ivar ending: subscriptions that are being removed, the oldest first: there may be millions.
         Until the last is removed, ``no_deliveries`` is set and input waits.
     :ivar throttled: whether the handler has been asked to stop reading until then.
@@ -86,7 +83,7 @@ class PythonLink(Link):
     __slots__ = (
         "_options", "_peer", "_request_infos", "_trace", "awaiting_connect", "backlog",
         "blocked_since", "body", "ending", "input_paused", "kept", "language", "ordinary",
-        "parsing", "plans", "plans_version", "queued", "routes", "state", "throttled", "waiting",
+        "parsing", "plans", "plans_version", "queued", "routes", "state", "throttled",
     )  # fmt: skip
 
     def __init__(
@@ -126,7 +123,7 @@ class PythonLink(Link):
         self.kept = b""
         self.message: Message | None = None
         self.message_account: Account | None = None
-        self.delivery: Steps[None] | None = None
+        self.undelivered = None
         self.body = bytearray()
         self.backlog: deque[bytes] = deque()
         self.parsing = False
@@ -278,9 +275,13 @@ class PythonLink(Link):
     def serve(self) -> None:
         """Continue a delivery, remove ending subscriptions and parse stored input, each for a slice
         of a turn."""
-        if self.delivery is not None:
-            self.router.turns.begin_slice()
-            self.deliver_in_turns(self.delivery)
+        if self.undelivered is not None:
+            # The handlers of subscribers must not parse the next message, if they call this link.
+            parsing, self.parsing = self.parsing, True
+            try:
+                self.undelivered.serve()
+            finally:
+                self.parsing = parsing
         if self.ending:
             self.router.turns.begin_slice()
             self._unsubscribe_more()
@@ -293,34 +294,6 @@ class PythonLink(Link):
         if self.throttled != self.waiting and not self.closed:
             self.throttled = self.waiting
             self.handler.throttle(self.waiting)
-
-    def deliver_in_turns(self, delivery: Steps[None]) -> None:
-        """Do the steps of a delivery until the slice is over, and the others in later turns."""
-        turns = self.router.turns
-        with self._delivering():
-            for _ in delivery:
-                if turns.slice_over():
-                    self.delivery = delivery
-                    turns.wait_for_turn(self)
-                    return
-
-    def finish_delivery(self) -> None:
-        """Do the rest of the interrupted delivery at once."""
-        delivery = self.delivery
-        assert delivery is not None
-        with self._delivering():
-            complete(delivery)
-
-    @contextmanager
-    def _delivering(self) -> Iterator[None]:
-        """Keep the handlers of subscribers from continuing the delivery, or from parsing the next
-        message, if they call this link."""
-        parsing, self.parsing = self.parsing, True
-        self.delivery = None
-        try:
-            yield
-        finally:
-            self.parsing = parsing
 
     def pause_input(self) -> None:
         """Store further input without parsing it."""

@@ -7,12 +7,14 @@ dropped when that has no subscriber any more. (nats-server: ``checkForReverseEnt
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account, PendingRequest
+    from pubsub.steps import Steps
 
 __all__ = [
     "PendingRequest",
@@ -29,8 +31,11 @@ _log = Logger()
 INTEREST_LOST = "interest lost"
 
 #: Maximum number of requests that are checked when a subscription with wildcards ends, as in
-#: nats-server. The others are checked within a second.
+#: nats-server; and of those that are abandoned for one reply subject. The others are checked within
+#: a second.
 MAX_CHECKED = 64
+#: Pending requests that are checked in one step.
+_CHECKED_AT_ONCE = 16
 
 
 def add_pending(pending: PendingRequest, service_reply: bytes) -> None:
@@ -79,21 +84,32 @@ def abandon(exporter: Account, service_reply: bytes, reason: str) -> None:
 
 def _abandon_all(importer: Account, reply: bytes) -> None:
     """Forget the request with this reply subject, and those that its service has sent."""
-    while (pending := importer.requests.get(reply)) is not None:
+    for _ in range(MAX_CHECKED):
+        pending = importer.requests.get(reply)
+        if pending is None:
+            return
         abandon(pending.exporter, pending.service_reply, INTEREST_LOST)
 
 
-def abandon_expired(exporter: Account, now: float) -> int:
+def abandon_expired(exporter: Account, monotonic: Callable[[], float]) -> Steps[int]:
     """Forget the requests that are too old or without a subscriber; return their number."""
-    outdated = []
-    for service_reply, pending in exporter.waiting.items():
-        if pending.is_late(now):
-            outdated.append((service_reply, "timeout"))
-        elif not pending.importer.index.match(pending.reply).fanout:
-            outdated.append((service_reply, INTEREST_LOST))
-    for service_reply, reason in outdated:
-        abandon(exporter, service_reply, reason)
-    return len(outdated)
+    count = 0
+    for number, service_reply in enumerate(list(exporter.waiting), 1):
+        pending = exporter.waiting.get(service_reply)
+        if pending is not None and pending.is_late(monotonic()):
+            abandon(exporter, service_reply, "timeout")
+            count += 1
+        elif pending is not None and _has_no_subscriber(pending.importer, pending.reply):
+            abandon(exporter, service_reply, INTEREST_LOST)
+            count += 1
+        if number % _CHECKED_AT_ONCE == 0:
+            yield
+    return count
+
+
+def _has_no_subscriber(account: Account, reply: bytes) -> bool:
+    """Whether a reply subject has no subscribers; False if finding out would take long."""
+    return account.few_matching(reply, 0) is not None
 
 
 def abandon_unsubscribed(account: Account, subject: bytes) -> None:
@@ -106,5 +122,5 @@ def abandon_unsubscribed(account: Account, subject: bytes) -> None:
     else:
         replies = list(requests)
     for reply in replies:
-        if not account.index.match(reply).fanout:
+        if _has_no_subscriber(account, reply):
             _abandon_all(account, reply)

@@ -1,11 +1,4 @@
-"""The steps between parsing a message and matching it: checks, hooks and mappings.
-
-A message that the parser has read may have more subscribers than a slice of a turn has time for.
-Its link then keeps the delivery, and parses no more input until later turns have finished it. So
-subscribers get the messages of one publisher in order, even if it disconnects meanwhile. A
-subscription that ends in between gets nothing more; one that begins does not get this message.
-(Compare ``native/long_delivery.pyx``.)
-"""
+"""The steps between parsing a message and matching it: checks, hooks and mappings."""
 
 from __future__ import annotations
 
@@ -14,22 +7,22 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.errors import ClientFault, PublishPermissionViolation, ReplyPermissionViolation
 from pubsub.interfaces import ILink, PeerKind
-from pubsub.router.python.delivery import Fanout, deliver_at_once, traced_payload
+from pubsub.router.python.backlog import deliver_long, match_and_deliver
+from pubsub.router.python.delivery import deliver_at_once, traced_payload
 from pubsub.router.python.gateway_replies import (
     deliver_gateway_reply,
     find_mapped_reply,
     lacks_interest,
     send_gateway_reply,
 )
-from pubsub.router.python.index import UNLIMITED, LongMatching, Result
+from pubsub.router.python.index import LongMatching
 from pubsub.router.python.latency_tracking import is_tracked, track_answer
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import names_trace, publish_traced, untraced
+from pubsub.router.python.no_responders import notify_no_responders
 from pubsub.router.python.prefixes import without_prefix
-from pubsub.router.python.subscription import Subscription
 from pubsub.router.python.verbs import write_ok
-from pubsub.steps import Steps
 from pubsub.values.links import COUNTED, LIMITED, SERVER
 
 if TYPE_CHECKING:
@@ -65,13 +58,10 @@ def publish_parsed(link: Link, message: Message, payload: bytes) -> None:
 
 
 def _publish_message(link: Link, message: Message, payload: bytes) -> None:
-    router = link.router
-    # The trace of a message ends when this function returns.
-    most = router.turns.at_once if router.trace is None else UNLIMITED
     if link.capabilities & SERVER:
-        _publish_routed(link, link.message_account or link.home, message, payload, most)
+        _publish_routed(link, link.message_account or link.home, message, payload, True)
     else:
-        _publish(link, message, payload, link.options.verbose, most)
+        _publish(link, message, payload, True)
 
 
 def publish_as(link: Link, message: Message, payload: bytes) -> int:
@@ -80,15 +70,14 @@ def publish_as(link: Link, message: Message, payload: bytes) -> int:
         # The router is delivering another message.
         with untraced(link.router):
             return publish_as(link, message, payload)
-    if link.delivery is not None:
-        # Subscribers get the messages of a link in order.
-        link.finish_delivery()
     if link.capabilities & SERVER:
-        return _publish_routed(link, link.home, message, payload, UNLIMITED)
-    return _publish(link, message, payload, False, UNLIMITED)
+        return _publish_routed(link, link.home, message, payload, False)
+    return _publish(link, message, payload, False)
 
 
-def _publish_routed(link: Link, home: Account, message: Message, payload: bytes, most: int) -> int:
+def _publish_routed(
+    link: Link, home: Account, message: Message, payload: bytes, parsed: bool
+) -> int:
     """Publish a message of another server in the account that it has named."""
     link.in_msgs += 1
     link.in_bytes += message.size
@@ -119,7 +108,7 @@ def _publish_routed(link: Link, home: Account, message: Message, payload: bytes,
         link.handler.interest_missing(home.name, message.subject)
     if link.closed:
         return 0
-    return _deliver(link, home, message, payload, most)
+    return _deliver(link, home, message, payload, parsed)
 
 
 def _server_may_publish(link: Link, subject: bytes) -> bool:
@@ -138,7 +127,7 @@ def _server_may_publish(link: Link, subject: bytes) -> bool:
     return False
 
 
-def _publish(link: Link, message: Message, payload: bytes, verbose: bool, most: int) -> int:
+def _publish(link: Link, message: Message, payload: bytes, parsed: bool) -> int:
     link.in_msgs += 1
     link.in_bytes += message.size
     link.last_activity = link.last_input = link.router.clock()
@@ -155,7 +144,7 @@ def _publish(link: Link, message: Message, payload: bytes, verbose: bool, most: 
             cast(ILink, link), message.subject, message.reply, payload[:cut], payload[cut:]
         ):
             return 0
-    if verbose:
+    if parsed and link.options.verbose:
         write_ok(link)
     if link.closed:
         return 0
@@ -165,37 +154,32 @@ def _publish(link: Link, message: Message, payload: bytes, verbose: bool, most: 
     if whole is not None:
         message.subject = whole
         return send_gateway_reply(link.router, link.home, link, message, payload)
-    return _deliver(link, link.home, message, payload, most)
+    return _deliver(link, link.home, message, payload, parsed)
 
 
-def _deliver(link: Link, home: Account, message: Message, payload: bytes, most: int) -> int:
+def _deliver(link: Link, home: Account, message: Message, payload: bytes, parsed: bool) -> int:
     """Deliver a message that has passed all checks; return the number of deliveries.
 
-    :param most: a longer delivery is left to the link, and the result is 0.
+    :param parsed: whether the parser has read it, which can wait for later turns.
     """
-    try:
-        result = home.match(message.subject, most)
-    except LongMatching:
-        result = None
-    if result is None or len(result.plain) + len(result.groups) > most:
-        link.deliver_in_turns(_long_delivery(link, home, result, message, payload))
-        return 0
-    delivered = deliver_at_once(link.router, home, link, result, message, payload)
-    if not delivered and message.reply:
-        _notify_no_responders(link, message)
+    if parsed:
+        most = link.router.turns.at_once
+        try:
+            result = home.match(message.subject, most)
+        except LongMatching:
+            result = None
+        if result is None or len(result.plain) + len(result.groups) > most:
+            delivered = deliver_long(link, home, result, message, payload)
+        else:
+            delivered = deliver_at_once(link.router, home, link, result, message, payload)
+    else:
+        delivered = match_and_deliver(link.router, home, link, message, payload)
+    if message.reply and link.options.no_responders and not link.capabilities & SERVER:
+        if not delivered:
+            notify_no_responders(link, message)
+        elif link.undelivered is not None:
+            link.undelivered.await_outcome(message, delivered)
     return delivered
-
-
-def _long_delivery(
-    link: Link, home: Account, result: Result | None, message: Message, payload: bytes
-) -> Steps[None]:
-    """The same in steps; ``result`` is ``None`` if matching takes long, too."""
-    if result is None:
-        result = yield from home.find_in_steps(message.subject)
-    fanout = Fanout(link.router, home, link, result, message, payload)
-    delivered = yield from fanout.in_steps(link.router.turns.at_once)
-    if not delivered and message.reply:
-        _notify_no_responders(link, message)
 
 
 def _map_subject(link: Link, mapping: Mapping, message: Message) -> None:
@@ -253,17 +237,3 @@ def _may_publish(link: Link, subject: bytes) -> bool:
 
 def _is_allowed_reply(link: Link, subject: bytes) -> bool:
     return link.allowed_replies is not None and link.allowed_replies.allow(subject)
-
-
-def _notify_no_responders(link: Link, message: Message) -> None:
-    """Send status 503 to the requester's inbox, if the requester itself subscribes to that."""
-    if link.capabilities & SERVER or not link.options.no_responders:
-        return
-    for sub in link.home.match(message.reply).plain:
-        if isinstance(sub, Subscription) and sub.link is link:
-            size = 32 + len(message.subject)
-            link.write(
-                b"HMSG %b %b %d %d\r\nNATS/1.0 503\r\nNats-Subject: %b\r\n\r\n\r\n"
-                % (message.reply, sub.sid, size, size, message.subject)
-            )
-            return

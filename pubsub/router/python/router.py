@@ -32,9 +32,9 @@ from pubsub.interfaces import (
     TrafficCounters,
 )
 from pubsub.router.python.account import Account
-from pubsub.router.python.delivery import match_and_deliver
+from pubsub.router.python.backlog import match_and_deliver
 from pubsub.router.python.gateway_replies import find_mapped_reply, send_gateway_reply
-from pubsub.router.python.index import Entry
+from pubsub.router.python.index import UNLIMITED, Entry
 from pubsub.router.python.interned import Interned
 from pubsub.router.python.link import PythonLink
 from pubsub.router.python.mapping import Mapping as SubjectMapping
@@ -54,6 +54,8 @@ from pubsub.values.links import SERVER, TURN
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
+
+    from pubsub.steps import Steps
 
 __all__ = ["PythonRouter"]
 
@@ -172,10 +174,13 @@ class PythonRouter(Router):
         for new in home.services:
             home.insert(new)
 
-    def expire_responses(self) -> int:
+    def expire_responses(self) -> Steps[int]:
         """See :meth:`IRouter.expire_responses <pubsub.interfaces.IRouter.expire_responses>`."""
-        now = self.monotonic()
-        return sum(abandon_expired(account, now) for account in list(self._accounts.values()))
+        count = 0
+        for account in list(self._accounts.values()):
+            if account.waiting:
+                count += yield from abandon_expired(account, self.monotonic)
+        return count
 
     def set_hook(self, hook: IMessageHook | None) -> None:
         """See :meth:`IRouter.set_hook <pubsub.interfaces.IRouter.set_hook>`."""
@@ -313,6 +318,11 @@ class PythonRouter(Router):
             return send_gateway_reply(self, home, None, message, headers + payload)
         return match_and_deliver(self, home, None, message, headers + payload)
 
+    def waiting_messages(self, account: str) -> range:
+        """See :meth:`IRouter.waiting_messages <pubsub.interfaces.IRouter.waiting_messages>`."""
+        backlog = self.known_account(account).undelivered
+        return backlog.numbers() if backlog else range(0)
+
     def share_turns(
         self, scheduler: IReactorTime | None, turn: float = TURN, units: int = 1
     ) -> None:
@@ -344,6 +354,7 @@ class PythonRouter(Router):
             return
         self._flushing = True
         self.turns.begin_slice()
+        self.turns.renew_budget()
         try:
             while self._unflushed or self.dirty:
                 if not self._unflushed:
@@ -422,11 +433,15 @@ class PythonRouter(Router):
 
     def matching(self, account: str, subject: bytes) -> Sequence[SubscriptionInfo]:
         """The subscriptions a message on ``subject`` would reach, oldest first."""
-        known = self._accounts.get(account)
-        if known is None:
-            return []
-        result = known.index.match(subject)
-        entries = [*result.plain, *(sub for members in result.groups for sub in members)]
+        return self.few_matching(account, subject, UNLIMITED) or []
+
+    def few_matching(
+        self, account: str, subject: bytes, most: int
+    ) -> Sequence[SubscriptionInfo] | None:
+        """The same; ``None`` if there are more than ``most``, or if matching takes long."""
+        entries = self.known_account(account).few_matching(subject, most)
+        if entries is None:
+            return None
         subs = [
             entry
             for entry in entries

@@ -28,7 +28,7 @@ from twisted.logger import Logger
 
 from pubsub.interfaces import ResponseType, ServiceRoute
 from pubsub.router.python.account import PendingRequest
-from pubsub.router.python.delivery import match_and_deliver
+from pubsub.router.python.backlog import match_and_deliver
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import continued_trace, untraced, without_trace

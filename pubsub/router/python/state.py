@@ -39,7 +39,7 @@ from pubsub.router.python.turns import Turns
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account
     from pubsub.router.python.index import Entry, Result
-    from pubsub.steps import Steps
+    from pubsub.router.python.interfaces import Undelivered
 
 __all__ = ["GatewayMatch", "Gateways", "Link", "Router"]
 
@@ -52,7 +52,8 @@ class Link(ABC):
     :ivar peer_account: the account that it is for, if its lines do not name accounts.
     :ivar message: the message whose payload has not arrived yet, and in ``message_account`` the
         account that another server has named for it.
-    :ivar delivery: the rest of a long delivery of its last message, while that is interrupted.
+    :ivar undelivered: its messages that later turns deliver.
+    :ivar waiting: whether it is served in a later turn.
     :ivar remote_subs: the subscriptions of the server at the other end.
     :ivar shadow_accounts: the number of its shadows in each account.
     :ivar mapped_replies: reply subjects that the peer received without their prefix.
@@ -63,11 +64,11 @@ class Link(ABC):
 
     __slots__ = (
         "allowed_replies", "announce_first_ping", "batch", "capabilities", "cid", "closed",
-        "deliver_check", "delivery", "handler", "home", "in_bytes", "in_msgs", "kind",
+        "deliver_check", "handler", "home", "in_bytes", "in_msgs", "kind",
         "last_activity", "last_input", "mapped_replies", "message", "message_account",
         "no_deliveries", "out", "out_bytes", "out_msgs", "output_paused", "peer_account",
         "pending_bytes", "publish_check", "remote_subs", "router", "shadow_accounts", "stalled",
-        "stalls", "subs", "subscribe_check", "verb",
+        "stalls", "subs", "subscribe_check", "undelivered", "verb", "waiting",
     )  # fmt: skip
 
     router: Router
@@ -93,7 +94,8 @@ class Link(ABC):
     verb: bytes
     message: Message | None
     message_account: Account | None
-    delivery: Steps[None] | None
+    undelivered: Undelivered | None
+    waiting: bool
     batch: list[tuple[bytes, bytes, bytes, bytes, bytes]]
     pending_bytes: int
     in_msgs: int
@@ -125,12 +127,8 @@ class Link(ABC):
         """The messages that it has published and received."""
 
     @abstractmethod
-    def deliver_in_turns(self, delivery: Steps[None]) -> None:
-        """Do the steps of a delivery until the slice is over, and the others in later turns."""
-
-    @abstractmethod
-    def finish_delivery(self) -> None:
-        """Do the rest of :attr:`delivery` at once."""
+    def serve(self) -> None:
+        """Continue its work for one slice."""
 
     @abstractmethod
     def write(self, data: bytes) -> None:

@@ -29,6 +29,8 @@ _MOST_SLICES = 16
 #: A message is delivered to this number of subscribers without interruption. They take less than
 #: half a millisecond.
 _AT_ONCE = 128
+#: Deliveries between two flushes for which no slice sets a limit: about two milliseconds.
+_BUDGET = 1024
 
 
 class Turns:
@@ -40,6 +42,8 @@ class Turns:
     :ivar waiting: links with work left, the one that has waited longest first.
     :ivar at_once: the subscriptions that a message is matched with, or delivered to, without
         interruption.
+    :ivar left_at_once: the deliveries that callers who cannot be interrupted may cause until the
+        next flush.
     """
 
     __slots__ = (
@@ -50,6 +54,7 @@ class Turns:
         "_turn",
         "_turn_planned",
         "at_once",
+        "left_at_once",
         "waiting",
     )
 
@@ -60,7 +65,7 @@ class Turns:
         self._turn = TURN
         self._slice_end = 0.0
         self._turn_planned = False
-        self.at_once = UNLIMITED
+        self.at_once = self.left_at_once = UNLIMITED
         self.waiting: deque[Waiting] = deque()
 
     def share(self, scheduler: IReactorTime | None, turn: float) -> None:
@@ -71,6 +76,19 @@ class Turns:
             self.at_once = UNLIMITED
         else:
             self.at_once = 1 if self.single_steps else _AT_ONCE
+        self.renew_budget()
+
+    def renew_budget(self) -> None:
+        """Set :attr:`left_at_once` to its full value."""
+        if self._scheduler is None:
+            self.left_at_once = UNLIMITED
+        else:
+            self.left_at_once = _AT_ONCE if self.single_steps else _BUDGET
+
+    def spend_at_once(self, work: int) -> None:
+        """Subtract from :attr:`left_at_once`."""
+        if self._scheduler is not None:
+            self.left_at_once -= work
 
     @property
     def single_steps(self) -> bool:

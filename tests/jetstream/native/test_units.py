@@ -18,7 +18,6 @@ TESTS = Path(__file__).parents[2]
 #: From the bottom up, with the test that covers each unit. A unit may use only those above it.
 COVERS = {
     "named_pairs": "jetstream/consumers/test_progress.py",
-    "large_dicts": "jetstream/test_large_dicts.py",
     "headers": "jetstream/native/test_agreement.py",
     "records": "jetstream/native/test_records.py",
     "index_parts": "jetstream/store/test_stores.py",

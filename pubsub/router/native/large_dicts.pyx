@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Dictionaries that consist of small ones: see ``pubsub/jetstream/large_dicts.py``.
+"""Dictionaries that consist of small ones: see ``pubsub/router/large_dicts.py``.
 
 Compiled code calls ``find``, ``put`` and ``take``; the methods of ``dict`` are for Python code.
 """

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pubsub.jetstream.large_dicts import BytesDict, PlainSequenceDict, SequenceDict
+from pubsub.router.large_dicts import BytesDict, PlainSequenceDict, SequenceDict
 from pubsub.steps import current_items
 
 compiled = pytest.mark.skipif(

@@ -53,13 +53,13 @@ class PlainSequenceDict(dict[int, Value]):
 
 
 SequenceDict = PlainSequenceDict
-#: A dictionary whose keys are bytes, in no particular order.
+#: A dictionary whose keys are bytes or tuples of them, in no particular order.
 BytesDict = dict
 
 if are_enabled() and not TYPE_CHECKING:
     # otherwise they are not compiled
     with suppress(ImportError):
-        from pubsub.jetstream.native.large_dicts import HashParts, RangeParts
+        from pubsub.router.native.large_dicts import HashParts, RangeParts
 
         class SequenceDict(RangeParts, MutableMapping):
             """The same as :class:`PlainSequenceDict`, in parts."""

@@ -1,0 +1,34 @@
+"""Notifies a requester that no subscriber has received its request: status 503."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pubsub.router.python.index import LongMatching
+from pubsub.router.python.subscription import Subscription
+
+if TYPE_CHECKING:
+    from pubsub.router.python.message import Message
+    from pubsub.router.python.state import Link
+
+__all__ = ["notify_no_responders"]
+
+#: The work to find the inbox of a requester, a millisecond. A reply subject that takes more to
+#: match is no inbox: it would hold up all connections.
+_INBOX = 1024
+
+
+def notify_no_responders(link: Link, message: Message) -> None:
+    """Send the status to the requester's inbox, if the requester itself subscribes to that."""
+    try:
+        result = link.home.match(message.reply, _INBOX)
+    except LongMatching:
+        return
+    for sub in result.plain:
+        if isinstance(sub, Subscription) and sub.link is link:
+            size = 32 + len(message.subject)
+            link.write(
+                b"HMSG %b %b %d %d\r\nNATS/1.0 503\r\nNats-Subject: %b\r\n\r\n\r\n"
+                % (message.reply, sub.sid, size, size, message.subject)
+            )
+            return
