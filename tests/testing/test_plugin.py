@@ -151,13 +151,14 @@ def test_servers_end_when_pytest_is_killed(
     """Some signals end pytest without the teardown of its fixtures. The first server is a process
     of its own, the second one a fork."""
     pytester.makepyfile("""
-        import signal
+        import time
 
         def test_long(pubsub_server_factory):
             for _ in range(2):
                 print(f"\\nport {pubsub_server_factory().port}", flush=True)
             while True:
-                signal.pause()
+                # not signal.pause(), which waits for ever after a signal that came just before it
+                time.sleep(0.05)
     """)
     command = [sys.executable, "-m", "pytest", "-s", *options]
     with subprocess.Popen(command, cwd=pytester.path, stdout=subprocess.PIPE, text=True) as run:
