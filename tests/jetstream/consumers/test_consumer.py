@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from pubsub.jetstream.streams import commits
+from tests.jetstream.native.client import Client
 from tests.jetstream.world import START, Received, World
 
 _SECOND = 10**9
@@ -402,3 +404,27 @@ def test_slow_deliveries_continue_in_later_turns(
     assert len(received) == at_once
     filled.advance()
     assert [message.subject for message in received] == [f"S.{n}" for n in range(1, 6)]
+
+
+@pytest.mark.parametrize("subject", ["S.1", "S.*"])
+def test_many_scattered_deliveries_are_committed_without_the_delay(
+    world: World, monkeypatch: pytest.MonkeyPatch, subject: str
+) -> None:
+    """The store writes each of them separately, but consecutive ones together if compiled code has
+    delivered them."""
+    monkeypatch.setattr(commits, "_MANY", 20)
+    world.stream()
+    for number in range(40):
+        world.publish(f"S.{number % 2}")
+    world.consumer(filter_subject=subject)
+    world.advance(1)
+    hosted = world.jetstream.accounts["A"].streams["S"]
+    before = hosted.stream.context.commits.begun
+    # compiled code does not deliver to internal clients
+    client = Client(world)
+    client.subscribe("pulled")
+    client.pull("pulled", batch=20)
+    world.advance()
+    assert len(client.replies()) == 20
+    together = subject == "S.*" and hosted.consumers["c"]._runs._compiled is not None
+    assert hosted.stream.context.commits.begun - before == (0 if together else 1)
