@@ -203,6 +203,7 @@ class Slices:
     """Runs several generators concurrently.
 
     :param clock: the reactor.
+    :ivar spare: the seconds that this turn has left for work outside of steps; see :meth:`spend`.
     """
 
     def __init__(self, clock: IReactorTime) -> None:
@@ -211,6 +212,7 @@ class Slices:
         #: when :meth:`begin` stops starting work in this turn; 0.0 until the first call in a turn
         self._full_at = 0.0
         self._stopped = self._in_step = False
+        self.spare = TURN
 
     def run(self, steps: Steps[Result]) -> Deferred[Result]:
         """Start the work in the next turn, and return a Deferred with its result. Cancelling it
@@ -260,6 +262,17 @@ class Slices:
             yield
 
         self.begin(once())
+
+    def spend(self, seconds: float) -> None:
+        """Subtract from ``spare`` the time of work that is usually too short for :meth:`begin`."""
+        before = self.spare
+        self.spare -= seconds
+        # Short work adds up over many turns, since a timer in each would take longer than the work.
+        if self.spare < TURN * 3 / 4 <= before and not self._stopped:
+            self._next_turn(self._renew_spare)
+
+    def _renew_spare(self) -> None:
+        self.spare = TURN
 
     def empty(self, items: dict[Any, Any] | list[Any]) -> None:
         """Remove all items from a dictionary or a list that is not needed any more, since freeing a

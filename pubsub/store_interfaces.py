@@ -127,6 +127,10 @@ class IConsumerStore(Interface):
 
     If a store notices that changes are missing because bytes were damaged, it can set an attribute
     ``damaged`` to true. Then the consumer delivers all messages again that may be unacknowledged.
+
+    After a failed commit, the consumer calls :meth:`replace`, which is slow for a large progress.
+    A store that keeps the changes, and writes them with the next commit, can avoid most of these
+    calls: it sets an attribute ``keeps_lost_changes`` to true.
     """
 
     def progress() -> ConsumerProgress:

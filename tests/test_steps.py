@@ -296,3 +296,16 @@ def test_pieces_are_compressed_in_steps() -> None:
     compressed = b"".join(complete(work))
     assert len(compressed) < 15_000
     assert gzip.decompress(compressed) == b"".join(pieces)
+
+
+def test_spare_time_is_renewed_in_the_turn_after_much_of_it_was_spent() -> None:
+    clock = Clock()
+    slices = Slices(clock)
+    whole = slices.spare
+    slices.spend(whole / 8)
+    assert clock.getDelayedCalls() == []
+    for _ in range(2):
+        slices.spend(whole / 2)
+    assert (slices.spare < 0, len(clock.getDelayedCalls())) == (True, 1)
+    clock.advance(0)
+    assert slices.spare == whole

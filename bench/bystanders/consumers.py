@@ -199,6 +199,31 @@ def _terminating(server: Server, scale: int) -> Callable[[], None]:
     return terminate
 
 
+def _confirming(server: Server, scale: int) -> Callable[[], None]:
+    """Let many confirmations wait for the same commit. Each has many subscribers, and so takes much
+    longer than its request."""
+    client = server.client(headers=True)
+    call_api(client, "STREAM.CREATE.S", name="S", subjects=["s.>"])
+    _publish(client, MESSAGES)
+    subject, fields = consumer_request("c0", durable_name="c0", ack_wait=_HOUR)
+    call_api(client, subject, **fields)
+    client.send(b"SUB pulled 3\r\n")
+    replies = _pull(client, b"c0", MESSAGES // 2)
+    sids = range(10_000, 10_000 + 5_000 // scale)
+    client.send(b"".join(b"SUB c %d\r\n" % sid for sid in sids))
+    client.ping()
+
+    def confirm() -> None:
+        client.send(b"".join(b"PUB %b c 5\r\n+TERM\r\n" % reply for reply in replies))
+        left = len(replies) * len(sids)
+        while left > 0:
+            data = client.sock.recv(1 << 20)
+            assert data, "the server has closed the connection"
+            left -= data.count(b"M")
+
+    return confirm
+
+
 CROWDS = (
     Action("a bucket with 1,000 watchers changes", _changing_a_bucket, CONFIG),
     Action("values are replaced next to 30 watchers", _replacing_values(30), CONFIG),
@@ -219,4 +244,5 @@ CROWDS = (
     ),
     Action("10,000 deletions next to 1,000 consumers", _deleting, CONFIG),
     Action("10,000 terminations next to 1,000 consumers", _terminating, CONFIG),
+    Action("500 confirmations wait for one commit", _confirming, CONFIG),
 )

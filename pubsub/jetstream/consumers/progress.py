@@ -346,6 +346,11 @@ class Progress:
         self._store.acknowledged(gone, self.floor)
         return dropped
 
+    @property
+    def is_kept(self) -> bool:
+        """Whether the store still has the complete progress after a failed commit."""
+        return getattr(self._store, "keeps_lost_changes", False)
+
     def doubt(self, seqs: Iterable[int], now: int) -> None:
         """Deliver these messages again, as they may be unacknowledged, and write the complete
         progress."""

@@ -97,7 +97,7 @@ class RemovedMessages:
         if dropped:
             # the commit of the removal may have begun already
             self._stream.commits.touched()
-            self._stream.commits.after(lambda: None, failed)
+            self._stream.commits.if_lost(failed)
         return dropped
 
     def drop_missing(self) -> Steps[None]:
@@ -114,7 +114,9 @@ class RemovedMessages:
         """The store has lost changes: removed messages may exist again."""
         again, self._again = self._again, []
         subject_of = self._stream.store.subject_of
-        self._progress.remember([each for each in again if subject_of(each.seq)])
+        back = [each for each in again if subject_of(each.seq)]
+        if back or not self._progress.is_kept:
+            self._progress.remember(back)
         self._plan()
 
     def finished(self, acknowledged: Sequence[int], done: Sequence[int]) -> Sequence[int]:

@@ -7,20 +7,27 @@ earlier changes. So no client is notified of a change that a crash then reverts.
 The changes of one reactor turn are committed together. During a commit, the next group collects.
 The progress of consumers, when no client requested a confirmation, is committed with the next
 group, or separately after a short delay.
+
+The messages of ended commits are sent in their order, and in several turns if they are many.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from twisted.internet.defer import Deferred
+
+from pubsub.jetstream.streams.due_calls import DueCalls
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
     from twisted.python.failure import Failure
 
+    from pubsub.steps import Slices
     from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["Commits"]
@@ -35,7 +42,8 @@ _MANY = 16_384
 class _Waiting(NamedTuple):
     """A function to call after the commit, and one to call if the changes are lost."""
 
-    callback: Callable[[], object]
+    #: ``None`` if ``failed`` is no answer, but reverts a change: then it cannot wait
+    callback: Callable[[], object] | None
     failed: Callable[[StoreFailed], object]
 
 
@@ -47,7 +55,8 @@ class Commits:
     """The commits of one stream.
 
     :param clock: schedules commits for the end of the turn.
-    :param failed: called when changes were lost, after the callbacks that waited for them.
+    :param slices: runs the callbacks for which a turn has no time.
+    :param failed: called at once when changes were lost, after the functions of :meth:`if_lost`.
     :ivar begun: the number of commits so far.
     """
 
@@ -55,6 +64,7 @@ class Commits:
         self,
         store: IStreamStore,
         clock: IReactorTime,
+        slices: Slices,
         failed: Callable[[StoreFailed], object],
     ) -> None:
         self._store = store
@@ -69,6 +79,7 @@ class Commits:
         self._held = False
         self._collecting: list[_Waiting] = []
         self._under_way: deque[list[_Waiting]] = deque()
+        self._due = DueCalls(slices, clock)
         self._planned: IDelayedCall | None = None
 
     @property
@@ -113,20 +124,30 @@ class Commits:
         failed: Callable[[StoreFailed], object] = _ignore,
         since: int | None = None,
     ) -> None:
-        """Call ``callback`` when all changes so far are durable: at once if they already are.
+        """Call ``callback`` when all changes so far are durable, and after earlier callbacks: at
+        once if there is nothing to wait for.
 
         :param failed: called instead if the changes were lost.
         :param since: the value of ``begun`` before changes that were made in several turns: some
             of them may have been lost already.
         """
         if since is not None and (failure := self.failure_since(since)):
-            failed(failure)
+            self._due.add([partial(failed, failure)])
         elif self._changed:
             self._collecting.append(_Waiting(callback, failed))
         elif self._under_way:
             self._under_way[-1].append(_Waiting(callback, failed))
+        elif self._due.busy:
+            self._due.add([callback])
         else:
             callback()
+
+    def if_lost(self, revert: Callable[[StoreFailed], object]) -> None:
+        """Call ``revert`` as soon as changes so far are lost, even if earlier callbacks wait."""
+        if self._changed:
+            self._collecting.append(_Waiting(None, revert))
+        elif self._under_way:
+            self._under_way[-1].append(_Waiting(None, revert))
 
     def failure_since(self, begun: int) -> StoreFailed | None:
         """Why a commit has failed, if one of those after the first ``begun`` ones has.
@@ -160,8 +181,8 @@ class Commits:
             self._under_way[at - 1] += group
             del self._under_way[at]
             return
-        for waiting in self._end(group):
-            waiting.callback()
+        if self._end(group):
+            self._due.add([callback for callback, _ in group if callback])
 
     def _position(self, group: list[_Waiting]) -> int:
         """The number of groups before this one; -1 if it is not under way any more."""
@@ -178,20 +199,28 @@ class Commits:
         failure.trap(StoreFailed)
         error = self._failure = cast("StoreFailed", failure.value)
         self._failed_last = number
-        for waiting in self._end(group):
-            waiting.failed(error)
+        for callback, revert in self._end(group):
+            if not callback:
+                revert(error)
+        self._due.add([partial(failed, error) for callback, failed in group if callback])
         self._failed(error)
 
-    def release(self) -> None:
-        """Call all waiting functions now, as the stream is deleted with all its changes."""
-        groups = [[*group] for group in (*self._under_way, self._collecting)]
+    def release(self) -> Deferred[None]:
+        """Wait for no commit any more, as the stream is deleted with all its changes. The Deferred
+        fires after the last callback."""
+        done: Deferred[None] = Deferred()
+        groups = (*self._under_way, self._collecting)
+        callbacks = [callback for group in groups for callback, _ in group if callback]
         self.stop()
-        for group in groups:
-            for waiting in group:
-                waiting.callback()
+        self._due.add([*callbacks, partial(done.callback, None)])
+        return done
+
+    def finish(self) -> None:
+        """Call the remaining callbacks of ended commits now, as the stream is closed."""
+        self._due.finish()
 
     def stop(self) -> None:
-        """Cancel all callbacks."""
+        """Cancel all callbacks that wait for a commit."""
         if self._planned is not None and self._planned.active():
             self._planned.cancel()
         self._planned = None

@@ -59,7 +59,7 @@ class StreamContext:
         self.outlet = outlet
         self.clock = clock
         self.now = now
-        self.commits = Commits(store, clock, failed)
+        self.commits = Commits(store, clock, account.slices, failed)
         self.readers: dict[str, IStreamReader] = {}
         self._unlisted: set[str] = set()
         #: increases whenever consumers may select other subjects than before
@@ -113,11 +113,13 @@ class StreamContext:
     def appended(self) -> None:
         """Notify consumers of new messages when these are durable."""
         self.commits.changed()
-        last = self.store.last_seq
-        self.commits.after(lambda: self._show(last))
+        last, begun = self.store.last_seq, self.commits.begun
+        self.commits.after(lambda: self._show(last, begun))
 
-    def _show(self, seq: int) -> None:
-        self.visible = seq
+    def _show(self, seq: int, begun: int) -> None:
+        # a later commit may have failed while this call waited, and has set what is visible
+        if not self.commits.failure_since(begun):
+            self.visible = seq
         if self.readers and not self._announcing:
             self._announcing = True
             self.account.slices.begin(self._announce())
@@ -221,7 +223,7 @@ class StreamContext:
                 yield
 
     def close(self) -> None:
-        """Cancel all callbacks, and release the storage of the account."""
+        """Stop waiting for commits, and release the storage of the account."""
         self.closed = True
         self.commits.stop()
         self.account.stored(self.config.storage, -self._counted)

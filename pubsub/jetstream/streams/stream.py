@@ -281,6 +281,7 @@ class Stream:
         self._intake.stop()
 
     def _end(self, result: Failure | None) -> Failure | None:
+        self.context.commits.finish()
         self.context.close()
         return result
 
@@ -291,9 +292,10 @@ class Stream:
     def destroy(self) -> Deferred[None]:
         """Stop the stream, and delete its messages."""
         self._stop()
-        self.context.commits.release()
+        answered = self.context.commits.release()
         self.context.close()
-        return self.store.destroy()
+        gone = self.store.destroy()
+        return answered.addCallback(lambda _: gone)
 
     def metadata(self) -> Mapping[str, str]:
         """The metadata that answers add to those of the configuration."""

@@ -191,3 +191,20 @@ def test_a_confirmed_acknowledgement_is_durable_after_a_refused_one() -> None:
     full.disk.crash(Random(1))
     world = full.start()
     assert world.request("STREAM.INFO.S")["state"]["messages"] == 0
+
+
+@pytest.mark.parametrize("keeps", [True, False])
+def test_failed_write_replaces_the_progress_only_if_the_store_does_not_keep_it(keeps: bool) -> None:
+    full = Full()
+    world = full.world
+    world.stream()
+    world.publish("S.1")
+    world.consumer()
+    world.pull()
+    kept: Any = world.jetstream.accounts["A"].streams["S"].stream.store.consumers()["c"][1]
+    replaced: list[object] = []
+    kept.replace = replaced.append
+    kept.keeps_lost_changes &= keeps
+    full.fill()
+    assert "error" in world.publish("S.2", bytes(100_000))
+    assert bool(replaced) != keeps

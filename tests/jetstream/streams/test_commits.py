@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock
 
 from pubsub.jetstream.streams.commits import Commits
+from pubsub.steps import Slices
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.links import TURN
+from tests.jetstream.world import SlowClock, World, file_store
 
 
 class _Store:
@@ -23,15 +27,26 @@ class _Store:
 
 class _Setting:
     def __init__(self) -> None:
-        self.clock, self.store = Clock(), _Store()
+        self.clock, self.store = SlowClock(), _Store()
         self.called: list[str] = []
         self.lost: list[StoreFailed] = []
-        self.commits = Commits(self.store, self.clock, self.lost.append)  # type: ignore[arg-type]
+        store: Any = self.store
+        self.commits = Commits(store, self.clock, Slices(self.clock), self.lost.append)
 
     def call_after(self, text: str) -> None:
         self.commits.after(
             lambda: self.called.append(text), lambda failure: self.called.append(f"not {text}")
         )
+
+    def commit_many(self) -> list[str]:
+        """Begin a commit with more callbacks than a turn has time for; return their texts."""
+        self.clock.passes = TURN / 10
+        texts = [f"{self.commits.begun}.{number}" for number in range(50)]
+        self.commits.changed()
+        for text in texts:
+            self.call_after(text)
+        self.commits.flush()
+        return texts
 
 
 @pytest.fixture
@@ -169,3 +184,74 @@ def test_changes_of_several_turns_are_lost_if_one_commit_fails(setting: _Setting
             lambda: called.append("stored"), lambda failure: called.append(str(failure)), since
         )
     assert called == ["full", "stored"]
+
+
+def test_many_callbacks_keep_their_order_over_several_turns(setting: _Setting) -> None:
+    first, second, _ = (setting.commit_many() for _ in range(3))
+    for commit in setting.store.commits[:2]:
+        commit.callback(None)
+    assert 0 < len(setting.called) < 20
+    setting.clock.advance(0)
+    assert setting.called == first + second
+
+
+def test_callback_without_changes_waits_for_earlier_callbacks(setting: _Setting) -> None:
+    texts = setting.commit_many()
+    setting.store.commits[0].callback(None)
+    setting.call_after("last")
+    setting.clock.advance(0)
+    assert setting.called == [*texts, "last"]
+
+
+def test_lost_changes_are_reverted_at_once_and_reported_in_order(setting: _Setting) -> None:
+    first, second = setting.commit_many(), setting.commit_many()
+    reverted: list[int] = []
+    setting.commits.if_lost(lambda _: reverted.append(len(setting.lost)))
+    setting.store.commits[0].callback(None)
+    setting.store.commits[1].errback(StoreFailed("full"))
+    assert (reverted, len(setting.lost)) == ([0], 1)
+    assert len(setting.called) < 20
+    setting.clock.advance(0)
+    assert setting.called == first + [f"not {text}" for text in second]
+
+
+def test_release_calls_many_callbacks_in_several_turns(setting: _Setting) -> None:
+    texts = setting.commit_many()
+    setting.commits.release().addCallback(lambda _: setting.called.append("deleted"))
+    setting.commits.stop()
+    setting.store.commits[0].callback(None)
+    assert len(setting.called) < 20
+    setting.clock.advance(0)
+    assert setting.called == [*texts, "deleted"]
+
+
+def test_server_that_stops_sends_the_answers_that_wait_for_a_turn() -> None:
+    world = World(files=file_store)
+    world.stream()
+    context = world.jetstream.accounts["A"].streams["S"].stream.context
+    context.account.slices.spare = 0.0
+    answers = world.begin("S.1")
+    world.router.flush()
+    assert answers == []
+    world.close()
+    assert [answer.json["seq"] for answer in answers] == [1]
+
+
+def test_callback_that_has_waited_does_not_show_messages_that_were_lost_since() -> None:
+    """With a sync interval, a failed sync loses messages whose commits have succeeded."""
+    world = World()
+    world.stream()
+    context = world.jetstream.accounts["A"].streams["S"].stream.context
+    context.account.slices.spare = 0.0
+    store: Any = _Store()
+    context.commits = commits = Commits(
+        store, world.clock, context.account.slices, lambda _: setattr(context, "visible", 0)
+    )
+    context.store.append(1, b"S.1", b"", b"")
+    for _ in range(2):
+        context.appended()
+        commits.flush()
+    store.commits[0].callback(None)
+    store.commits[1].errback(StoreFailed("sync"))
+    world.advance()
+    assert context.visible == 0

@@ -9,6 +9,8 @@ numbers have 64 bits::
 
 A consumer sequence of 0 means that the message is not pending any more, and only its deliveries are
 counted. An entry with the complete progress has the same format, without acknowledged messages.
+
+After a failed write, the next entry also has the changes of the entries that were lost.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from pubsub.jetstream.store.files.runs import (
     add_delivered,
     each_acknowledged,
     each_delivered,
+    last_acknowledged,
     pending_runs,
 )
 from pubsub.jetstream.store.progress import KeptProgress
@@ -46,23 +49,27 @@ Value = TypeVar("Value")
 MOST_ACKNOWLEDGED = 8192
 #: The number of messages in a part of a large progress, if its dictionaries have no parts.
 PART = 1024
+#: The bytes of a run of deliveries.
+_RUN = 32
+#: Lost changes are repeated unless they take this many bytes more than the complete progress.
+_SURPLUS = 4096
+
+
+def _pack(numbers: list[int]) -> bytes:
+    return struct.pack(f"<{len(numbers)}Q", *numbers)
 
 
 def _encode(
-    delivered: tuple[int, int],
-    floor: tuple[int, int],
-    waiting: list[int],
-    acknowledged: Iterable[int] = (),
+    delivered: tuple[int, int], floor: tuple[int, int], runs: bytes = b"", acknowledged: bytes = b""
 ) -> bytes:
-    numbers = (*delivered, *floor, len(waiting) // 4, *waiting, *acknowledged)
-    return struct.pack(f"<{len(numbers)}Q", *numbers)
+    head = struct.pack("<5Q", *delivered, *floor, len(runs) // _RUN)
+    return b"".join((head, runs, acknowledged))
 
 
 def encode_progress(progress: ConsumerProgress) -> bytes:
     """Encode the complete progress of a consumer."""
     runs = pending_runs(progress.pending, progress.redelivered)
-    numbers = (*progress.delivered, *progress.ack_floor, len(runs) // 32)
-    return struct.pack("<5Q", *numbers) + runs
+    return _encode(progress.delivered, progress.ack_floor, runs)
 
 
 def decode_progress(payload: bytes) -> ConsumerProgress:
@@ -101,6 +108,22 @@ def _ranges(items: Mapping[int, Value]) -> Mapping[int, Mapping[int, Value]]:
     return ranges
 
 
+def _keys(items: Mapping[int, Value], most: int) -> Iterator[list[int]]:
+    """The keys that a dictionary has now, some at a time."""
+    # A dictionary cannot be read while it changes, and a list is the fastest copy of its keys.
+    keys = [*items]
+    while keys:
+        yield keys[-most:]
+        del keys[-most:]
+
+
+def _sequences(items: Mapping[int, Value]) -> Iterator[list[int]]:
+    """The keys of a ``SequenceDict`` that can change meanwhile, some at a time."""
+    if ranges := _ranges(items):
+        return ([*ranges.get(number, ())] for (number,) in _keys(ranges, 1))
+    return _keys(items, PART)
+
+
 def _selected(items: Mapping[int, Value], seqs: Iterable[int]) -> dict[int, Value]:
     return {seq: items[seq] for seq in seqs if seq in items}
 
@@ -131,6 +154,12 @@ class FileConsumer(KeptProgress):
         self._new: list[int] = []
         self._acknowledged: set[int] = set()
         self._replaced = False
+        #: the deliveries and acknowledgements in the entries since the last successful write
+        self._unwritten = (b"", b"")
+        #: whether these entries were lost, and whether one entry can have all their changes
+        self._lost, self._joinable = False, True
+        #: the highest sequence that they acknowledge
+        self._highest = 0
         #: removes this consumer from the consumers of the stream
         self.forget: Callable[[], object] = lambda: None
 
@@ -141,9 +170,12 @@ class FileConsumer(KeptProgress):
 
     def delivered(self, consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Record a delivery that needs an acknowledgement."""
-        if stream_seq in self._acknowledged:
+        if stream_seq in self._acknowledged or (
+            stream_seq <= self._highest and stream_seq not in self._pending
+        ):
             # recovery applies the deliveries of an entry before its acknowledgements
             self.write()
+            self._joinable = False
         super().delivered(consumer_seq, stream_seq, time, count)
         add_delivered(self._new, stream_seq, consumer_seq, time, count)
         self._changed[self.name] = self
@@ -178,7 +210,7 @@ class FileConsumer(KeptProgress):
         """Encode the complete progress."""
         if not self.messages:
             # the same, in a fraction of the time
-            return _encode(self._delivered, self._floor, [])
+            return _encode(self._delivered, self._floor)
         return encode_progress(self.progress())
 
     def encode_state(self, most: int) -> Iterator[tuple[int, bytes, int]]:
@@ -197,41 +229,54 @@ class FileConsumer(KeptProgress):
 
     def _parts(self) -> Iterator[tuple[Mapping[int, PendingAck], Mapping[int, int]]]:
         """The pending messages and the counts of deliveries, for some sequences at a time."""
-        if numbers := _ranges(self._pending).keys() | _ranges(self._redelivered).keys():
-            for number in sorted(numbers):
+        if _ranges(self._pending):
+            for numbers in _keys(_ranges(self._pending), 1):
                 pending, counts = _ranges(self._pending), _ranges(self._redelivered)
-                yield pending.get(number, {}), counts.get(number, {})
-            return
-        seqs = [*self._pending, *self._redelivered]
-        while seqs:
-            part = seqs[-PART:]
-            del seqs[-PART:]
-            yield _selected(self._pending, part), _selected(self._redelivered, part)
+                yield pending.get(numbers[0], {}), counts.get(numbers[0], {})
+        else:
+            for seqs in _keys(self._pending, PART):
+                yield _selected(self._pending, seqs), _selected(self._redelivered, seqs)
+        for seqs in _sequences(self._redelivered):
+            # the others were copied above, or have had an entry of their own since
+            given_up = [seq for seq in seqs if seq not in self._pending]
+            yield {}, _selected(self._redelivered, given_up)
 
     def write(self) -> None:
         """Add the changes to the log."""
         if self._replaced:
             self._add(records.PROGRESS, self.name.encode(), self.encode())
+            self._unwritten, self._joinable = (b"", b""), False
         else:
-            acknowledged = acknowledged_runs(self._acknowledged)
-            payload = _encode(self._delivered, self._floor, self._new, acknowledged)
+            numbers = acknowledged_runs(self._acknowledged)
+            if numbers:
+                self._highest = max(self._highest, last_acknowledged(numbers))
+            own = _pack(self._new), _pack(numbers)
+            self._unwritten = self._unwritten[0] + own[0], self._unwritten[1] + own[1]
+            changes = self._unwritten if self._lost else own
+            payload = _encode(self._delivered, self._floor, *changes)
             self._add(records.PROGRESS_CHANGED, self.name.encode(), payload)
-        self._replaced = False
+        self._replaced = self._lost = False
         self._new = []
         self._acknowledged = set()
 
-    def write_all_later(self) -> None:
-        """Write the complete progress with the next commit, as earlier entries were lost."""
-        self._replaced = True
-        self.damaged = False
+    def written(self) -> None:
+        """Forget the changes in the entries so far, as the log has written them."""
+        self._unwritten = (b"", b"")
+        self._lost, self._joinable, self._highest = False, True, 0
+
+    def write_again(self) -> None:
+        """Repeat the changes since :meth:`written` with the next commit, as their entries were
+        lost. The complete progress can be much larger, and is written only if they cannot be."""
+        self._lost = True
+        if not self._joinable or sum(map(len, self._unwritten)) > _RUN * self.messages + _SURPLUS:
+            self._replaced = True
         self._changed[self.name] = self
-        self._new = []
-        self._acknowledged = set()
 
     def restore(self, config: bytes, progress: ConsumerProgress) -> None:
         """Restore the state from the log."""
         self.config = config
         super().replace(progress)
+        self.written()
         self._replaced = False
         self._new = []
         self._acknowledged = set()

@@ -23,6 +23,7 @@ __all__ = [
     "add_delivered",
     "each_acknowledged",
     "each_delivered",
+    "last_acknowledged",
     "pending_runs",
 ]
 
@@ -104,6 +105,11 @@ def each_acknowledged(numbers: Iterable[int]) -> Iterator[int]:
     for number in numbers:
         first = number & (1 << _MORE_ACKNOWLEDGED) - 1
         yield from range(first, first + (number >> _MORE_ACKNOWLEDGED) + 1)
+
+
+def last_acknowledged(numbers: Sequence[int]) -> int:
+    """The highest sequence in these runs, of which there is at least one."""
+    return (numbers[-1] & (1 << _MORE_ACKNOWLEDGED) - 1) + (numbers[-1] >> _MORE_ACKNOWLEDGED)
 
 
 if COMPILED and not TYPE_CHECKING:

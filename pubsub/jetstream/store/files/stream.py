@@ -319,6 +319,8 @@ class FileStream(IndexedStream):
     def _keep(self) -> None:
         """Mark all changes so far as written."""
         self._index.keep()
+        for consumer in self._written.values():
+            consumer.written()
         self._written.clear()
         self._undo.clear()
         for consumer in self._deleted:
@@ -391,7 +393,7 @@ class FileStream(IndexedStream):
         self._changed.clear()
         for consumer in touched.values():
             if self._consumers.get(consumer.name) is consumer:
-                consumer.write_all_later()
+                consumer.write_again()
         if self._broken:
             self._failure = failure
             self.log.revert()
@@ -408,6 +410,8 @@ class FileStream(IndexedStream):
         self._broken = True
         self._stop_work()
         self._hints.stop()
+        for consumer in self._consumers.values():
+            consumer.keeps_lost_changes = False
         segments = self.log.synced_segments()
         if not segments:
             self._adopt(self._before_first_sync())
@@ -514,7 +518,7 @@ class FileStream(IndexedStream):
     def _add_again(self, consumer: FileConsumer) -> None:
         self._deleted.remove(consumer)
         self._consumers[consumer.name] = consumer
-        consumer.write_all_later()
+        consumer.write_again()
 
     def add_consumer(self, name: str, config: bytes) -> FileConsumer:
         """Add a new consumer."""

@@ -86,15 +86,16 @@ class SqliteConsumer(KeptProgress):
         """Set the progress that was read from the database."""
         super().replace(progress)
 
-    def write_all_later(self) -> None:
-        """Write the complete progress with the next commit, as earlier changes were lost."""
-        self._replaced = True
-        self.damaged = False
+    def _write_again(self, touched: set[int], replaced: bool) -> None:
+        """Repeat the changes of a failed commit with the next one."""
+        self._touched |= touched
+        self._replaced |= replaced
         self._changed[self] = None
 
     def write(self) -> None:
         """Add the changes to the next commit."""
         touched = self._touched
+        self._on_failure(partial(self._write_again, touched, self._replaced))
         if self._replaced:
             self._add(("DELETE FROM deliveries WHERE stream = ? AND consumer = ?", self.key))
             touched = {*self._pending, *self._redelivered}

@@ -50,7 +50,6 @@ class _Committing(NamedTuple):
     mark: Mark
     last_seq: int
     undo: list[Callable[[], object]]
-    consumers: list[SqliteConsumer]
 
 
 @implementer(IStreamStore)
@@ -208,7 +207,7 @@ class SqliteStream(IndexedStream):
         self._written = state
         done: Deferred[None] = Deferred()
         mark = self._index.mark()
-        self._committing.append(_Committing(mark, self.last_seq, self._undo, written))
+        self._committing.append(_Committing(mark, self.last_seq, self._undo))
         self._transactions.add(Changes(self, self._statements, done, self._erase))
         self._statements, self._undo, self._erase = [], [], False
         return done
@@ -243,13 +242,7 @@ class SqliteStream(IndexedStream):
         self._statements, self._undo, self._erase = [], [], False
         if self._account is not None:
             self.insert(self._account)
-        # consumers continue, and their progress is written when writes succeed again
-        touched = dict.fromkeys(consumer for each in lost for consumer in each.consumers)
-        touched.update(self._changed)
-        self._changed.clear()
-        for consumer in touched:
-            if self._consumers.get(consumer.key[1]) is consumer:
-                consumer.write_all_later()
+        # consumers continue: their changes stay in ``_changed`` until writes succeed again
 
     def _rewind(self, written: tuple[int, int]) -> None:
         self._written = written

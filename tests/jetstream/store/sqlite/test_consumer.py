@@ -62,3 +62,22 @@ def test_consumer_that_could_not_be_removed_is_kept() -> None:
     place.reopen()
     assert progress_of(place.streams["S"])["C"].pending == {1: PendingAck(1, 100)}
     place.close()
+
+
+def test_only_the_lost_changes_are_written_after_a_failed_commit() -> None:
+    place = Sqlite()
+    stream = place.create()
+    kept = stream.add_consumer("C", b"")
+    for seq in range(1, 101):
+        kept.delivered(seq, seq, 100, 1)
+    assert place.settle(stream.commit()) is None
+    with place.full_disk():
+        for seq in (1, 2):
+            kept.acknowledged([seq], (seq, seq))
+            stream.append(1, b"a", b"", bytes(100_000))
+            assert place.settle(stream.commit()).check(StoreFailed)
+    before = place.store._database.total_changes
+    assert place.settle(stream.commit()) is None
+    assert place.store._database.total_changes - before < 10
+    assert [row[1] for row in rows_of(place)] == [*range(3, 101)]
+    place.close()
