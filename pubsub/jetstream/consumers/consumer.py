@@ -494,7 +494,7 @@ class Consumer:
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again."""
         self._removed.reverted()
-        self.wake()
+        self._stream.account.slices.call(self.wake)
 
     def needs(self, seq: int, subject: bytes) -> bool:
         """Whether the stream has to keep the message for this consumer."""

@@ -278,8 +278,9 @@ cdef class NativeAccounts:
             at = <Account*><size_t>address
             if at.expected_answers == NULL:
                 continue
-            for part in list((<HashParts>at.expected_answers).parts.values()):
-                for reply in list(part):
+            parts = (<HashParts>at.expected_answers).parts
+            for number in list(parts):
+                for reply in list(parts.get(number, ())):
                     count += abandon_if_outdated(at, reply, monotonic())
                     checked += 1
                     if checked % CHECKED_AT_ONCE == 0:

@@ -1,6 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Imports: the other account, the mapping of subjects, and requests without an answer yet."""
 
+cimport cython
 from libc.string cimport memcmp
 
 
@@ -42,5 +43,10 @@ cdef class ServiceImport(AccountMapping):
     """The import of a service."""
 
 
+@cython.no_gc
 cdef class PendingRequest:
-    """A request to an imported service that has no answer yet."""
+    """A request to an imported service that has no answer yet.
+
+    The garbage collector ignores it, since it would look at a million of them at once. Only
+    ``older`` and ``newer`` form cycles, and the table that has the request breaks these.
+    """

@@ -27,6 +27,12 @@ cdef enum:
 cdef class Requests(HashParts):
     """Pending requests by reply subject."""
 
+    def __dealloc__(self):
+        cdef PendingRequest pending
+        for part in self.parts.values() if self.parts is not None else ():
+            for pending in part.values():
+                pending.older = pending.newer = None
+
     cdef int shrunk(self, uint64_t number, dict part) except -1:
         # The only part would be created again for each request, if one waits at a time.
         return HashParts.shrunk(self, number, part) if self.divided else 0
