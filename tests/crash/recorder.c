@@ -34,6 +34,7 @@ struct entry {
 struct control {
     int32_t full;          /* writes fail with ENOSPC */
     int32_t failing_syncs; /* the number of syncs that fail with EIO */
+    int32_t passing_syncs; /* the number of syncs that succeed before these */
     int32_t failing_writes;
     int32_t ignored_syncs; /* syncs do nothing, and succeed */
     int32_t delay;         /* the maximum duration of a sync in microseconds */
@@ -255,6 +256,10 @@ static int sync_file(uint32_t number)
     pthread_mutex_lock(&lock);
     /* sync(2) reports no errors; a later sync of the file does */
     failed = number && control->failing_syncs > 0;
+    if (failed && control->passing_syncs > 0) {
+        control->passing_syncs--;
+        failed = 0;
+    }
     control->failing_syncs -= failed;
     record(failed ? SYNC_FAILED : SYNC_ENDED, number, 0, NULL, 0);
     pthread_mutex_unlock(&lock);

@@ -36,6 +36,7 @@ class Control(ctypes.Structure):
     _fields_ = (
         ("full", ctypes.c_int32),
         ("failing_syncs", ctypes.c_int32),
+        ("passing_syncs", ctypes.c_int32),
         ("failing_writes", ctypes.c_int32),
         ("ignored_syncs", ctypes.c_int32),
         ("delay", ctypes.c_int32),

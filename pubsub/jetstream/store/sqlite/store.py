@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
@@ -18,6 +19,7 @@ from zope.interface import implementer
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.sqlite.stream import SqliteStream
 from pubsub.jetstream.store.sqlite.transactions import Transactions, store_failed
+from pubsub.jetstream.store.sqlite.upkeep import Upkeep
 from pubsub.store_interfaces import IStore, IStoreBackend, IStreamStore, StoreFailed
 
 if TYPE_CHECKING:
@@ -99,13 +101,16 @@ class SqliteStore:
         path = self._make_file("streams.sqlite")
         try:
             self._database = _open(path, not sync_interval)
+            self._upkeep = Upkeep(self._database, path)
             self._reader = sqlite3.connect(path, isolation_level=None)
         except (sqlite3.Error, StoreFailed) as error:
             self._disk.close(self._lock)
             if isinstance(error, StoreFailed):
                 raise
             raise store_failed(f"open {path}", error) from error
-        self._transactions = Transactions(self._database, clock, in_thread, sync_interval)
+        self._transactions = Transactions(
+            self._database, self._upkeep, clock, in_thread, sync_interval
+        )
 
     def _make_file(self, name: str) -> str:
         """Create a file that only the user of this server may access; return its path."""
@@ -164,9 +169,16 @@ class SqliteStore:
 
     def _close(self, _: object) -> Deferred[None]:
         self._reader.close()
-        # closing the last connection copies the WAL into the database, which takes a while
-        closed = self._in_thread(self._database.close)
+        closed = self._in_thread(self._close_database)
         return closed.addCallback(lambda _: self._disk.close(self._lock))
+
+    def _close_database(self) -> None:
+        """Copy the WAL into the database, and close it. Runs in a thread."""
+        # Closing copies it, too, and keeps it if that fails. But it does not know of pages that an
+        # earlier checkpoint has lost.
+        with suppress(sqlite3.Error):
+            self._upkeep.checkpoint()
+        self._database.close()
 
 
 @implementer(IPlugin, IStoreBackend)

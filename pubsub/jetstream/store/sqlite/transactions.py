@@ -21,14 +21,12 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
     from pubsub.jetstream.store.sqlite.interfaces import Changing
+    from pubsub.jetstream.store.sqlite.upkeep import Upkeep
 
 __all__ = ["Changes", "Statement", "Transactions", "store_failed"]
 
 #: SQL, and the values for its placeholders
 Statement = tuple[str, Sequence[object]]
-
-#: The number of free pages to keep in the database; at twice as many, the others are released.
-_SPARE = 1000
 
 
 def store_failed(action: str, error: BaseException | None) -> StoreFailed:
@@ -48,8 +46,13 @@ class Changes(NamedTuple):
     erase: bool
 
 
-def _execute(database: sqlite3.Connection, statements: Iterable[Statement], erase: bool) -> None:
-    """Execute statements in one transaction. Runs in a thread."""
+def _execute(
+    database: sqlite3.Connection, upkeep: Upkeep, statements: Iterable[Statement], erase: bool
+) -> Exception | None:
+    """Execute statements in one transaction. Runs in a thread.
+
+    :return: the error of the work after it, which does not undo the transaction.
+    """
     database.execute("BEGIN IMMEDIATE")
     try:
         for sql, group in groupby(statements, itemgetter(0)):
@@ -58,19 +61,11 @@ def _execute(database: sqlite3.Connection, statements: Iterable[Statement], eras
     except BaseException:
         database.rollback()
         raise
-    ((free,),) = database.execute("PRAGMA freelist_count").fetchall()
-    if free > 2 * _SPARE:
-        # execute() would release only one page
-        database.executescript(f"PRAGMA incremental_vacuum({free - _SPARE})")
-    if erase:
-        # SQLite overwrites deleted text in its page. The WAL contains older copies of the page, so
-        # it is truncated. Reads by the reactor can delay that, but only for microseconds.
-        database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-
-
-def _sync(database: sqlite3.Connection) -> None:
-    """Sync the committed transactions to disk. Runs in a thread."""
-    database.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+    try:
+        upkeep.after_transaction(erase)
+    except (sqlite3.Error, OSError) as error:
+        return error
+    return None
 
 
 class Transactions:
@@ -85,11 +80,15 @@ class Transactions:
     def __init__(
         self,
         database: sqlite3.Connection,
+        upkeep: Upkeep,
         clock: IReactorTime,
         in_thread: Callable[..., Deferred[object]],
         interval: float = 0.0,
     ) -> None:
         self._database = database
+        self._upkeep = upkeep
+        #: whether the log says that the upkeep fails
+        self._reported = False
         self._clock = clock
         self._in_thread = in_thread
         self._interval = interval
@@ -114,7 +113,7 @@ class Transactions:
         self._working = True
         statements = [statement for changes in group for statement in changes.statements]
         erase = any(changes.erase for changes in group)
-        done = self._in_thread(_execute, self._database, statements, erase)
+        done = self._in_thread(_execute, self._database, self._upkeep, statements, erase)
         done.addBoth(self._ended)
 
     def _ended(self, result: object) -> None:
@@ -125,6 +124,12 @@ class Transactions:
             failure = store_failed("write the database", result.value)
             group += self._lost(group, failure)
         else:
+            if result is not None and not self._reported:
+                self._log.error(
+                    "cannot copy the log of the database into it, will try again: {error}",
+                    error=str(result),
+                )
+            self._reported = result is not None
             for changes in group:
                 changes.stream.kept()
             if self._interval and self._next_sync is None:
@@ -154,7 +159,7 @@ class Transactions:
             self._next_sync = self._clock.callLater(0, self._sync)
             return
         self._working = True
-        self._in_thread(_sync, self._database).addBoth(self._synced)
+        self._in_thread(self._upkeep.checkpoint).addBoth(self._synced)
 
     def _synced(self, result: object) -> None:
         self._working = False

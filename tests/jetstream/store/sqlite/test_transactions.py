@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pubsub.jetstream.store.sqlite import transactions
+from pubsub.jetstream.store.sqlite import upkeep
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import Sqlite
@@ -95,7 +95,7 @@ def test_stream_whose_first_commit_failed_is_made_with_the_next() -> None:
 
 
 def test_space_is_returned_to_the_file_system(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(transactions, "_SPARE", 10)
+    monkeypatch.setattr(upkeep, "_SPARE", 10)
     place = Sqlite()
     stream = place.create()
     for _ in range(100):
