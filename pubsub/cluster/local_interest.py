@@ -17,16 +17,18 @@ other clusters                  no                  no        yes               
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from zope.interface import implementer
 
 from pubsub.interfaces import ILink, ISubscriptionListener, PeerKind
-from pubsub.router.large_dicts import BytesDict
+from pubsub.router.large_dicts import BytesDict, current_keys
 
 if TYPE_CHECKING:
     from pubsub.cluster.interest_interfaces import InterestView
+    from pubsub.steps import Slices, Steps
 
 __all__ = ["LOCAL", "Interest", "LocalInterest", "Source"]
 
@@ -66,14 +68,25 @@ class Interest(NamedTuple):
     queue: bytes
 
 
-class _Account:
-    """The interest of one account, by subject and queue group."""
+#: An account with more subjects and queue groups than this is announced to a new peer in steps.
+_AT_ONCE = 2048
+#: The number of them in one step.
+_STEP = 128
 
-    __slots__ = ("local", "others")
+
+class _Account:
+    """The interest of one account, by subject and queue group.
+
+    :ivar moved: for each announcement in steps, the keys that may have moved from one table to the
+        other since it began, so that it could miss them in both.
+    """
+
+    __slots__ = ("local", "moved", "others")
 
     def __init__(self) -> None:
         self.local: dict[tuple[bytes, bytes], int] = BytesDict()
         self.others: dict[tuple[bytes, bytes], dict[Source, int]] = BytesDict()
+        self.moved: dict[object, dict[tuple[bytes, bytes], None]] = {}
 
 
 @implementer(ISubscriptionListener)
@@ -82,6 +95,7 @@ class LocalInterest:
 
     :param routed: whether to count the interest of other servers and clusters, too. Only gateways
         and leaf nodes need it.
+    :ivar slices: runs :meth:`announce`; if it is ``None``, no account :meth:`is_large`.
     """
 
     #: subscriptions of the server itself that are not propagated
@@ -89,6 +103,7 @@ class LocalInterest:
 
     def __init__(self, *, routed: bool = True) -> None:
         self._ignored = () if routed else _ROUTED_KINDS
+        self.slices: Slices | None = None
         self._accounts: dict[str, _Account] = {}
         self._views: list[InterestView] = []
         #: the views of single accounts
@@ -139,6 +154,9 @@ class LocalInterest:
         if entry is None:
             entry = self._accounts[account] = _Account()
         key = (subject, queue)
+        if entry.moved and (source is not LOCAL or key in entry.others):
+            for keys in entry.moved.values():
+                keys[key] = None
         if source is LOCAL:
             before = entry.local.get(key, 0)
             # More subscriptions may end than were counted, since the origin of a leaf node becomes
@@ -216,5 +234,63 @@ class LocalInterest:
             if key not in entry.others:
                 yield Interest(b"", *key), count
         for key in list(entry.others):
-            for origin, count in self.counts(account, *key, view).items():
-                yield Interest(origin, *key), count
+            yield from self._at(account, key, view)
+
+    def has_any(self, account: str, view: InterestView) -> bool:
+        """Return whether the view includes any interest of an account."""
+        entry = self._accounts.get(account)
+        return entry is not None and (
+            bool(entry.local) or any(self.counts(account, *key, view) for key in entry.others)
+        )
+
+    # large accounts
+
+    def is_large(self, account: str) -> bool:
+        """Return whether :meth:`of` would delay clients, and :meth:`announce` has to be used."""
+        entry = self._accounts.get(account)
+        if entry is None or self.slices is None:
+            return False
+        return len(entry.local) + len(entry.others) > _AT_ONCE
+
+    def announce(
+        self,
+        account: str,
+        view: InterestView,
+        send: Callable[[list[tuple[Interest, int]]], bool],
+        then: Callable[[], object] = lambda: None,
+    ) -> None:
+        """Pass the result of :meth:`of` for a large account to ``send`` in later turns.
+
+        The view has to be notified of changes meanwhile. Each part has the numbers at its own time,
+        so it never undoes a change. An interest may be in two parts.
+
+        :param send: returns False if the peer needs no further parts.
+        :param then: called after the last part, unless ``send`` has returned False.
+        """
+        assert self.slices is not None
+        entry = self._accounts[account]
+        token = object()
+        entry.moved[token] = {}
+
+        def keys() -> Iterator[tuple[bytes, bytes]]:
+            yield from current_keys(entry.local)
+            yield from current_keys(entry.others)
+            yield from entry.moved.pop(token)
+
+        def steps(rest: Iterator[tuple[bytes, bytes]]) -> Steps[None]:
+            try:
+                while part := list(islice(rest, _STEP)):
+                    if not send([each for key in part for each in self._at(account, key, view)]):
+                        return
+                    yield
+            finally:
+                entry.moved.pop(token, None)
+            then()
+
+        self.slices.run(steps(keys()))
+
+    def _at(
+        self, account: str, key: tuple[bytes, bytes], view: InterestView
+    ) -> list[tuple[Interest, int]]:
+        counts = self.counts(account, *key, view)
+        return [(Interest(origin, *key), count) for origin, count in counts.items()]

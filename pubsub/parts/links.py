@@ -53,6 +53,7 @@ class ServerLinks(ServerPart):
             interest = LocalInterest(routed=routed)
             if routed or options.cluster.port:
                 clients.router.add_subscription_listener(interest)
+        interest.slices = clients.slices
         self._clients = clients
         self.gateways = Supercluster(
             reactor,

@@ -10,19 +10,27 @@ each message several times as slow. Those classes are also the reference for the
 
 from __future__ import annotations
 
-from collections.abc import MutableMapping
+from collections.abc import Iterator, Mapping, MutableMapping
 from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING, TypeVar
 
 from pubsub.extensions import are_enabled
 
-__all__ = ["BytesDict", "PlainSequenceDict", "SequenceDict"]
+__all__ = ["BytesDict", "PlainSequenceDict", "SequenceDict", "current_keys"]
 
+Key = TypeVar("Key")
 Value = TypeVar("Value")
 
 #: The number of keys that are read at once to find the first ones.
 _FRONT = 256
+
+
+def current_keys(items: Mapping[Key, object]) -> Iterator[Key]:
+    """The keys of a ``BytesDict`` that can change meanwhile. Removed ones may be among them, and
+    added ones may be missing."""
+    own = getattr(items, "current_items", None)
+    return iter(list(items)) if own is None else (key for key, _ in own())
 
 
 class PlainSequenceDict(dict[int, Value]):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from zope.interface.verify import verifyObject
 from pubsub.cluster.local_interest import LOCAL, Interest, LocalInterest, Source
 from pubsub.interfaces import ISubscriptionListener, PeerKind, ServerPeer
 from pubsub.router.internal import InternalClient
+from pubsub.steps import Steps
 from tests.cluster.network import Network
 
 
@@ -201,3 +203,73 @@ def test_source_of_local_interest_is_no_hub() -> None:
     assert not LOCAL.is_hub
     link: Any = Link(PeerKind.LEAF, spoke=True)
     assert Source(PeerKind.LEAF, b"", link).is_hub
+
+
+# --- large accounts ---------------------------------------------------------------------
+
+
+class Peer(View):
+    """A view that keeps the interest as the other server would."""
+
+    def __init__(self) -> None:
+        super().__init__(PeerKind.CLIENT, PeerKind.ROUTE)
+        self.known: dict[Interest, int] = {}
+        self.ended = False
+
+    def interest_changed(self, account: str, interest: Interest, before: int, count: int) -> None:
+        self.send([(interest, count)])
+
+    def send(self, part: list[tuple[Interest, int]]) -> bool:
+        self.known.update(part)
+        return True
+
+
+class Stepped:
+    """Stands for ``Slices``: the test does each step."""
+
+    def run(self, steps: Steps[None]) -> None:
+        self.steps = steps
+
+
+def large(size: int) -> tuple[LocalInterest, Any]:
+    """Clients subscribe to the even subjects, and another server to the odd ones."""
+    interest: Any = LocalInterest()
+    interest.slices = Stepped()
+    for number in range(size):
+        link = ROUTE if number % 2 else CLIENT
+        interest.subscription_changed(link, "A", b"s%d" % number, b"", 1, b"")
+    return interest, interest.slices
+
+
+def test_only_an_account_with_thousands_of_subjects_is_large() -> None:
+    assert [large(size)[0].is_large("A") for size in (0, 2048, 2049)] == [False, False, True]
+
+
+@pytest.mark.parametrize("size", [3000, 10_000])
+def test_peer_learns_all_interest_although_it_changes_between_the_steps(size: int) -> None:
+    (interest, slices), peer, chance = large(size), Peer(), Random(size)
+    interest.add_view(peer)
+    interest.announce("A", peer, peer.send, lambda: setattr(peer, "ended", True))
+    links: dict[int, Any] = {number: ROUTE if number % 2 else CLIENT for number in range(size)}
+    steps = 0
+    for _ in slices.steps:
+        steps += 1
+        assert not peer.ended
+        for number in chance.sample(sorted(links), 10):
+            # the subject ends, or moves to the other kind of link unnoticed by the peer
+            subject, old = b"s%d" % number, links.pop(number)
+            if chance.random() < 0.7:
+                links[number] = CLIENT if old is ROUTE else ROUTE
+                interest.subscription_changed(links[number], "A", subject, b"", 1, b"")
+            interest.subscription_changed(old, "A", subject, b"", -1, b"")
+    assert peer.ended
+    assert steps >= size // 128
+    assert {each.subject for each, count in peer.known.items() if count} == {
+        b"s%d" % number for number in links
+    }
+
+
+def test_announcement_ends_if_the_peer_needs_no_more() -> None:
+    interest, slices = large(3000)
+    interest.announce("A", Peer(), lambda part: False, pytest.fail)
+    assert list(slices.steps) == []

@@ -12,7 +12,7 @@ that changes. After too many refused subjects, all interest is sent instead
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
@@ -77,10 +77,30 @@ class GatewayPropagation:
     def send_queue_interest(self, gateway: InboundGateway) -> None:
         """Send the interest of all queue groups to a new gateway (sendQueueSubsToGateway)."""
         for account in self._interest.accounts():
-            groups = (each for each, _ in self._interest.of(account, self) if each.queue)
+            self._send(gateway, account, lambda interest: bool(interest.queue))
+
+    def _send(
+        self,
+        gateway: InboundGateway,
+        account: str,
+        selects: Callable[[Interest], bool],
+        then: Callable[[], object] = lambda: None,
+    ) -> None:
+        """Send some of the interest in an account, in later turns if it is large; then call."""
+
+        def send(part: Iterable[tuple[Interest, int]]) -> bool:
             gateway.send_all(
-                _line(account, subject, queue, has_interest=True) for _, subject, queue in groups
+                _line(account, each.subject, each.queue, has_interest=True)
+                for each, _ in part
+                if selects(each)
             )
+            return gateway in self._inbound.values()
+
+        if self._interest.is_large(account):
+            self._interest.announce(account, self, send, then)
+        else:
+            send(self._interest.of(account, self))
+            then()
 
     def send_all_interest(self, gateway: InboundGateway) -> None:
         """Send all interest in all accounts to a new gateway."""
@@ -93,7 +113,7 @@ class GatewayPropagation:
         return [account for account in self._interest.accounts() if self._has_interest(account)]
 
     def _has_interest(self, account: str) -> bool:
-        return any(True for _ in self._interest.of(account, self))
+        return self._interest.has_any(account, self)
 
     def account_added(self, account: str) -> None:
         """Send all interest in a new account, and its changes from now on."""
@@ -120,13 +140,13 @@ class GatewayPropagation:
         name = self._context.gateway.name
         announced.refused = None
         gateway.send(command_line(name, ALL_SUBS_START, account))
-        gateway.send_all(
-            _line(account, each.subject, b"", has_interest=True)
-            for each, _ in self._interest.of(account, self)
-            if not each.queue and each != change
-        )
-        gateway.send(command_line(name, ALL_SUBS_COMPLETE, account))
-        announced.mode = InterestMode.INTEREST_ONLY
+        announced.mode = InterestMode.TRANSITIONING
+
+        def complete() -> None:
+            gateway.send(command_line(name, ALL_SUBS_COMPLETE, account))
+            announced.mode = InterestMode.INTEREST_ONLY
+
+        self._send(gateway, account, lambda each: not each.queue and each != change, complete)
 
     # messages without interest
 

@@ -66,9 +66,15 @@ class _View:
 
     def interest_changed(self, account: str, interest: Interest, before: int, count: int) -> None:
         """Send the change to the other server."""
+        if line := self.line(interest, count):
+            self.leaf.send_interest(line)
+
+    def line(self, interest: Interest, count: int) -> bytes:
+        """Return the line for an interest; ``b""`` if it is always or never announced."""
         _, subject, queue = interest
         if (queue or subject not in self.fixed) and self.leaf.permissions.may_announce(subject):
-            self.leaf.send_interest(_line(subject, queue, count))
+            return _line(subject, queue, count)
+        return b""
 
 
 class LeafPropagation:
@@ -110,8 +116,19 @@ class LeafPropagation:
         view = _View(leaf, self._fixed_subjects(leaf, account), self._shared)
         self._views.setdefault(account, {})[leaf] = view
         self._interest.add_view(view, account)
-        announced = self.announced(leaf, account)
-        leaf.send_interest(b"".join(_line(*key, count) for key, count in announced.items()))
+        if not self._interest.is_large(account):
+            announced = self.announced(leaf, account)
+            leaf.send_interest(b"".join(_line(*key, count) for key, count in announced.items()))
+            return
+
+        def send(part: list[tuple[Interest, int]]) -> bool:
+            if self._views.get(account, {}).get(leaf) is not view:
+                return False
+            leaf.send_interest(b"".join(view.line(interest, count) for interest, count in part))
+            return True
+
+        leaf.send_interest(b"".join(_line(subject, b"", 1) for subject in view.fixed))
+        self._interest.announce(account, view, send)
 
     def leave(self, leaf: LeafLink, account: str) -> None:
         """Stop sending interest. The router drops the interest of the other server."""

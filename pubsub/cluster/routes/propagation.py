@@ -19,6 +19,8 @@ from pubsub.cluster.interest_lines import NO_CLUSTER, interest_line
 from pubsub.interfaces import PeerKind, Permissions
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from pubsub.cluster.local_interest import Interest, Source
     from pubsub.cluster.routes.protocol import RouteProtocol
     from pubsub.cluster.routes.table import RouteTable
@@ -88,11 +90,21 @@ class RoutePropagation:
             self._send_account_interest(route, account)
 
     def _send_account_interest(self, route: RouteProtocol, account: str) -> None:
-        route.send_all(
-            self._line(route, account, interest, count)
-            for interest, count in self._interest.of(account, self)
-            if self._may_import(interest.subject)
-        )
+        def send(part: Iterable[tuple[Interest, int]]) -> bool:
+            route.send_all(
+                self._line(route, account, interest, count)
+                for interest, count in part
+                if self._may_import(interest.subject)
+            )
+            return True
+
+        def send_if_needed(part: Iterable[tuple[Interest, int]]) -> bool:
+            return route in self._members.carriers(account) and send(part)
+
+        if self._interest.is_large(account):
+            self._interest.announce(account, self, send_if_needed)
+        else:
+            send(self._interest.of(account, self))
 
     # permissions
 

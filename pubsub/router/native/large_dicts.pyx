@@ -146,6 +146,14 @@ cdef class Parts:
             raise KeyError(key)
         return value
 
+    def current_items(self):
+        """The same as ``pubsub.steps.current_items``, with the keys of one part at a time."""
+        for number in list(self.parts):
+            for key in list(self.parts.get(number, ())):
+                value = self.find(key, MISSING)
+                if value is not MISSING:
+                    yield key, value
+
     def popitem(self):
         """Remove any item, and return it.
 
@@ -220,14 +228,6 @@ cdef class RangeParts(Parts):
         # the search passes each removed key only once
         self.front_at = at - 1
         return <object>key
-
-    def current_items(self):
-        """The same as ``pubsub.steps.current_items``, with the keys of one part at a time."""
-        for number in list(self.parts):
-            for key in list(self.parts.get(number, ())):
-                value = self.find(key, MISSING)
-                if value is not MISSING:
-                    yield key, value
 
 
 cdef class HashParts(Parts):

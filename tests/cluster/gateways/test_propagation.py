@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from twisted.internet.task import Clock
 
 from pubsub.cluster.gateways.modes import InterestMode
 from pubsub.cluster.gateways.propagation import MOST_REFUSED
+from pubsub.steps import Slices
 from tests.cluster.gateways.raw import CONNECT, INFO, OLD_INFO, a_server, accepted, inbound
 from tests.cluster.gateways.world import Server
 from tests.cluster.network import info_of
@@ -167,3 +169,20 @@ def test_in_interest_only_mode_no_subject_is_refused(info: dict[str, Any]) -> No
     server.client().send("SUB bar 1")
     raw.received()
     assert publish(raw, "foo") == []
+
+
+def test_large_account_is_announced_in_later_turns_and_complete_after_them() -> None:
+    server, clock = a_server(), Clock()
+    server.gateways.context.interest.slices = Slices(clock)
+    client = server.client()
+    client.send("SUB work q w", *(f"SUB s{number} {number}" for number in range(3000)))
+    raw = inbound(server)
+    announced = server.gateways.inbound[raw.protocol.cid].announced["$G"]
+    assert announced is not None
+    assert announced.mode is InterestMode.TRANSITIONING
+    client.send("UNSUB 0")
+    clock.advance(0)
+    *lines, last = words(raw.received())
+    subjects = [f"RS+ $G s{number}" for number in range(1, 3000)]
+    assert sorted(lines) == sorted(["RS- $G s0", "RS+ $G work q 1", *subjects])
+    assert last.startswith("3 ")

@@ -6,11 +6,13 @@ from typing import Any
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from twisted.internet.task import Clock
 
 from pubsub.cluster.leafnodes.permissions import LeafPermissions, as_accepted
 from pubsub.cluster.leafnodes.propagation import LeafPropagation
 from pubsub.cluster.local_interest import LocalInterest
 from pubsub.interfaces import PeerKind, ServerPeer
+from pubsub.steps import Slices
 from pubsub.values.identity import Permissions
 
 
@@ -232,3 +234,18 @@ def test_sum_of_the_sent_lines_equals_the_interest_sent_to_a_new_leaf_node(
     propagation.join(fresh, "A")
     truth = {b" ".join(w[1:3]): w[3] if len(w) == 4 else b"" for w in map(bytes.split, fresh.lines)}
     assert known == truth
+
+
+def test_large_account_is_announced_in_steps_until_the_leaf_node_leaves() -> None:
+    propagation, staying, leaving, clock = Propagation(b"svc"), Leaf(), Leaf(), Clock()
+    propagation.interest.slices = Slices(clock)
+    subjects = [b"svc", *(b"s%d" % number for number in range(3000))]
+    for subject in subjects:
+        change(propagation, CLIENT, subject, 1)
+    for leaf in (staying, leaving):
+        propagation.join(leaf, "A")
+        assert leaf.announced() == [b"LS+ svc"]
+    propagation.leave(leaving, "A")
+    clock.advance(0)
+    assert staying.announced() == [b"LS+ " + subject for subject in subjects[1:]]
+    assert leaving.announced() == []

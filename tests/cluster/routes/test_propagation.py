@@ -5,8 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from twisted.internet.task import Clock
+
 from pubsub.config.options import ClusterOptions
 from pubsub.interfaces import ILink, PeerKind, Permissions, ServerPeer
+from pubsub.steps import Slices
 from tests.cluster.network import Client, Network, Node
 from tests.cluster.raw import CONNECT, INFO, accepted, line, member
 
@@ -126,3 +129,15 @@ def test_without_other_servers_nothing_is_sent() -> None:
     assert node.context.options.cluster == ClusterOptions(
         name="C", host="a", port=6222, pool_size=-1
     )
+
+
+def test_large_account_is_announced_in_later_turns() -> None:
+    node, clock = Network().node("a"), Clock()
+    node.interest.slices = Slices(clock)
+    client = node.client()
+    client.send(*(f"SUB s{number} {number}" for number in range(3000)))
+    raw = member(node)
+    assert [each for each in raw.received() if each.startswith("RS")] == []
+    client.send("UNSUB 0")
+    clock.advance(0)
+    assert raw.received() == ["RS- $G s0", *(f"RS+ $G s{number}" for number in range(1, 3000))]
