@@ -1,73 +1,51 @@
-"""The shell blocks of the documentation, and the reasons why some of them are not run."""
+"""The shell blocks of the documentation, their tests, and the reasons why two are not run."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
+from typing import TypeVar
+
+import pytest
 
 from tests.docs.test_examples import BLOCKS, ROOT
 
-__all__ = ["NOT_RUN", "OWN_TEST", "PAGES", "commands", "for_session", "for_test", "lines"]
+__all__ = ["NOT_RUN", "OWN_TEST", "PAGES", "commands", "documented", "for_session", "lines"]
 
 #: the number of a block in its page, or one line of a block, without its comment
 Part = int | str
-
-_PARSED = "test_command_lines.py passes the arguments to the real parser"
-_TOX = "test_command_lines.py checks that the environment of tox exists"
-_INSTALL = "installs the dependencies from PyPI"
-_MINUTES = f"takes minutes; {_PARSED}"
-_LONG = f"takes more than 45 s on a busy machine with 2 cores; {_PARSED}"
+Test = TypeVar("Test", bound=Callable[..., None])
 
 #: page: a part that no test runs: the reason, and what is tested instead
 NOT_RUN: dict[str, dict[Part, str]] = {
-    "README.md": {
-        0: f"{_INSTALL}; .ci/run runs it, which tests/test_packaging.py checks",
-        2: "runs all tests; .ci/run runs it, which tests/test_packaging.py checks",
-    },
-    "CONTRIBUTING.md": {
-        0: f"{_INSTALL}; test_command_lines.py checks that the extra exists",
-        2: f"runs all tests on each Python; {_TOX}",
-        3: f"compiles for minutes; {_TOX}",
-        4: f"kills servers for minutes; {_TOX}",
-    },
-    "docs/tutorial/index.rst": {0: f"{_INSTALL}; .ci/run runs the same command from README.md"},
     "docs/howto/deploy.rst": {
-        0: f"compiles for a minute; {_TOX}; tests/test_onefile.py packs the installed package",
         1: "needs docker and its registry; no test builds the image",
         2: "needs Kubernetes; tests/docs/test_deploy_examples.py reads the manifest",
     },
-    "docs/topics/alternatives.rst": {
-        "python -m bench.alternatives --kafka /opt/kafka/libs --picture /tmp/alternatives": (
-            f"needs Kafka and other servers; {_PARSED}"
-        ),
-    },
-    "docs/topics/benchmarks.rst": {
-        "python -m bench": _MINUTES,
-        "python -m bench --peer nats-server --peer /opt/nats-server-2.15/nats-server": _MINUTES,
-        "python -m bench --compare bench/results/latest.json": _MINUTES,
-        "python -m bench --name latest --readme README.md"
-        " --docs docs/topics/benchmark-results.rst": _MINUTES,
-        2: _LONG,
-        3: f"needs a nats-server with compression (2.10), and {_LONG}",
-        "python -m bench.bystanders --peer nats-server --rounds 3": _MINUTES,
-        'python -m bench.bystanders --actions "*subscriptions end"': _LONG,
-        5: _MINUTES,
-        6: _LONG,
-    },
-    "docs/topics/durability.rst": {0: f"takes an hour; {_PARSED}"},
-    "docs/topics/workers.rst": {0: _MINUTES},
 }
 
 _PIP = "test_pip_accepts_an_extra"
 _LIST = "test_benchmark_lists_its_parts"
 _SHORT = "test_short_benchmark_prints_its_results"
+_INSTALL = "test_reader_installs_a_server_with_the_compiled_router"
 
-#: page: a part that the session of the page leaves out: its test in test_special_commands.py
+#: page: a part that the session of the page leaves out: its test in test_special_commands.py or
+#: test_long_commands.py
 OWN_TEST: dict[str, dict[Part, str]] = {
-    "docs/tutorial/index.rst": {8: "test_signal_reloads_the_only_server"},
+    "README.md": {0: _INSTALL, 2: "test_reader_runs_the_tests"},
+    "CONTRIBUTING.md": {
+        0: "test_contributor_installs_the_tools",
+        ".venv/bin/tox": "test_contributor_passes_all_environments",
+        ".venv/bin/tox run -e py312-native -- tests/router": "test_contributor_runs_a_subset",
+        3: "test_contributor_compiles_and_runs_the_sanitizers",
+        4: "test_contributor_kills_servers",
+    },
+    "docs/tutorial/index.rst": {0: _INSTALL, 8: "test_signal_reloads_the_only_server"},
     "docs/reference/monitoring.rst": {
         0: "test_curl_asks_for_the_password_and_gets_the_debug_page",
         1: "test_pprof_shows_a_profile_in_the_browser",
     },
+    "docs/howto/deploy.rst": {0: "test_onefile_is_built_and_starts"},
     "docs/howto/prometheus.rst": {0: _PIP},
     "docs/howto/browser.rst": {0: _PIP},
     "docs/howto/opentelemetry.rst": {0: _PIP},
@@ -76,12 +54,36 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         0: "test_browser_opens_the_dashboard",
         1: "test_npm_has_the_committed_plotting_library",
     },
-    "docs/topics/alternatives.rst": {"python -m bench.alternatives --list": _LIST},
+    "docs/topics/alternatives.rst": {0: _LIST, 1: "test_bench_measures_all_alternatives"},
     "docs/topics/benchmarks.rst": {
+        "python -m bench": "test_bench_measures_every_row",
+        'python -m bench --rows requests --peer nats-server --peer "$NATS_SERVER"': (
+            "test_bench_measures_two_peers"
+        ),
         "python -m bench --quick --rows publish --rows requests-16": _SHORT,
+        "python -m bench --rows publish --compare bench/results/latest.json": (
+            "test_bench_compares_with_saved_results"
+        ),
+        "python -m bench --name latest --readme README.md"
+        " --docs docs/topics/benchmark-results.rst": "test_bench_rewrites_the_published_results",
         1: _SHORT,
+        "python -m bench.streams --peer nats-server --scale 10": (
+            "test_bench_measures_smaller_streams"
+        ),
+        'python -m bench.streams --rows "*one subject"': "test_bench_measures_one_stream",
+        3: "test_bench_measures_slow_links",
+        "python -m bench.bystanders --peer nats-server --rounds 3": (
+            "test_bench_measures_all_waits"
+        ),
+        'python -m bench.bystanders --actions "*subscriptions end"': (
+            "test_bench_measures_some_waits"
+        ),
         "python -m bench.bystanders --list": _LIST,
+        5: "test_bench_measures_a_fleet",
+        6: "test_bench_measures_monitoring_pages",
     },
+    "docs/topics/durability.rst": {0: "test_crash_campaign_finds_no_broken_promise"},
+    "docs/topics/workers.rst": {0: "test_bench_measures_workers"},
 }
 
 
@@ -128,10 +130,19 @@ def for_session(page: str) -> list[str]:
 
 
 def for_test(name: str) -> list[str]:
-    """The parts that ``OWN_TEST`` assigns to a test."""
-    return [
+    """The parts that ``OWN_TEST`` assigns to a test; those that several pages have, only once."""
+    found = (
         commands(page)[part] if isinstance(part, int) else part
         for page, parts in OWN_TEST.items()
         for part, test in parts.items()
         if test == name
-    ]
+    )
+    return list(dict.fromkeys(found))
+
+
+def documented(test: Test) -> Test:
+    """Run the test with each ``command`` that ``OWN_TEST`` assigns to it."""
+    found = for_test(test.__name__)
+    assert found, test.__name__
+    names = [command.splitlines()[0] for command in found]
+    return pytest.mark.parametrize("command", found, ids=names)(test)

@@ -1,6 +1,7 @@
-"""Documented commands that are not run name only things that exist: options, rows and extras.
+"""Documented commands name only things that exist: options, rows and extras.
 
-These tests also read the commands within sentences.
+Unlike those in test_long_commands.py, these tests are fast, and also read the commands within
+sentences.
 """
 
 from __future__ import annotations

@@ -14,35 +14,18 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from packaging.requirements import Requirement
 
-from tests.docs.commands import OWN_TEST, for_test
+from tests.docs.commands import documented
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
 from tests.patience import PATIENCE
 from tests.router.recording import native_backend
 
-Test = TypeVar("Test", bound=Callable[..., None])
-
 READY = "Server is ready"
-
-
-def documented(test: Test) -> Test:
-    """Run the test with each ``command`` that ``OWN_TEST`` assigns to it."""
-    found = for_test(test.__name__)
-    assert found, test.__name__
-    names = [command.splitlines()[0] for command in found]
-    return pytest.mark.parametrize("command", found, ids=names)(test)
-
-
-def test_assigned_tests_exist() -> None:
-    for name in {name for page in OWN_TEST.values() for name in page.values()}:
-        assert "command" in [mark.args[0] for mark in globals()[name].pytestmark if mark.args]
 
 
 def _need_extra(package: str, extra: str, command: str) -> None:

@@ -1,0 +1,346 @@
+"""Documented commands that install from PyPI, or take minutes or hours: ``tox run -e commands``.
+
+Each runs as written, in a copy of the tracked files. tests/docs/commands.py:OWN_TEST assigns the
+commands to the tests. The figures of benchmarks are not checked, since the machine may be busy.
+
+``PUBSUB_LONG_COMMANDS_DIR`` names a directory for the logs and the installations. Later runs use
+these installations again, unless a tracked file has changed.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+import os
+import re
+import shutil
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import pytest
+
+from bench.alternatives.systems import all_systems
+from bench.bystanders.actions import ACTIONS
+from bench.results import Results, load
+from bench.rows import ROWS, Row, select
+from bench.servers import peer_server
+from tests.docs.checkout import SWITCH, Checkout, fingerprint
+from tests.docs.commands import commands, documented
+from tests.docs.terminal import Terminal, need
+from tests.docs.test_examples import ROOT
+from tests.router.recording import native_backend
+
+pytestmark = [
+    pytest.mark.skipif(
+        not os.environ.get(SWITCH), reason=f"takes long: tox run -e commands, or set {SWITCH}=1"
+    ),
+    # the longest, tox with four versions of Python, takes more than an hour on two cores
+    pytest.mark.time_limit(6 * 3600),
+]
+
+#: exit statuses of ``python -m bench`` on a busy machine: success, or a missed target
+MEASURED = (0, 3)
+REGRESSED = 4
+NATIVE = "pubsub native"
+Installed = Callable[..., Checkout]
+
+
+@pytest.fixture(scope="session")
+def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The directory for logs and installations."""
+    need("git", "apt-get install git")
+    if not (ROOT / ".git").exists():
+        pytest.skip("the tracked files are not known: run the tests in a clone")
+    given = os.environ.get(f"{SWITCH}_DIR")
+    found = Path(given).resolve() if given else tmp_path_factory.mktemp("commands")
+    found.mkdir(parents=True, exist_ok=True)
+    return found
+
+
+@pytest.fixture
+def log(place: Path, request: pytest.FixtureRequest) -> Path:
+    return place / f"{request.node.originalname}.log"
+
+
+@pytest.fixture
+def installed(place: Path, log: Path) -> Installed:
+    """``installed(command)``: a copy in which this command has run, for this or an earlier test."""
+
+    def installed(command: str, *, again: bool = False) -> Checkout:
+        copy = Checkout(place / fingerprint(ROOT, command), log)
+        complete = copy.directory.with_suffix(".installed")
+        if again or not complete.exists():
+            complete.unlink(missing_ok=True)
+            shutil.rmtree(copy.directory, ignore_errors=True)
+            copy.copy(ROOT)
+            assert "Successfully installed" in copy.run(command)
+            complete.touch()
+        return copy
+
+    return installed
+
+
+@pytest.fixture
+def contributor(installed: Installed) -> Checkout:
+    return installed(commands("CONTRIBUTING.md")[0])
+
+
+@pytest.fixture
+def built(tmp_path: Path, log: Path) -> Checkout:
+    """A copy with the compiled modules of the tests."""
+    native_backend()
+    for program in ("make", "cc"):
+        need(program, "apt-get install build-essential")
+    copy = Checkout(tmp_path / "checkout", log)
+    copy.copy(ROOT)
+    copy.borrow_installation()
+    return copy
+
+
+@pytest.fixture
+def peer() -> str:
+    """The name in the tables of the nats-server on ``PATH``."""
+    need("nats-server", "apt-get install nats-server")
+    return peer_server("nats-server").label
+
+
+@pytest.fixture
+def current_peer(built: Checkout, tmp_path: Path) -> str:
+    """As ``peer``, but the commands find the program of ``NATS_SERVER`` first on ``PATH``."""
+    (tmp_path / "bin").mkdir()
+    link = tmp_path / "bin" / "nats-server"
+    link.symlink_to(_current_server())
+    built.prefer(link.parent)
+    return peer_server(str(link)).label
+
+
+def _current_server() -> Path:
+    found = shutil.which(os.environ.get("NATS_SERVER", ""))
+    if found is None:
+        pytest.skip("NATS_SERVER names no program: tox run -e commands builds a current one")
+    return Path(found).absolute()
+
+
+def _serves(directory: Path, program: str | Path) -> None:
+    """Start a server, which fails if it does not have the compiled router."""
+    with Terminal(directory, PYTHONPATH="", HOME=str(directory)) as terminal:
+        terminal.type(f"{program} --router native &")
+        terminal.see("Server is ready")
+
+
+def _passed(output: str) -> list[int]:
+    """The number of tests that passed, for each run of pytest."""
+    return [int(count) for count in re.findall(r"(?m)^=+ (\d+) passed", output)]
+
+
+def _succeeded(output: str) -> set[str]:
+    """The environments that succeeded, according to the summary of tox."""
+    return set(re.findall(r"(?m)^  ([\w-]+): OK ", output))
+
+
+@documented
+def test_reader_installs_a_server_with_the_compiled_router(
+    command: str, installed: Installed, tmp_path: Path
+) -> None:
+    copy = installed(command, again=True)
+    _serves(tmp_path, copy.directory / ".venv/bin/pubsub-server")
+
+
+@documented
+def test_reader_runs_the_tests(command: str, installed: Installed) -> None:
+    output = installed(commands("README.md")[0]).run(command)
+    assert _passed(output)[-1] > 1000
+    # the tests of this file were skipped there
+    assert f"or set {SWITCH}=1" in output
+
+
+@documented
+def test_contributor_installs_the_tools(command: str, installed: Installed, tmp_path: Path) -> None:
+    copy = installed(command, again=True)
+    for tool in ("pytest", "tox", "ruff", "mypy", "sphinx-build", "towncrier", "pre-commit"):
+        copy.run(f".venv/bin/{tool} --version")
+    _serves(tmp_path, copy.directory / ".venv/bin/pubsub-server")
+
+
+@documented
+def test_contributor_passes_all_environments(command: str, contributor: Checkout) -> None:
+    """tox skips the versions of Python that are not installed."""
+    output = contributor.run(command)
+    assert {"lint", "types", "docs"} < _succeeded(output)
+    assert max(_passed(output)) > 1000
+
+
+@documented
+def test_contributor_runs_a_subset(command: str, request: pytest.FixtureRequest) -> None:
+    need("python3.12", "install it, or name it in PYENV_VERSION")
+    output = request.getfixturevalue("contributor").run(command)
+    assert _succeeded(output) == {"py312-native"}
+    assert _passed(output)
+
+
+@documented
+def test_contributor_compiles_and_runs_the_sanitizers(command: str, contributor: Checkout) -> None:
+    # without it, the modules of the installation would pass for the work of the command
+    module = next(contributor.directory.glob("pubsub/router/native/*.so"))
+    module.unlink()
+    output = contributor.run(command)
+    assert module.exists()
+    assert _succeeded(output) == {"sanitize"}
+    assert _passed(output)
+
+
+@documented
+def test_contributor_kills_servers(command: str, contributor: Checkout) -> None:
+    output = contributor.run(command)
+    assert _succeeded(output) == {"crash"}
+    assert "kept 5 times of 5" in output
+    assert re.search(r"Broken promises\n +- 0\n", output)
+
+
+@documented
+def test_onefile_is_built_and_starts(command: str, tmp_path: Path, log: Path) -> None:
+    copy = Checkout(tmp_path / "checkout", log)
+    copy.copy(ROOT)
+    tox = shutil.which("tox", path=Path(sys.executable).parent) or shutil.which("tox")
+    if tox is None:
+        pytest.skip("tox was not found: pip install tox")
+    copy.prefer(Path(tox).parent)
+    assert _succeeded(copy.run(command)) == {"onefile"}
+    # alone, as on another machine
+    shutil.move(copy.directory / "dist/pubsub-server", tmp_path)
+    shutil.rmtree(copy.directory)
+    _serves(tmp_path, "./pubsub-server")
+
+
+@documented
+def test_crash_campaign_finds_no_broken_promise(command: str, built: Checkout) -> None:
+    output = built.run(command)
+    assert re.search(r"Duration\n +- 6\d minutes", output)
+    assert re.search(r"Broken promises\n +- 0\n", output)
+    assert "noticed: " in output
+    assert "NOT NOTICED" not in output
+
+
+def _saved(output: str, rows: Sequence[Row], *peers: str) -> Results:
+    """Return the results that ``python -m bench`` has saved, which must be complete."""
+    (path,) = re.findall(r"saved as (.*\.json) and", output)
+    results = load(Path(path))
+    assert [server.label for server in results.servers] == [NATIVE, "pubsub python", *peers]
+    assert not any(results.failures.values())
+    assert {*results.runs, *results.skipped} == {row.name for row in rows}
+    for row in results.runs.keys() - results.skipped.keys():
+        assert len(results.runs[row]["native"]) == results.settings["rounds"], row
+    assert "native" in Path(path).with_suffix(".md").read_text(encoding="utf-8")
+    return results
+
+
+def _has_figures(output: str, *cells: str) -> bool:
+    """Whether a line of a table begins with these cells, and continues with a number."""
+    start = "".join(rf"\| +{re.escape(cell)} +" for cell in cells)
+    return re.search(rf"(?m)^{start}\| +\d", output) is not None
+
+
+@documented
+def test_bench_measures_every_row(command: str, built: Checkout, peer: str) -> None:
+    _saved(built.run(command, MEASURED), ROWS, peer)
+
+
+@documented
+def test_bench_measures_two_peers(command: str, built: Checkout, peer: str) -> None:
+    current = peer_server(str(_current_server())).label
+    if current == peer:
+        pytest.skip(f"NATS_SERVER is {peer}, too: put another version on PATH")
+    built.environment["NATS_SERVER"] = str(_current_server())
+    results = _saved(built.run(command, MEASURED), select(["requests"]), peer, current)
+    assert all(len(by_server) == 4 for by_server in results.runs.values())
+
+
+@documented
+def test_bench_compares_with_saved_results(command: str, built: Checkout, peer: str) -> None:
+    output = built.run(command, (*MEASURED, REGRESSED))
+    _saved(output, select(["publish"]), peer)
+    assert re.search(r"(?m)^\| publish-16: .*\| +[+-][\d.]+% +\|", output)
+
+
+@documented
+def test_bench_rewrites_the_published_results(
+    command: str, built: Checkout, current_peer: str
+) -> None:
+    _saved(built.run(command, MEASURED), ROWS, current_peer)
+    for name in ("README.md", "docs/topics/benchmark-results.rst", "bench/results/latest.md"):
+        text = (built.directory / name).read_text(encoding="utf-8")
+        assert text != (ROOT / name).read_text(encoding="utf-8")
+        assert current_peer.split()[-1] in text
+
+
+@documented
+def test_bench_measures_workers(command: str, built: Checkout, peer: str) -> None:
+    rows = select(["workers", "flow-1-1-128", "reconnect-64"])
+    assert not _saved(built.run(command, MEASURED), rows, peer).skipped
+
+
+@documented
+def test_bench_measures_smaller_streams(command: str, built: Checkout, peer: str) -> None:
+    output = built.run(command)
+    for server in (NATIVE, peer):
+        assert _has_figures(output, "messages of 100,000 subjects", server)
+        assert _has_figures(output, "idle streams with a consumer", server)
+
+
+@documented
+def test_bench_measures_one_stream(command: str, built: Checkout) -> None:
+    output = built.run(command)
+    assert _has_figures(output, "messages of one subject", NATIVE)
+    assert "idle streams" not in output
+
+
+@documented
+def test_bench_measures_slow_links(command: str, built: Checkout, current_peer: str) -> None:
+    output = built.run(command)
+    for mode in ("off", "s2_auto", "s2_fast", "s2_best"):
+        assert _has_figures(output, mode, NATIVE)
+        assert _has_figures(output, mode, current_peer)
+
+
+@documented
+def test_bench_measures_all_waits(command: str, built: Checkout, current_peer: str) -> None:
+    output = built.run(command)
+    assert f"native / {current_peer}" in output
+    assert not [action.name for action in ACTIONS if not _has_figures(output, action.name)]
+
+
+@documented
+def test_bench_measures_some_waits(command: str, built: Checkout) -> None:
+    output = built.run(command)
+    names = [action.name for action in ACTIONS]
+    measured = [name for name in names if _has_figures(output, name)]
+    assert measured
+    assert measured == fnmatch.filter(names, "*subscriptions end*")
+
+
+@documented
+def test_bench_measures_a_fleet(command: str, built: Checkout, peer: str) -> None:
+    output = built.run(command)
+    assert _has_figures(output, NATIVE)
+    assert _has_figures(output, peer)
+
+
+@documented
+def test_bench_measures_monitoring_pages(command: str, built: Checkout, peer: str) -> None:
+    output = built.run(command)
+    assert f"time, {peer}" in output
+    for page in ("connz", "varz", "$SYS.REQ.SERVER.PING.CONNZ"):
+        assert _has_figures(output, page)
+
+
+@documented
+def test_bench_measures_all_alternatives(command: str, built: Checkout, peer: str) -> None:
+    need("go", "https://go.dev/doc/install")
+    need("mvn", "apt-get install maven")
+    for program in ("redis-server", "rabbitmq-server"):
+        need(program, f"apt-get install {program}")
+    output = built.run(command)
+    for system in all_systems("", ""):
+        assert f"\n3 {system.label}: {{'alone': " in output
+    (picture,) = built.directory.glob("bench/build/alternatives.*")
+    assert picture.stat().st_size
