@@ -338,7 +338,7 @@ def test_bench_measures_all_alternatives(command: str, built: Checkout, peer: st
     need("go", "https://go.dev/doc/install")
     need("mvn", "apt-get install maven")
     for program in ("redis-server", "rabbitmq-server"):
-        need(program, f"apt-get install {program}")
+        need(program, f"micromamba create -p DIR -c conda-forge {program}, and add DIR/bin to PATH")
     output = built.run(command)
     for system in all_systems("", ""):
         assert f"\n3 {system.label}: {{'alone': " in output
