@@ -27,6 +27,7 @@ from bench.machine import describe, one_line
 from bench.procfs import sample
 from bench.report import table
 from bench.servers import (
+    RunningServer,
     Server,
     ServerFailed,
     add_server_options,
@@ -140,6 +141,20 @@ class _Monitor(Thread):
         return max(self.times, default=0.0)
 
 
+def _start(stack: ExitStack, server: Server, directory: Path, more: str) -> RunningServer:
+    """Start a server that remembers few closed connections, if it has an option for that."""
+    # The default is 10,000 closed connections, whose memory would grow during the whole run.
+    limited = f"{more}\nmax_closed_clients: 1000"
+    try:
+        return stack.enter_context(running(server, directory, more=limited))
+    except ServerFailed as error:
+        # such as nats-server 2.9, which Debian 12 has
+        if 'unknown field "max_closed_clients"' not in str(error):
+            raise
+    sys.stderr.write(f"{server.label} has no max_closed_clients, so its memory grows for longer\n")
+    return stack.enter_context(running(server, directory, more=more))
+
+
 def measure(
     server: Server, directory: Path, size: int, seconds: float, reconnects: float
 ) -> Result:
@@ -149,10 +164,8 @@ def measure(
     :raises ServerFailed: it does not start.
     """
     (http_port,) = free_ports(1)
-    # The default is 10,000 closed connections, whose memory would grow during the whole run.
-    more = f'http: "127.0.0.1:{http_port}"\nmax_closed_clients: 1000'
     with ExitStack() as stack:
-        instance = stack.enter_context(running(server, directory, more=more))
+        instance = _start(stack, server, directory, f'http: "127.0.0.1:{http_port}"')
         fleet = Fleet(instance.port, size)
         stack.callback(fleet.close)
         bystander = Bystander(instance.port, {})

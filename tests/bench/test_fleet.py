@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from pathlib import Path
 
 import pytest
 
@@ -18,6 +19,25 @@ def test_devices_reconnect_while_pages_are_read(capsys: pytest.CaptureFixture[st
     *_, header, _, line = capsys.readouterr().out.rstrip().splitlines()
     assert header.count("|") == line.count("|") == 8
     assert "pubsub native" in line
+
+
+def test_peer_without_a_limit_for_closed_connections_is_measured(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    native_backend()
+    old = tmp_path / "old"
+    old.write_text(
+        """if [ "$1" = -c ] && grep -q max_closed_clients "$2"; then
+            echo 'unknown field "max_closed_clients"'; exit 1
+        fi
+        """
+        f'exec {shlex.join(OWN_COMMAND)} "$@"'
+    )
+    command = ["--server", shlex.join(OWN_COMMAND), "--peer", f"sh {old}"]
+    assert main([*command, "--devices", "5", "--seconds", "0.5"]) == 0
+    output = capsys.readouterr()
+    assert output.out.splitlines()[-1].startswith("| sh ")
+    assert "has no max_closed_clients" in output.err
 
 
 def test_server_that_does_not_start_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:

@@ -136,7 +136,10 @@ class StreamModel:
         """Check a message that the server has acknowledged or delivered."""
         sent = self.sent.get(found.payload)
         if sent is None or sent.subject != found.subject:
-            raise Broken(f"message {seq} was never published, or has changed: {found!r:.200}")
+            raise Broken(
+                f"message {seq} was never published, or has changed: {how}, expected stream"
+                f" {self.config.get('description')}, {len(found.payload)} bytes: {found!r:.200}"
+            )
         if sent.seq not in (0, seq):
             raise Broken(f"message {sent.seq} was stored again as {seq}")
         other = self.by_seq.setdefault(seq, sent)

@@ -139,9 +139,16 @@ def _follow(process: subprocess.Popen[bytes], log: TextIO) -> str:
 
 def _end(process: subprocess.Popen[bytes]) -> None:
     """End the processes of a command that are left, first as Ctrl-C would."""
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGINT)
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(_STOPPING)
-        os.killpg(process.pid, signal.SIGKILL)
+    # a background job ignores SIGINT
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGKILL):
+        end = time.monotonic() + _STOPPING
+        try:
+            os.killpg(process.pid, number)
+            # the shell ends at once, so this waits for the whole group
+            while time.monotonic() < end:
+                process.poll()
+                os.killpg(process.pid, 0)
+                time.sleep(0.1)
+        except ProcessLookupError:
+            break
     process.wait()
