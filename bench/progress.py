@@ -10,6 +10,7 @@ from typing import TextIO
 from bench.metrics import format_value
 from bench.results import Results, ServerInfo
 from bench.rows import Row
+from bench.runner import participants
 from bench.stats import spread
 
 __all__ = ["Progress", "remaining", "row_line"]
@@ -25,12 +26,7 @@ def remaining(done: int, total: int, elapsed: float) -> str:
 
 def _columns(results: Results, row: Row) -> list[ServerInfo]:
     """Return the servers that are measured in a row."""
-    servers = [
-        server
-        for server in results.servers
-        if not server.ours or not row.backends or server.backend in row.backends
-    ]
-    return servers + (results.mixed if row.mixed else [])
+    return participants(row, [*results.servers, *results.mixed])
 
 
 def row_line(results: Results, row: Row) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from bench.metrics import METRICS
+from bench.servers import SYNC_INTERVAL_SINCE
 
 __all__ = ["DATABASE", "ROWS", "STORE", "WEBSOCKET_PORT", "Row", "select"]
 
@@ -49,6 +50,8 @@ class Row:
     backends: tuple[str, ...] = ()
     #: whether only this server can be measured, as the others lack the feature
     only_ours: bool = False
+    #: the first version of a peer that has the feature
+    peers_since: tuple[int, ...] = ()
     #: the measured process, for the title of the metric ``took``
     what: str = ""
     #: further lines of the server's configuration
@@ -168,6 +171,7 @@ def _storing(name: str, title: str, *arguments: str, sync: str = "") -> Row:
         arguments=("storing", "--size", "128", *arguments),
         items="messages",
         config=f'jetstream {{ store_dir: "{STORE}"\n{sync} }}',
+        peers_since=SYNC_INTERVAL_SINCE if sync else (),
     )
 
 

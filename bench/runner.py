@@ -7,19 +7,21 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from bench import certificates, generator, procfs
 from bench.databases import Database, missing
 from bench.measure import metrics_of
 from bench.results import Results, ServerInfo
 from bench.rows import DATABASE, STORE, WEBSOCKET_PORT, Row
-from bench.servers import RunningServer, Server, ServerFailed, free_ports, running
+from bench.servers import RunningServer, Server, ServerFailed, free_ports, older_than, running
 from bench.systems import SYSTEMS, together
 from bench.targets import TARGETS
 from bench.timed import TIMED
 
 __all__ = ["Listener", "Runner", "Settings", "compared", "participants", "rotated", "server_info"]
+
+AnyServer = TypeVar("AnyServer", Server, ServerInfo)
 
 #: Seconds that a server may take to process pending input after the end of a run; more for rows
 #: with a number of items.
@@ -51,13 +53,14 @@ class Listener(Protocol):
         """The run ended; ``error`` is empty if it is valid."""
 
 
-def participants(row: Row, servers: Sequence[Server]) -> list[Server]:
+def participants(row: Row, servers: Sequence[AnyServer]) -> list[AnyServer]:
     """Return the servers, single and mixed, on which the row is measured."""
     return [
         server
         for server in servers
         if (row.mixed or not server.members)
         and (server.ours or not row.only_ours)
+        and (server.ours or not older_than(server.version, row.peers_since))
         and (not server.ours or not row.backends or server.backend in row.backends)
     ]
 

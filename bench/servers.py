@@ -20,6 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 __all__ = [
+    "SYNC_INTERVAL_SINCE",
     "RunningServer",
     "Server",
     "ServerFailed",
@@ -28,6 +29,7 @@ __all__ = [
     "configuration",
     "free_ports",
     "mixed_servers",
+    "older_than",
     "our_servers",
     "parse_version",
     "peer_server",
@@ -39,6 +41,8 @@ __all__ = [
 START_TIMEOUT = 120.0
 #: Seconds until a server that does not stop is killed.
 STOP_TIMEOUT = 5.0
+#: The first nats-server with the option ``sync_interval``. Debian 12 has an older one.
+SYNC_INTERVAL_SINCE = (2, 10)
 _POLL = 0.001
 #: The range for free ports: below those of outgoing connections, see ip(7).
 _LOWEST_PORT, _ATTEMPTS = 10_240, 1000
@@ -90,6 +94,12 @@ def parse_version(output: str) -> str:
     lines = sorted(output.splitlines(), key=lambda line: not line.startswith("pubsub"))
     found = re.search(r"\bv?(\d+(?:\.\d+)+[^\s,;]*)", "\n".join(lines))
     return found.group(1) if found else "?"
+
+
+def older_than(version: str, needed: tuple[int, ...]) -> bool:
+    """Whether a result of :func:`parse_version` is a known version before ``needed``."""
+    numbers = tuple(int(number) for number in re.findall(r"\d+", version))
+    return bool(numbers) and numbers < needed
 
 
 def _ask_version(argv: Sequence[str]) -> str:

@@ -15,7 +15,15 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from bench.servers import START_TIMEOUT, STOP_TIMEOUT, ServerFailed, free_ports, peer_server
+from bench.servers import (
+    START_TIMEOUT,
+    STOP_TIMEOUT,
+    SYNC_INTERVAL_SINCE,
+    ServerFailed,
+    free_ports,
+    older_than,
+    peer_server,
+)
 
 __all__ = ["Program", "System", "all_systems", "running"]
 
@@ -141,8 +149,12 @@ def all_systems(ours: str, kafka: str) -> list[System]:
     :param ours: the command that starts this server.
     :param kafka: the directory with Kafka's libraries (``*.jar``).
     """
-    nats = _absent("nats-server")
-    label = "nats-server" if nats else peer_server("nats-server").label
+    label, nats = "nats-server", _absent("nats-server")
+    if not nats:
+        peer = peer_server("nats-server")
+        label = peer.label
+        if older_than(peer.version, SYNC_INTERVAL_SINCE):
+            nats = "the nats-server on PATH is too old: it has no sync_interval"
     argv = tuple(shlex.split(ours or f"{sys.executable} -m pubsub"))
     jars = "" if [*Path(kafka or "/none").glob("kafka_*.jar")] else "--kafka names no libraries"
     java, rabbitmq, redis = (

@@ -63,6 +63,18 @@ def test_this_server_starts_with_either_durability(tmp_path: Path) -> None:
             assert address.startswith("127.0.0.1:")
 
 
+@pytest.mark.parametrize(("version", "usable"), [("2.9.10", False), ("2.10.0", True)])
+def test_nats_server_without_sync_interval_is_left_out(
+    version: str, usable: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = tmp_path / "nats-server"
+    program.write_text(f"#!/bin/sh\necho nats-server: v{version}\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    found = [not each.missing for each in all_systems("", "") if each.key.startswith("nats")]
+    assert found == [usable, usable]
+
+
 def test_systems_take_turns_and_failures_are_counted(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

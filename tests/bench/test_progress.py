@@ -62,3 +62,7 @@ def test_mixed_systems_count_only_in_rows_that_measure_them() -> None:
 
 def test_backends_left_out_of_a_row_do_not_count(results: Results) -> None:
     assert "python" not in row_line(results, select(["mesh-9"])[0])
+
+
+def test_peers_do_not_count_in_rows_that_only_this_server_has(results: Results) -> None:
+    assert row_line(results, select(["postgresql-1"])[0]) == "pubsub native …"

@@ -255,6 +255,13 @@ def test_without_postgresql_its_rows_are_skipped(
     assert commands == []
 
 
+def test_peer_that_is_too_old_for_a_row_is_left_out() -> None:
+    old, *others = (Server(v, v, (v,), v) for v in ("2.9.10", "2.10.0", "2.15.4-RC.1", "?"))
+    always, later = (select([name])[0] for name in ("store-always", "store-4096"))
+    assert participants(always, [A, old, *others]) == [A, *others]
+    assert participants(later, [old]) == [old]
+
+
 def test_results_include_the_command_of_a_server() -> None:
     info = server_info(Server("native", "pubsub native", ("a b", "-x"), "1", "native", ours=True))
     assert (info.command, info.backend, info.ours) == ("'a b' -x", "native", True)

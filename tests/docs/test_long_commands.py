@@ -334,12 +334,16 @@ def test_bench_measures_monitoring_pages(command: str, built: Checkout, peer: st
 
 
 @documented
-def test_bench_measures_all_alternatives(command: str, built: Checkout, peer: str) -> None:
+def test_bench_measures_all_alternatives(
+    command: str, built: Checkout, current_peer: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     need("go", "https://go.dev/doc/install")
     need("mvn", "apt-get install maven")
     for program in ("redis-server", "rabbitmq-server"):
         need(program, f"micromamba create -p DIR -c conda-forge {program}, and add DIR/bin to PATH")
     output = built.run(command)
+    # the labels contain the version of the nats-server that the command has found
+    monkeypatch.setenv("PATH", built.environment["PATH"])
     for system in all_systems("", ""):
         assert f"\n3 {system.label}: {{'alone': " in output
     (picture,) = built.directory.glob("bench/build/alternatives.*")
