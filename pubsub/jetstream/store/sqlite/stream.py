@@ -320,9 +320,14 @@ class SqliteStream(IndexedStream):
 
     def destroy(self) -> Deferred[None]:
         """Delete the stream."""
-        for table in ("messages", "deliveries", "consumers"):
-            self._statements.append((f"DELETE FROM {table} WHERE stream = ?", (self._key,)))
-        self._statements.append(("DELETE FROM streams WHERE id = ?", (self._key,)))
+        deletions: list[Statement] = [
+            (f"DELETE FROM {table} WHERE stream = ?", (self._key,))
+            for table in ("messages", "deliveries", "consumers")
+        ]
+        deletions.append(("DELETE FROM streams WHERE id = ?", (self._key,)))
+        self._statements += deletions
+        # The name is free even if this commit fails, and a restart must not find it twice.
+        self._transactions.repeat_until_written(deletions)
         return self.commit()
 
 

@@ -94,6 +94,9 @@ class Transactions:
         self._interval = interval
         self._waiting: list[Changes] = []
         self._under_way: list[Changes] = []
+        #: statements for the end of each transaction, and how many of them the current one has
+        self._repeated: list[Statement] = []
+        self._repeating = 0
         self._working = False
         self._soon: IDelayedCall | None = None
         self._next_sync: IDelayedCall | None = None
@@ -106,12 +109,18 @@ class Transactions:
             # streams that commit in the same turn share a transaction
             self._soon = self._clock.callLater(0, self._begin)
 
+    def repeat_until_written(self, statements: Sequence[Statement]) -> None:
+        """Add idempotent statements to each transaction, until one of these succeeds."""
+        self._repeated += statements
+
     def _begin(self) -> None:
         self._soon = None
         group, self._waiting = self._waiting, []
         self._under_way = group
         self._working = True
         statements = [statement for changes in group for statement in changes.statements]
+        statements += self._repeated
+        self._repeating = len(self._repeated)
         erase = any(changes.erase for changes in group)
         done = self._in_thread(_execute, self._database, self._upkeep, statements, erase)
         done.addBoth(self._ended)
@@ -130,6 +139,7 @@ class Transactions:
                     error=str(result),
                 )
             self._reported = result is not None
+            del self._repeated[: self._repeating]
             for changes in group:
                 changes.stream.kept()
             if self._interval and self._next_sync is None:

@@ -49,3 +49,20 @@ def test_configuration_is_reverted_when_it_cannot_be_written() -> None:
     place.reopen()
     assert place.streams["S"].config == b"{}"
     place.close()
+
+
+def test_stream_whose_deletion_failed_is_deleted_with_the_next_transaction() -> None:
+    """Otherwise, a restart would find two streams with one name."""
+    place = Sqlite()
+    old = place.create()
+    old.append(1, b"old", b"", b"")
+    assert place.settle(old.commit()) is None
+    place.store._database.execute("PRAGMA query_only = ON")
+    assert place.settle(old.destroy()).check(StoreFailed)
+    place.store._database.execute("PRAGMA query_only = OFF")
+    new = place.create()
+    new.append(2, b"new", b"", b"")
+    assert place.settle(new.commit()) is None
+    assert place.store._database.execute("SELECT count(*) FROM streams").fetchall() == [(1,)]
+    assert place.store._database.execute("SELECT subject FROM messages").fetchall() == [(b"new",)]
+    place.close()
