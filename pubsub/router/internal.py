@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from pubsub.errors import ClientFault
     from pubsub.steps import Slices, Steps
 
-__all__ = ["BatchClient", "InternalClient", "MessageSink", "BacklogPace", "has_interest"]
+__all__ = ["BacklogPace", "BatchClient", "InternalClient", "MessageSink", "has_interest"]
 
 #: headers, and no limits on the size of messages or the number of subscriptions
 _OPTIONS = LinkOptions(
@@ -47,7 +47,7 @@ _OPTIONS = LinkOptions(
 )
 #: The number of random bytes in the inbox of a client.
 _SECRET = 8
-#: Among more subscriptions than this, not all belong to links that are closing.
+#: Up to this number of subscriptions are checked; those of links that are closing do not count.
 _SOME = 16
 
 
