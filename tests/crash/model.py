@@ -83,7 +83,10 @@ class ConsumerModel:
         confirmed = self.confirmed.get(seq)
         # a delivery may have crossed the acknowledgement on its way
         if confirmed is not None and now - confirmed > LATE:
-            raise Broken(f"message {seq} came again after its acknowledgement was confirmed")
+            when = f"{now - confirmed:.1f} s later" if confirmed else "after a restart"
+            raise Broken(
+                f"message {seq} came again after its acknowledgement was confirmed, {when}"
+            )
 
     def restarted(self) -> None:
         """The server has ended: nothing is on its way any more."""

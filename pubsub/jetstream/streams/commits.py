@@ -205,14 +205,28 @@ class Commits:
         self._due.add([partial(failed, error) for callback, failed in group if callback])
         self._failed(error)
 
-    def release(self) -> Deferred[None]:
-        """Wait for no commit any more, as the stream is deleted with all its changes. The Deferred
-        fires after the last callback."""
+    def release(self, destroy: Callable[[], Deferred[None]]) -> Deferred[None]:
+        """Delete the stream, and let the callbacks wait for that instead of their commits.
+
+        They must not be called earlier: after a crash, the stream could still exist, but without
+        the changes that they have confirmed.
+
+        :param destroy: deletes the stream with all its changes.
+        :return: the result of ``destroy``, after the last callback.
+        """
         done: Deferred[None] = Deferred()
         groups = (*self._under_way, self._collecting)
-        callbacks = [callback for group in groups for callback, _ in group if callback]
+        waiting = [(call, failed) for group in groups for call, failed in group if call]
         self.stop()
-        self._due.add([*callbacks, partial(done.callback, None)])
+
+        def ended(result: Failure | None) -> None:
+            calls = [
+                call if result is None else partial(failed, cast("StoreFailed", result.value))
+                for call, failed in waiting
+            ]
+            self._due.add([*calls, partial(done.callback, result)])
+
+        destroy().addCallback(lambda _: None).addBoth(ended)
         return done
 
     def finish(self) -> None:

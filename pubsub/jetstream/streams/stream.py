@@ -292,10 +292,11 @@ class Stream:
     def destroy(self) -> Deferred[None]:
         """Stop the stream, and delete its messages."""
         self._stop()
-        answered = self.context.commits.release()
+        return self.context.commits.release(self._delete)
+
+    def _delete(self) -> Deferred[None]:
         self.context.close()
-        gone = self.store.destroy()
-        return answered.addCallback(lambda _: gone)
+        return self.store.destroy()
 
     def metadata(self) -> Mapping[str, str]:
         """The metadata that answers add to those of the configuration."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.steps import Slices
@@ -217,12 +217,34 @@ def test_lost_changes_are_reverted_at_once_and_reported_in_order(setting: _Setti
 
 def test_release_calls_many_callbacks_in_several_turns(setting: _Setting) -> None:
     texts = setting.commit_many()
-    setting.commits.release().addCallback(lambda _: setting.called.append("deleted"))
-    setting.commits.stop()
+    deleted = setting.commits.release(lambda: succeed(None))
+    deleted.addCallback(lambda _: setting.called.append("deleted"))
     setting.store.commits[0].callback(None)
     assert len(setting.called) < 20
     setting.clock.advance(0)
     assert setting.called == [*texts, "deleted"]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_answers_of_a_deleted_stream_wait_until_the_deletion_is_durable(
+    setting: _Setting, fails: bool
+) -> None:
+    """A crash before that would leave the stream without the changes that they confirm."""
+    for text in ("a", "b"):
+        setting.commits.flush()
+        setting.commits.changed()
+        setting.call_after(text)
+    deletion: Deferred[None] = Deferred()
+    setting.commits.release(lambda: deletion).addCallbacks(
+        lambda _: setting.called.append("deleted"), lambda _: setting.called.append("not deleted")
+    )
+    setting.clock.advance(1)
+    assert setting.called == []
+    if fails:
+        deletion.errback(StoreFailed("the disk is full"))
+    else:
+        deletion.callback(None)
+    assert setting.called == [f"not {text}" if fails else text for text in ("a", "b", "deleted")]
 
 
 def test_server_that_stops_sends_the_answers_that_wait_for_a_turn() -> None:
