@@ -252,12 +252,17 @@ def test_pages_show_one_server(linked: tuple[WorkerServer, ChildServer]) -> None
         connection = _page(server.child, "gatewayz")["outbound_gateways"]["west"]["connection"]
         return connection["out_msgs"], connection["out_bytes"]
 
-    messages, size = sent()
-    for client in clients:
-        client.run(*["PUB counted 4", "1234"] * 5)
-        while remote.line() != "1234":
-            pass
-    wait_for(lambda: sent() == (messages + 10, size + 40), "the messages of both workers")
+    def are_counted() -> bool:
+        """An attempt fails if the server sends a heartbeat through the gateway meanwhile."""
+        messages, size = sent()
+        for client in clients:
+            client.run(*["PUB counted 4", "1234"] * 5)
+        for _ in range(10):
+            while remote.line() != "1234":
+                pass
+        return sent() == (messages + 10, size + 40)
+
+    wait_for(are_counted, "the messages of both workers")
     (inbound,) = _page(peer, "gatewayz")["inbound_gateways"]["east"]
     info = _page(server.child, "varz")
     assert inbound["connection"]["name"] == info["server_id"]
