@@ -284,6 +284,21 @@ def test_long_deliveries_are_traced_to_their_end(world: World) -> None:
     assert not any(world.output(f"c{number}") for number in range(20))
 
 
+def test_trace_ends_after_later_turns_have_delivered_behind_an_import(world: World) -> None:
+    clock, service = Clock(), world.attach("b", account="B")
+    for sid in range(200):
+        service.subscribe(b"x", b"", b"%d" % sid)
+    world.router.set_service_imports("$G", [ServiceRoute(b"x", "B", allow_trace=True)])
+    world.router.share_turns(clock, turn=0, units=1)
+    world.feed("a", written(TRACED))
+    clock.advance(0)
+    calls = world.calls()
+    assert [call[0] for call in calls].count("delivered") == 200
+    assert calls[-1] == ("finish", 0)
+    assert ("finish", 0) not in calls[:-1]
+    assert world.output("b").count(b"HMSG x ") == 200
+
+
 def test_without_a_tracer_messages_are_ordinary(backend: IRouterBackend) -> None:
     world = World(backend)
     world.attach("a")
