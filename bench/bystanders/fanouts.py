@@ -38,7 +38,7 @@ def _sender(client: Client, data: bytes, *others: Client) -> Callable[[], None]:
     def send() -> None:
         client.send(data)
         client.ping()
-        assert others
+        assert others  # keeps them connected until now
 
     return send
 

@@ -96,6 +96,7 @@ cdef bint match_and_send(Core* core, LongDelivery* delivery) except -1:
 cdef void free_delivery(LongDelivery* delivery) noexcept:
     """Free a delivery, finished or not. This can run Python code."""
     cdef object trace = None if delivery.trace == NULL else <object>delivery.trace
+    # This reference keeps destructors from running before the delivery is freed.
     cdef object borrowed = None if delivery.borrowed == NULL else <object>delivery.borrowed
     if delivery.begun:
         end_unfinished(delivery.account.core, &delivery.unfinished)

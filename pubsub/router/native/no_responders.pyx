@@ -20,7 +20,7 @@ cdef enum:
 
 
 cdef int notify_if_undelivered(Conn* conn, Message* m, int delivered) except -1:
-    """A link has published a request with so many deliveries, and wants to know of none."""
+    """Notify a requester now if ``delivered`` is 0; else store the request with its backlog."""
     cdef OpenRequest* request = <OpenRequest*>conn.backlog
     if delivered == 0:
         notify(conn, m.subject, m.slen, m.reply, m.rlen)
@@ -31,7 +31,7 @@ cdef int notify_if_undelivered(Conn* conn, Message* m, int delivered) except -1:
 
 
 cdef int close_request(Conn* conn, OpenRequest* request) except -1:
-    """The backlog of a link was delivered."""
+    """Notify the requester if its backlog, which is empty now, has reached no subscriber."""
     cdef bytes subject
     cdef bytes reply
     if request.subjects != NULL and request.delivered == 0 and not conn.closed:
