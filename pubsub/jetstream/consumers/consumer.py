@@ -493,7 +493,7 @@ class Consumer:
 
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again."""
-        self._removed.reverted()
+        self._removed.reverted(self._cursor.seq)
         self._stream.account.slices.call(self.wake)
 
     def needs(self, seq: int, subject: bytes) -> bool:

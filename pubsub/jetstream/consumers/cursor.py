@@ -18,6 +18,7 @@ from pubsub.jetstream.consumers.config import (
     NEW,
     ConsumerConfig,
 )
+from pubsub.jetstream.consumers.gaps import Gaps
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.interfaces import IStreamObserver
 from pubsub.jetstream.streams.search import each_subject, last_message
@@ -81,6 +82,9 @@ class Cursor:
         self._removed = array("Q")
         #: the same for those that purges have removed
         self._dropped: list[SequenceDict[None]] = []
+        self._gaps = Gaps(stream.commits)
+        if not stream.commits.idle:
+            self._gaps.add(start)
         self.selected: SubjectFilter | None = make_filter(config.filters)
         self.needs_subjects = self.selected is not None
         self.seq = start
@@ -256,8 +260,10 @@ class Cursor:
         """A message was removed from the stream."""
         if seq in self._only:
             self._remove(seq)
-        elif self._has_counted(seq, subject) and self.matches(subject):
-            self.left -= 1
+        elif seq >= self.seq and self.matches(subject):
+            self._gaps.add(seq)
+            if self._has_counted(seq, subject):
+                self.left -= 1
 
     def _remove(self, seq: int) -> None:
         del self._only[seq]
@@ -271,9 +277,12 @@ class Cursor:
         if self._only:
             for seq in filter(self._only.__contains__, seqs):
                 self._remove(seq)
+        if seqs[-1] < self.seq:
+            return
+        self._gaps.add(seqs[bisect_left(seqs, self.seq)])
         if self.selected is None:
             self.left -= max(bisect_right(seqs, self.counted) - bisect_left(seqs, self.seq), 0)
-        elif self.seq <= seqs[-1] and seqs[0] <= self.counted:
+        elif seqs[0] <= self.counted:
             only = self.selected.literal
             chosen = {only: subjects().get(only, ())} if only else subjects()
             for subject, own in chosen.items():
@@ -287,6 +296,8 @@ class Cursor:
         """All messages but a few were removed from the stream."""
         if self._only and self._only.first() < self._store.first_seq:
             self._keep_remaining()
+        if self.seq < self._store.first_seq:
+            self._gaps.add(self.seq)
         self._purged = self._counting
         self.recount()
 
@@ -312,7 +323,10 @@ class Cursor:
             self._remove(seq)
 
     def reverted(self) -> None:
-        """The store has lost changes: removed messages may exist again."""
+        """The store has lost changes: removed messages may exist again. The cursor returns to the
+        first one that it has skipped."""
+        if skipped := self._gaps.take_lost():
+            self.seq = min(self.seq, self._store.next_seq(None, skipped) or self.seq)
         self._searched = 0
         self._remove_missing()
         if back := [*filter(self._store.subject_of, chain(self._removed, *self._dropped))]:

@@ -358,6 +358,13 @@ class Progress:
         self.remember([Dropped(seq, _Pending(next(numbers), now, 0.0), 0) for seq in seqs])
         self.damaged = False
 
+    def rewind(self, seq: int) -> None:
+        """Forget the deliveries of this message and all later ones. Call :meth:`remember` next."""
+        self._drop([each for each in self.known() if each >= seq])
+        self.next_seq = seq
+        if self.floor[1] >= seq:
+            self.floor = (self.consumer_seq, seq - 1)
+
     def remember(self, dropped: Iterable[Dropped]) -> None:
         """Reverse :meth:`drop`, as the messages exist again, and write the complete progress, since
         the store may have lost parts of it."""

@@ -3,7 +3,8 @@
 A consumer forgets a message when the stream removes it, and a stream with the retention
 ``workqueue`` or ``interest`` removes a message when it was acknowledged. If the disk refuses the
 removal, the message exists again. Then the consumer delivers it again if its acknowledgement was
-due; otherwise the message is removed later.
+due, and returns to it if it has skipped it (:mod:`~pubsub.jetstream.consumers.gaps`); otherwise the
+message is removed later.
 
 If bytes on the disk were damaged, acknowledgements or deliveries may be missing. Then the consumer
 delivers all messages again that it may have to.
@@ -110,13 +111,19 @@ class RemovedMessages:
             self._progress.next_deadline()
             yield
 
-    def reverted(self) -> None:
-        """The store has lost changes: removed messages may exist again."""
+    def reverted(self, position: int) -> None:
+        """The store has lost changes: removed messages may exist again.
+
+        :param position: the sequence of the cursor, which may have returned to such a message.
+        """
         again, self._again = self._again, []
-        subject_of = self._stream.store.subject_of
-        back = [each for each in again if subject_of(each.seq)]
-        if back or not self._progress.is_kept:
-            self._progress.remember(back)
+        progress, subject_of = self._progress, self._stream.store.subject_of
+        back = [each for each in again if each.seq < position and subject_of(each.seq)]
+        has_returned = position < progress.next_seq
+        if has_returned:
+            progress.rewind(position)
+        if back or has_returned or not progress.is_kept:
+            progress.remember(back)
         self._plan()
 
     def finished(self, acknowledged: Sequence[int], done: Sequence[int]) -> Sequence[int]:

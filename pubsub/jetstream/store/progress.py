@@ -23,8 +23,8 @@ class KeptProgress:
         self._redelivered: SequenceDict[int] = SequenceDict()
         #: whether changes may be missing since the complete progress was written
         self.damaged = False
-        #: whether the changes of a failed commit stay, and are written with the next one
-        self.keeps_lost_changes = True
+        #: set by subclasses that write the changes of a failed commit with the next one
+        self.keeps_lost_changes = False
 
     def progress(self) -> ConsumerProgress:
         """The last stored progress. Its mappings change with it."""

@@ -58,6 +58,8 @@ class Commits:
     :param slices: runs the callbacks for which a turn has no time.
     :param failed: called at once when changes were lost, after the functions of :meth:`if_lost`.
     :ivar begun: the number of commits so far.
+    :ivar durable: the number of the last commit that succeeded after all earlier ones had ended.
+    :ivar failed_last: the number of the last commit that failed. Earlier ones may be under way.
     """
 
     def __init__(
@@ -70,9 +72,7 @@ class Commits:
         self._store = store
         self._clock = clock
         self._failed = failed
-        self.begun = 0
-        #: the number of the last commit that failed, and why
-        self._failed_last = 0
+        self.begun = self.durable = self.failed_last = 0
         self._failure = StoreFailed("")
         self._changed = False
         self._touched = 0
@@ -154,7 +154,7 @@ class Commits:
 
         Work that changes a stream in several turns would otherwise begin again and again.
         """
-        return self._failure if begun < self._failed_last else None
+        return self._failure if begun < self.failed_last else None
 
     def flush(self) -> None:
         """Commit the changes now."""
@@ -169,11 +169,12 @@ class Commits:
         group, self._collecting = self._collecting, []
         self._under_way.append(group)
         self.begun += 1
+        given = (group, self.begun)
         self._store.commit().addCallbacks(
-            self._committed, self._lost, callbackArgs=(group,), errbackArgs=(group, self.begun)
+            self._committed, self._lost, callbackArgs=given, errbackArgs=given
         )
 
-    def _committed(self, _: object, group: list[_Waiting]) -> None:
+    def _committed(self, _: object, group: list[_Waiting], number: int) -> None:
         at = self._position(group)
         if at > 0:
             # A commit without changes can end while earlier ones are under way. What waits for it
@@ -181,6 +182,7 @@ class Commits:
             self._under_way[at - 1] += group
             del self._under_way[at]
             return
+        self.durable = number
         if self._end(group):
             self._due.add([callback for callback, _ in group if callback])
 
@@ -198,7 +200,7 @@ class Commits:
     def _lost(self, failure: Failure, group: list[_Waiting], number: int) -> None:
         failure.trap(StoreFailed)
         error = self._failure = cast("StoreFailed", failure.value)
-        self._failed_last = number
+        self.failed_last = number
         for callback, revert in self._end(group):
             if not callback:
                 revert(error)

@@ -7,10 +7,12 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from twisted.internet.task import Clock
 
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.notices import Notices
 from pubsub.store_interfaces import StoreFailed
 from tests.finished import finished
@@ -37,8 +39,13 @@ def _all(cursor: Cursor, visible: int = 100) -> list[tuple[int, int]]:
 
 def _cursor(stream: MemoryStream, slices: Any = None, **config: Any) -> Cursor:
     account = SimpleNamespace(slices=slices)
+    commits = Commits(stream, Clock(), slices, lambda failure: None)
     context: Any = SimpleNamespace(
-        store=stream, notices=Notices(slices), visible=stream.last_seq, account=account
+        store=stream,
+        notices=Notices(slices),
+        visible=stream.last_seq,
+        account=account,
+        commits=commits,
     )
     return finished(Cursor.begin(ConsumerConfig.from_json(config), context))
 

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+import sqlite3
+from collections import deque
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -10,6 +14,7 @@ import pytest
 from twisted.internet.defer import Deferred, succeed
 
 from pubsub.jetstream.store.files.store import FileStore
+from pubsub.jetstream.store.sqlite.store import SqliteStore
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World
 
@@ -35,6 +40,53 @@ class Full:
 
     def clear(self) -> None:
         self.disk.free = 2**40
+
+
+class Slow:
+    """A server with a database. While ``is_slow``, the test ends each transaction."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = str(directory)
+        self.is_slow = False
+        self.waiting: deque[tuple[Deferred[object], Callable[[], object]]] = deque()
+        self.world = self.start()
+
+    def start(self) -> World:
+        return World(files=lambda clock: SqliteStore(self._directory, clock, self._in_thread))
+
+    def _in_thread(self, function: Callable[..., object], *arguments: object) -> Deferred[object]:
+        if not self.is_slow:
+            return succeed(function(*arguments))
+        self.waiting.append((Deferred(), lambda: function(*arguments)))
+        return self.waiting[-1][0]
+
+    def end(self, *, fails: bool) -> None:
+        """End the current transaction."""
+        done, write = self.waiting.popleft()
+        if fails:
+            done.errback(sqlite3.OperationalError("database or disk is full"))
+        else:
+            done.callback(write())
+        self.world.advance()
+
+    def recover(self, *, fails: bool) -> None:
+        """End the current transaction, and let all later ones succeed at once."""
+        self.is_slow = False
+        while self.waiting:
+            self.end(fails=fails)
+
+
+@pytest.fixture
+def slow(tmp_path: Path) -> Iterator[Slow]:
+    found = Slow(tmp_path)
+    yield found
+    found.recover(fails=False)
+    found.world.close()
+
+
+def begin(world: World, api: str, **body: object) -> None:
+    """Send a request whose answer may have to wait."""
+    world.send(f"$JS.API.{api}", json.dumps(body).encode())
 
 
 def numbers(messages: list[Any]) -> list[int]:
@@ -208,3 +260,96 @@ def test_failed_write_replaces_the_progress_only_if_the_store_does_not_keep_it(k
     full.fill()
     assert "error" in world.publish("S.2", bytes(100_000))
     assert bool(replaced) != keeps
+
+
+REMOVALS: dict[str, Callable[[World], object]] = {
+    "limit": lambda world: world.send("S.1"),
+    "delete": lambda world: begin(world, "STREAM.MSG.DELETE.S", seq=2),
+    "purge to a sequence": lambda world: begin(world, "STREAM.PURGE.S", seq=3),
+    "purge a subject": lambda world: begin(world, "STREAM.PURGE.S", filter="S.1"),
+}
+
+
+def _skip_second_message(slow: Slow, removal: str, **config: Any) -> None:
+    """Let a consumer deliver the third message while the removal of the second one is written."""
+    world = slow.world
+    world.stream(max_msgs_per_subject=1)
+    for number in range(3):
+        world.publish(f"S.{number}")
+    world.consumer(**config)
+    (first,) = world.pull()
+    world.send(first.reply)
+    slow.is_slow = True
+    REMOVALS[removal](world)
+    assert numbers(world.pull()) == [3]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("removal", REMOVALS)
+@pytest.mark.parametrize("config", [{}, {"filter_subject": "S.*"}, {"ack_policy": "none"}])
+def test_consumer_returns_to_a_skipped_message_whose_removal_failed(
+    slow: Slow, removal: str, config: dict[str, str], restarts: bool
+) -> None:
+    _skip_second_message(slow, removal, **config)
+    slow.recover(fails=True)
+    if restarts:
+        slow.world.close()
+        slow.world = slow.start()
+    info = slow.world.request("CONSUMER.INFO.S.c")
+    assert (info["num_pending"], info["num_ack_pending"]) == (2, 0)
+    assert info["ack_floor"]["stream_seq"] == info["delivered"]["stream_seq"] == 1
+    assert numbers(slow.world.pull({"batch": 5, "no_wait": True})) == [2, 3]
+
+
+@pytest.mark.parametrize("removal", REMOVALS)
+def test_consumer_does_not_return_if_a_later_write_fails(slow: Slow, removal: str) -> None:
+    _skip_second_message(slow, removal)
+    slow.end(fails=False)
+    slow.world.send("S.other")
+    slow.recover(fails=True)
+    assert 3 not in numbers(slow.world.pull({"batch": 5, "no_wait": True}))
+
+
+def test_consumer_returns_to_a_message_that_was_missing_when_it_was_reset(slow: Slow) -> None:
+    _skip_second_message(slow, "delete")
+    begin(slow.world, "CONSUMER.RESET.S.c", seq=2)
+    assert numbers(slow.world.pull()) == [3]
+    slow.recover(fails=True)
+    assert numbers(slow.world.pull({"batch": 5, "no_wait": True})) == [2, 3]
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_no_message_is_skipped_and_no_confirmed_one_returns(slow: Slow, seed: int) -> None:
+    chance, world = Random(seed), slow.world
+    limits = [{"max_msgs": 8}, {"max_msgs_per_subject": 1}, {"max_msgs_per_subject": 2}]
+    world.stream(retention=chance.choice(["limits", "workqueue"]), **chance.choice(limits))
+    world.consumer(ack_wait=SECOND, **chance.choice([{}, {"filter_subject": "S.*"}]))
+    confirmations: dict[int, list[Any]] = {}
+    published = 0
+
+    def pull(batch: int, share: float) -> list[int]:
+        messages = world.pull({"batch": batch, "no_wait": True})
+        for seq, message in zip(numbers(messages), messages, strict=False):
+            assert not confirmations.get(seq)
+            if chance.random() < share:
+                confirmations[seq] = world.send(message.reply)
+        return numbers(messages)
+
+    slow.is_slow = True
+    for _ in range(150):
+        action = chance.randrange(12)
+        near = max(1, published - chance.randrange(published // 2 + 8))
+        if action < 5:
+            world.send(f"S.{chance.randrange(6)}")
+            published += 1
+        elif action < 8 and slow.waiting:
+            slow.end(fails=action == 5)
+        elif action == 8:
+            begin(world, chance.choice(["STREAM.MSG.DELETE.S", "STREAM.PURGE.S"]), seq=near)
+        else:
+            pull(1, 0.5)
+            world.advance(0.1)
+    slow.recover(fails=True)
+    world.advance(1.1)
+    stored = {*world.jetstream.accounts["A"].streams["S"].stream.store.search(None, 1, 1000)[0]}
+    assert stored <= {*confirmations, *pull(1000, 0.0)}

@@ -146,6 +146,7 @@ class FileConsumer(KeptProgress):
         on_failure: Callable[[Callable[[], object]], object],
     ) -> None:
         super().__init__()
+        self.keeps_lost_changes = True
         self.name = name
         self.config = config
         self._add = add

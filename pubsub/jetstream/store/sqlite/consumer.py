@@ -42,6 +42,7 @@ class SqliteConsumer(KeptProgress):
         on_failure: Callable[[Callable[[], object]], object],
     ) -> None:
         super().__init__()
+        self.keeps_lost_changes = True
         self.key = key
         self.config = config
         self._add = add
