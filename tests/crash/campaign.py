@@ -28,8 +28,12 @@ CONTROLS = (
     Plan(0, "python", fault="trusts all bytes", decay=0.45, decaying=(".log",)),
     Plan(0, fault="trusts indexes", decay=0.45, decaying=(".hint",)),
     Plan(0, fault="deletes by name", kinds=("large", "short")),
-    Plan(0, fault="separates batches", kinds=("large",), pause=0.0, batches=1.0),
-)
+    # only a power failure during a sync separates a batch
+    Plan(
+        0, fault="separates batches", kinds=("large",), pause=0.0, batches=1.0, faults=0.0,
+        crashes=12, seconds=0.7, regular=True, delay=50_000,
+    ),
+)  # fmt: skip
 #: the maximum number of scenarios until a fault is noticed
 _ATTEMPTS = 20
 

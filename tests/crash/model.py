@@ -200,6 +200,9 @@ class StreamModel:
         # the server forgets damaged messages when all up to them are removed
         forgotten = self.damaged - len(gone)
         first = min(found, default=last_seq + 1)
+        # A damaged message without an acknowledgement may have replaced another one. Later checks
+        # take it for one that was never stored, so the excuse has to last.
+        is_replacement_lost = any(seq not in self.by_seq for seq in lost)
         for seq, sent in list(self.by_seq.items()):
             if seq in found:
                 sent.absent = 0
@@ -211,6 +214,7 @@ class StreamModel:
                     f"message {seq} on {sent.subject}, {sent.seen}, is lost; there are"
                     f" {len(found)} up to {last_seq}"
                 )
+            sent.may_be_gone |= is_replacement_lost and excuse.has(sent)
             sent.absent += 1
             if sent.absent > 2:
                 # it cannot come back: the model must not grow forever

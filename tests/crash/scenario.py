@@ -39,6 +39,7 @@ class Plan(NamedTuple):
     :ivar crashes: how often the server crashes.
     :ivar seconds: how long it works at most until it crashes.
     :ivar regular: whether it always works for that long, and never crashes at its start.
+    :ivar delay: the longest duration of a sync, in microseconds.
     :ivar pause: see :class:`~tests.crash.clients.Clients`.
     :ivar faults: the same.
     :ivar batches: the same.
@@ -56,6 +57,7 @@ class Plan(NamedTuple):
     crashes: int = 6
     seconds: float = 3.0
     regular: bool = False
+    delay: int = 3000
     pause: float = 0.04
     faults: float = 0.05
     batches: float = 0.2
@@ -78,7 +80,7 @@ class Scenario:
         self.totals = totals
         self.chance = Random(plan.seed)
         self.storage = Storage(directory / "disk", library)
-        self.storage.control.delay = 3000
+        self.storage.control.delay = plan.delay
         self.storage.control.ignored_syncs = plan.fault == "ignores syncs"
         options = {"compression": "s2"} if plan.compressed else {}
         self.slots = [Slot(f"S{number}", kind, options) for number, kind in enumerate(plan.kinds)]

@@ -59,7 +59,7 @@ def test_encrypted_and_compressed_streams_survive_crashes(tmp_path: Path, router
     assert run(tmp_path, plan)["messages checked"]
 
 
-#: Only one scenario in six notices this fault, so ``python -m tests.crash`` looks for it. With the
+#: This fault takes long to notice, so ``python -m tests.crash`` looks for it. With the
 #: simulated disk, tests/jetstream/store/files/test_recovery.py notices it at once.
 RARE = "separates batches"
 
