@@ -13,15 +13,20 @@ group without members in this cluster and in nearer clusters. A message on a pre
 """
 
 from cpython.ref cimport PyObject
-from libc.stdint cimport uint64_t
+from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport free, malloc, qsort, realloc
 from libc.string cimport memcmp, memcpy
 
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.delivery cimport match_and_deliver
 from pubsub.router.native.faults cimport report_slow_consumer
-from pubsub.router.native.gateway_matching cimport Gateway, gateway_matches_of, leads_to
-from pubsub.router.native.group_names cimport GroupSet, add_group, add_if_new, free_set, start_set
+from pubsub.router.native.forwarding cimport is_service_answer
+from pubsub.router.native.gateway_matching cimport (
+    Gateway, gateway_matches_of, leads_to, report_long_line,
+)
+from pubsub.router.native.group_names cimport (
+    GroupSet, add_group, add_if_new, free_set, has_group, start_set,
+)
 from pubsub.router.native.index cimport members, queue_of
 from pubsub.router.native.matching cimport BRIEF, peek, state_of
 from pubsub.router.native.output cimport finish_frame, release_block, reserve_frame
@@ -30,7 +35,7 @@ from pubsub.router.native.prefixes cimport (
     CLUSTER_AT, CLUSTER_LENGTH, PREFIX_LENGTH, monotonic_of, prefix_length,
 )
 from pubsub.router.native.server_delivery cimport (
-    count_frame, flush_if_full, is_listed_group, is_service_answer, send_to_one_server,
+    count_frame, flush_if_full, is_listed_group, room_in_line, send_to_one_server,
     server_may_receive,
 )
 from pubsub.router.native.text cimport write_field, write_number
@@ -43,6 +48,8 @@ from pubsub.router.native.types cimport (
 
 # Seconds for which a subscription is new: other clusters may not know it yet.
 cdef double RECENT = 2.0
+# The bytes of a list of queue groups above which a set finds a name sooner.
+cdef int LONG_LIST = 256
 
 
 # --- replies to new subscriptions -------------------------------------------------------
@@ -150,10 +157,8 @@ cdef int send_frames(
     :param served: queue groups that have the message; NULL if the gateways have none.
     """
     cdef GatewayMatch* match
-    cdef Sub** groups
     cdef char* at = <char*>(matches + 1)
     cdef size_t number
-    cdef size_t i
     cdef size_t first
     # a reference: it keeps their links alive
     cdef tuple gateways = <tuple>core.gateways
@@ -161,15 +166,15 @@ cdef int send_frames(
     cdef int delivered = 0
     # The leaf node, or the server that sent the message there, serves the other groups.
     cdef bint listed = origin != NULL and origin.kind == LEAF_KIND and m.via == NULL
+    cdef frozenset long_list = None
+    if listed and m.qlen > LONG_LIST and served != NULL:
+        long_list = frozenset((<bytes>m.queues[:m.qlen]).split(b" "))
     for number in range(matches.count):
         match = <GatewayMatch*>at
-        groups = <Sub**>(match + 1)
-        at = <char*>(groups + match.groups)
+        at = <char*>(<Sub**>(match + 1) + match.groups)
         first = names.count
-        spend(core, match.groups)
-        for i in range(match.groups):
-            if (not listed or is_listed_group(m, groups[i])) and add_if_new(served, groups[i]):
-                add_group(names, groups[i])
+        if match.groups:
+            choose_groups(matches.account, match, m, listed, long_list, names, served)
         if match.plain or names.count > first:
             if start is None:
                 start = reply_prefix_for(matches.account, match.conn, m)
@@ -178,6 +183,35 @@ cdef int send_frames(
                 names.count - first,
             )
     return delivered
+
+
+cdef int choose_groups(
+    Account* account, GatewayMatch* match, Message* m, bint listed, frozenset long_list,
+    GroupNames* names, GroupSet* served,
+) except -1:
+    """Add the queue groups that a gateway has to serve to ``names`` and ``served``.
+
+    :param listed: choose only groups in the list of the message.
+    :param long_list: the names in that list, if it is long; else ``None``.
+    """
+    cdef Sub** groups = <Sub**>(match + 1)
+    cdef int64_t room = room_in_line(account.core, m.slen, m.rlen)
+    cdef Sub* sub
+    cdef size_t i
+    spend(account.core, match.groups)
+    for i in range(match.groups):
+        sub = groups[i]
+        if long_list is not None:
+            if <bytes>queue_of(sub)[:sub.queue_len] not in long_list:
+                continue
+        elif listed and not is_listed_group(m, sub):
+            continue
+        if <int64_t>sub.queue_len >= room and not has_group(served, sub):
+            return report_long_line(account, m.subject, m.slen)
+        if add_if_new(served, sub):
+            room -= <int64_t>sub.queue_len + 1
+            add_group(names, sub)
+    return 0
 
 
 cdef int send_frame(
@@ -191,6 +225,8 @@ cdef int send_frame(
         return 0
     if dest.closed:
         return 0
+    if room_in_line(core, m.slen, m.rlen) < 0:
+        return report_long_line(account, m.subject, m.slen)
     flush_if_full(core, dest)
     if dest.allowed_replies != NULL and m.rlen:
         reply = start + m.reply[:m.rlen]

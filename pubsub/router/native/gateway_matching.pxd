@@ -1,8 +1,13 @@
 # cython: language_level=3
+from pubsub.router.native.group_names cimport GroupSet
 from pubsub.router.native.index cimport is_remote
 from pubsub.router.native.types cimport (
     GATEWAY_KIND, Account, Conn, Core, GatewayMatches, Result, Sub,
 )
+
+cdef enum:
+    # as in pubsub.router.long_lines
+    MOST_DISTANT_GROUPS = 8192
 
 
 cdef class Gateway:
@@ -15,6 +20,8 @@ cdef class Gateway:
 
 cdef bint leads_to(Gateway gateway, const char* subject, int start) noexcept
 cdef Sub** separate_gateways(Core* core, size_t* count) except NULL
+cdef GroupSet* new_set_of_groups(GatewayMatches* matches) except NULL
+cdef int report_long_line(Account* account, const char* subject, int length) except -1
 cdef Result* with_gateways(
     Account* account, Result* result, Sub** remote, size_t n, const char* subject, int length
 ) except NULL

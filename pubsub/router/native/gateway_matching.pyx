@@ -14,7 +14,8 @@ from pubsub.router.native.faults cimport log_failure
 from pubsub.router.native.group_names cimport GroupSet, add_if_new, free_set, start_set
 from pubsub.router.native.index cimport by_serial, members
 from pubsub.router.native.prefixes cimport (
-    CLUSTER_AT, CLUSTER_LENGTH, OLD_CLUSTER_AT, OLD_CLUSTER_LENGTH, PREFIX_LENGTH, prefix_length,
+    CLUSTER_AT, CLUSTER_LENGTH, OLD_CLUSTER_AT, OLD_CLUSTER_LENGTH, PREFIX_LENGTH, monotonic_of,
+    prefix_length,
 )
 from pubsub.router.native.types cimport Account, Core, GatewayMatch, GatewayMatches, Result, Sub
 
@@ -83,12 +84,56 @@ cdef void** add_gateway_match(
     return <void**>(groups + match.groups) if match.plain or match.groups else at
 
 
+cdef int report_long_line(Account* account, const char* subject, int length) except -1:
+    """Log that a message does not reach all subscribers of other servers."""
+    (<object>account.core.router).long_lines.report(
+        <object>account.name, <bytes>subject[:length], monotonic_of(account.core)
+    )
+    return 0
+
+
+cdef size_t keep_oldest_groups(Sub** remote, size_t n) noexcept:
+    """Remove the queue subscriptions above the limit from a list; its new length."""
+    cdef size_t kept = 0
+    cdef size_t groups = 0
+    cdef size_t i
+    for i in range(n):
+        groups += remote[i].queue_len != 0
+        if remote[i].queue_len == 0 or groups <= MOST_DISTANT_GROUPS:
+            remote[kept] = remote[i]
+            kept += 1
+    return kept
+
+
+cdef GroupSet* new_set_of_groups(GatewayMatches* matches) except NULL:
+    """The queue groups of all gateways. The caller frees the set, and then its structure."""
+    cdef GroupSet* found = <GroupSet*>malloc(sizeof(GroupSet))
+    cdef GatewayMatch* match = <GatewayMatch*>(matches + 1)
+    cdef Sub** groups
+    cdef size_t number
+    cdef size_t i
+    if found == NULL:
+        raise MemoryError("no memory for queue groups")
+    try:
+        start_set(found, matches.account.core, MOST_DISTANT_GROUPS)
+    except MemoryError:
+        free(found)
+        raise
+    for number in range(matches.count):
+        groups = <Sub**>(match + 1)
+        for i in range(match.groups):
+            add_if_new(found, groups[i])
+        match = <GatewayMatch*>(groups + match.groups)
+    return found
+
+
 cdef Result* with_gateways(
     Account* account, Result* result, Sub** remote, size_t n, const char* subject, int length
 ) except NULL:
     """The result with the gateways that have subscriptions for the subject at its end.
 
-    :param remote: the ``n`` subscriptions of other clusters, the oldest first.
+    :param remote: the ``n`` subscriptions of other clusters, the oldest first. This removes
+        some of them from the list.
     """
     cdef Core* core = account.core
     cdef tuple gateways = <tuple>core.gateways
@@ -99,6 +144,9 @@ cdef Result* with_gateways(
     cdef void** after
     cdef size_t used
     cdef size_t size
+    cdef size_t found = n
+    if n > MOST_DISTANT_GROUPS:
+        n = keep_oldest_groups(remote, n)
     matches = <GatewayMatches*>malloc(
         sizeof(GatewayMatches) + (len(gateways) + 1) * sizeof(GatewayMatch) + n * sizeof(Sub*)
     )
@@ -116,7 +164,9 @@ cdef Result* with_gateways(
             )
             matches.count += after != at
             at = after
-    except MemoryError:
+        if n < found:
+            report_long_line(account, subject, length)
+    except BaseException:
         free(matches)
         free(result)
         raise

@@ -4,6 +4,7 @@ from pubsub.router.native.types cimport Conn
 
 
 cdef class NativeGateways(NativeAccounts):
+    cdef readonly object long_lines
     cdef list _routes
     cdef list _hubs
     cdef list _gateways

@@ -3,6 +3,8 @@
 
 from time import monotonic
 
+from pubsub.router.long_lines import LongLines
+
 cimport cython
 from cpython.ref cimport PyObject
 
@@ -18,6 +20,7 @@ cdef class NativeGateways(NativeAccounts):
     """The part of :class:`engine.NativeRouter` that is about gateways."""
 
     def __cinit__(self, *arguments):
+        self.long_lines = LongLines()
         #: links to other servers of this cluster, in the order in which they were made
         self._routes = []
         #: links to servers this one is a leaf of

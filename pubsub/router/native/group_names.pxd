@@ -16,4 +16,5 @@ cdef struct GroupSet:
 cdef int add_group(GroupNames* names, Sub* sub) except -1
 cdef int start_set(GroupSet* groups, Core* core, size_t most) except -1
 cdef bint add_if_new(GroupSet* groups, Sub* sub) noexcept
+cdef bint has_group(GroupSet* groups, Sub* sub) noexcept
 cdef void free_set(GroupSet* groups) noexcept

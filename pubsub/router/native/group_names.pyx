@@ -40,8 +40,8 @@ cdef int start_set(GroupSet* groups, Core* core, size_t most) except -1:
     return 0
 
 
-cdef bint add_if_new(GroupSet* groups, Sub* sub) noexcept:
-    """Add the group of ``sub``; False if the set has it already."""
+cdef inline Sub** place_of(GroupSet* groups, Sub* sub) noexcept:
+    """The place of the group of ``sub``, or the empty place where it belongs."""
     cdef size_t at = 0
     cdef Sub* other
     if groups.places != groups.first:
@@ -52,10 +52,22 @@ cdef bint add_if_new(GroupSet* groups, Sub* sub) noexcept:
         if other.queue_len == sub.queue_len and memcmp(
             queue_of(other), queue_of(sub), sub.queue_len
         ) == 0:
-            return False
+            break
         at = (at + 1) & groups.mask
-    groups.places[at] = sub
+    return groups.places + at
+
+
+cdef bint add_if_new(GroupSet* groups, Sub* sub) noexcept:
+    """Add the group of ``sub``; False if the set has it already."""
+    cdef Sub** place = place_of(groups, sub)
+    if place[0] != NULL:
+        return False
+    place[0] = sub
     return True
+
+
+cdef bint has_group(GroupSet* groups, Sub* sub) noexcept:
+    return place_of(groups, sub)[0] != NULL
 
 
 cdef void free_set(GroupSet* groups) noexcept:

@@ -46,6 +46,8 @@ cdef struct LongMatching:
     Grouping grouping
     # those of other clusters, which are not members of the result
     GroupNames distant
+    # how many of these have a queue group, including those that were left out
+    size_t distant_groups
 
 cdef LongMatching* start_matching(
     Account* account, const char* subject, int length, uint64_t h

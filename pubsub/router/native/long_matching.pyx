@@ -18,7 +18,7 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport calloc, free, realloc
 from libc.string cimport memchr
 
-from pubsub.router.native.gateway_matching cimport is_distant, with_gateways
+from pubsub.router.native.gateway_matching cimport MOST_DISTANT_GROUPS, is_distant, with_gateways
 from pubsub.router.native.group_names cimport add_group
 from pubsub.router.native.grouping cimport (
     add_to_result, finish_grouping, free_grouping, start_grouping, start_groups, write_member,
@@ -187,7 +187,10 @@ cdef int merge_next(LongMatching* matching) except -1:
     cdef size_t at = 0
     cdef size_t down
     if sub.conn != NULL and is_distant(sub):
-        add_group(&matching.distant, sub)
+        matching.distant_groups += sub.queue_len != 0
+        # one more than the limit, so that ``with_gateways`` reports it
+        if sub.queue_len == 0 or matching.distant_groups <= MOST_DISTANT_GROUPS + 1:
+            add_group(&matching.distant, sub)
     elif sub.conn != NULL:
         add_to_result(&matching.grouping, sub)
     head.sub = sub.next

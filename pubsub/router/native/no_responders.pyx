@@ -45,6 +45,7 @@ cdef int notify(Conn* conn, const char* subject, int slen, const char* reply, in
     cdef Core* core = conn.core
     cdef Result* result
     cdef Sub** subs
+    cdef size_t count
     cdef size_t i
     cdef bytes line
     enter_delivery(core)
@@ -54,9 +55,11 @@ cdef int notify(Conn* conn, const char* subject, int slen, const char* reply, in
         )
         if result == NULL:
             return 0
-        spend(core, result.plain >> 3)
+        # a cached result can have any size
+        count = min(result.plain, <size_t>INBOX << 3)
+        spend(core, count >> 3)
         subs = members(result)
-        for i in range(result.plain):
+        for i in range(count):
             if subs[i].conn == conn:
                 line = b"HMSG %b %b %d %d\r\nNATS/1.0 503\r\nNats-Subject: %b\r\n\r\n\r\n" % (
                     reply[:rlen], (sid_of(subs[i]))[:subs[i].sid_len],

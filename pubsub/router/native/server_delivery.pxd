@@ -3,6 +3,7 @@ from cpython.ref cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 
 from pubsub.router.native.delivery cimport flush_early
+from pubsub.router.native.group_names cimport GroupSet
 from pubsub.router.native.types cimport Account, Conn, Core, GroupNames, Message, Result, Sub
 
 # A server that gets the message, and for which of its queue groups.
@@ -13,6 +14,8 @@ cdef struct Target:
     Account* account
     # the subject in the other account, if it differs (bytes, owned)
     PyObject* subject
+    # the bytes that the line has left for queue groups; negative if one did not fit
+    int64_t room
 
 cdef struct Pick:
     size_t target
@@ -21,6 +24,8 @@ cdef struct Pick:
 cdef enum:
     # so many servers need no memory of their own
     FEW_TARGETS = 3
+    # as in pubsub.router.long_lines
+    LINE_FACTOR = 15
 
 cdef struct Targets:
     # ``first``, or a block of its own for more
@@ -34,6 +39,8 @@ cdef struct Targets:
     # gateways may get the message, too: note the queue groups that have it in ``served``
     bint note_groups
     GroupNames served
+    # the queue groups of other clusters, when very many have the message; else NULL
+    GroupSet* distant
     # matching.state_of the account when the result was found; only for gateways
     uint64_t state
     # The next subscription without a queue group, the next queue group, and its place in the result.
@@ -57,13 +64,16 @@ cdef int send_to_one_server(
     Core* core, Conn* origin, Conn* dest, Account* account, Message* m
 ) except -1
 cdef void count_frame(Conn* dest, Account* account, size_t size) noexcept
-cdef bint is_for_gateways(Conn* origin, Message* m) noexcept
 cdef bint server_may_receive(Conn* dest, const char* subject, int slen) except -1
 cdef bint is_listed_group(Message* m, Sub* sub) noexcept
-cdef bint is_service_answer(Message* m) noexcept
 
 
 cdef inline void flush_if_full(Core* core, Conn* dest) noexcept:
     """If much output is pending, write it now, as far as the socket accepts it."""
     if dest.pending > core.early_flush and dest.fd >= 0 and not dest.writing:
         flush_early(dest)
+
+
+cdef inline int64_t room_in_line(Core* core, int slen, int rlen) noexcept:
+    """The bytes that a line for a server has for queue groups; negative if it is too long."""
+    return <int64_t>core.max_control_line * LINE_FACTOR - slen - rlen

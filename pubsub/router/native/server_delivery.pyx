@@ -8,13 +8,18 @@ at the end (nats-server: ``processMsgResults``, ``addSubToRouteTargets``).
 
 from cpython.ref cimport PyObject
 from libc.stdlib cimport free, realloc
-from libc.string cimport memchr, memcmp, memcpy
+from libc.string cimport memchr, memcpy
 
 from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.delivery cimport deliver_to_one
 from pubsub.router.native.faults cimport report_slow_consumer
-from pubsub.router.native.gateway_matching cimport gateway_matches_of
-from pubsub.router.native.group_names cimport add_group
+from pubsub.router.native.forwarding cimport (
+    accepts_plain, is_echo, is_equal, is_for_gateways, is_from_cluster, is_server,
+)
+from pubsub.router.native.gateway_matching cimport (
+    MOST_DISTANT_GROUPS, gateway_matches_of, new_set_of_groups, report_long_line,
+)
+from pubsub.router.native.group_names cimport add_group, free_set, has_group
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of
 from pubsub.router.native.matching cimport state_of
@@ -26,8 +31,8 @@ from pubsub.router.native.text cimport write_field, write_number
 from pubsub.router.native.trace_hops cimport begin_hop, end_hop
 from pubsub.router.native.turns cimport slice_over, spend
 from pubsub.router.native.types cimport (
-    LEAF_KIND, ORDINARY, RETURNED, ROUTE_KIND, SERVER, SHADOW, SUPERCLUSTER, Account, Block, Conn,
-    Core, Message, Result, Sub, Traffic,
+    LEAF_KIND, ORDINARY, ROUTE_KIND, SERVER, SHADOW, Account, Block, Conn, Core, Message, Result,
+    Sub, Traffic,
 )
 
 
@@ -67,9 +72,13 @@ cdef int add_target(Targets* targets, Sub* sub, Message* m) except -1:
         targets.items[i].account = account
         targets.items[i].subject = NULL
         assign_object(&targets.items[i].subject, subject)
+        targets.items[i].room = room_in_line(account.core, m.slen, m.rlen)
         targets.count += 1
-    if sub.queue_len == 0:
+    if sub.queue_len == 0 or targets.items[i].room < 0:
         return 0
+    targets.items[i].room -= <int64_t>sub.queue_len + 1
+    if targets.items[i].room < 0:
+        return report_long_line(account, m.subject, m.slen)
     if targets.picked == targets.picks_room:
         more = <Pick*>realloc(targets.picks, (targets.picked * 2 + 8) * sizeof(Pick))
         if more == NULL:
@@ -80,96 +89,6 @@ cdef int add_target(Targets* targets, Sub* sub, Message* m) except -1:
     targets.picks[targets.picked].sub = sub
     targets.picked += 1
     return 0
-
-
-# --- rules for forwarding ---------------------------------------------------------------
-
-cdef inline bint is_server(Sub* sub) noexcept:
-    return sub.conn != NULL and sub.conn.capabilities & SERVER
-
-
-cdef inline bint is_equal(const char* a, int alen, const char* b, int blen) noexcept:
-    return alen == blen and memcmp(a, b, alen) == 0
-
-
-cdef bint is_from_cluster(Conn* origin, Message* m, const char* cluster, int length) noexcept:
-    """Whether a message came from a leaf node of that cluster."""
-    cdef bytes theirs
-    if length == 0 or origin == NULL or m.via != NULL:
-        # A message that an account imported through a service was not published there.
-        return False
-    if origin.kind == ROUTE_KIND:
-        return is_equal(m.origin, m.olen, cluster, length)
-    if origin.kind == LEAF_KIND and origin.peer_origin != NULL:
-        theirs = <bytes>origin.peer_origin
-        return is_equal(<char*>theirs, <int>len(theirs), cluster, length)
-    return False
-
-
-cdef bint from_hub(Conn* origin, Conn* hub) noexcept:
-    """Whether a message came from that hub, or from one that may be the same."""
-    cdef bytes theirs
-    cdef bytes named
-    if origin == NULL or origin.kind != LEAF_KIND or not origin.spoke or not hub.spoke:
-        return False
-    if origin.peer_origin == NULL or hub.peer_origin == NULL:
-        return True
-    theirs, named = <bytes>origin.peer_origin, <bytes>hub.peer_origin
-    return theirs == named
-
-
-cdef bint is_echo(Conn* origin, Message* m, Sub* sub) noexcept:
-    """Whether a message would return to its cluster, or reach an isolated leaf from another leaf.
-
-    An imported message may return, since that cluster has it in another account only; but not to
-    the hub that it came from: with imports at both ends there would be a loop. (nats-server:
-    ``isLeafEcho``.)
-    """
-    cdef bytes theirs
-    if sub.conn.isolated and origin != NULL and m.via == NULL:
-        if origin.kind == LEAF_KIND or m.olen:
-            return True
-    if m.via != NULL or sub.role == SHADOW:
-        return from_hub(origin, sub.conn)
-    if sub.conn.peer_origin == NULL:
-        return False
-    theirs = <bytes>sub.conn.peer_origin
-    return is_from_cluster(origin, m, <char*>theirs, <int>len(theirs))
-
-
-cdef bint is_service_answer(Message* m) noexcept:
-    return m.slen >= 4 and memcmp(m.subject, b"_R_.", 4) == 0
-
-
-cdef bint accepts_plain(Conn* origin, Sub* sub, Message* m) noexcept:
-    """Whether a message goes to the server of a plain subscription."""
-    cdef Conn* dest = sub.conn
-    if dest.kind == ROUTE_KIND:
-        if origin == NULL:
-            return True
-        if origin.kind == ROUTE_KIND:
-            return origin.worker != dest.worker or m.answer or m.gateway_flags & RETURNED
-        return not (origin.kind == LEAF_KIND and origin.spoke)
-    if dest.kind == LEAF_KIND:
-        if dest == origin or (sub.role == SHADOW and m.via != NULL):
-            # What an account imported as a service it does not export as a stream.
-            return False
-        return (
-            origin == NULL or origin.kind != ROUTE_KIND or not dest.spoke or m.answer
-            or is_service_answer(m)
-        )
-    return False
-
-
-# --- gateways, see gateway_delivery --------------------------------------------------------
-
-cdef bint is_for_gateways(Conn* origin, Message* m) noexcept:
-    """Whether this server sends the message to other clusters, not the server it came from."""
-    if origin == NULL or m.via != NULL:
-        return True
-    if not origin.capabilities & SUPERCLUSTER:
-        return True
-    return m.gateway_flags & RETURNED and not is_service_answer(m)
 
 
 # --- queue groups -----------------------------------------------------------------------
@@ -303,6 +222,7 @@ cdef void start_targets(Targets* targets, Conn* origin, Result* result, Message*
     targets.picks = NULL
     targets.count = targets.picked = targets.picks_room = 0
     targets.served.items = NULL
+    targets.distant = NULL
     targets.served.count = targets.served.room = 0
     targets.plain = targets.group = 0
     targets.at = result.plain
@@ -321,6 +241,9 @@ cdef void free_targets(Targets* targets) noexcept:
         free(targets.items)
     free(targets.picks)
     free(targets.served.items)
+    if targets.distant != NULL:
+        free_set(targets.distant)
+        free(targets.distant)
 
 
 cdef void replace_ended(Result* result, Targets* targets, size_t number) noexcept:
@@ -352,7 +275,7 @@ cdef int send_to_targets(
         if send_to_server(core, origin, targets, i, m):
             targets.delivered += 1
             if targets.note_groups:
-                note_served_groups(targets, i)
+                note_served_groups(result, targets, i)
     if targets.note_groups:
         targets.delivered += core.send_to_gateways(
             core, origin, result, targets.state, m, &targets.served
@@ -360,12 +283,23 @@ cdef int send_to_targets(
     return 0
 
 
-cdef int note_served_groups(Targets* targets, size_t number) except -1:
+cdef int note_served_group(Result* result, Targets* targets, Sub* sub) except -1:
+    """A queue group has the message, so it needs none in another cluster."""
+    if targets.served.count >= MOST_DISTANT_GROUPS:
+        # The list is read at once, so from here on it gets only the groups that matter.
+        if targets.distant == NULL:
+            targets.distant = new_set_of_groups(gateway_matches_of(result))
+        if not has_group(targets.distant, sub):
+            return 0
+    return add_group(&targets.served, sub)
+
+
+cdef int note_served_groups(Result* result, Targets* targets, size_t number) except -1:
     """The message was sent to a server: its groups there have it."""
     cdef size_t i
     for i in range(targets.picked):
         if targets.picks[i].target == number:
-            add_group(&targets.served, targets.picks[i].sub)
+            note_served_group(result, targets, targets.picks[i].sub)
     return 0
 
 
@@ -438,7 +372,7 @@ cdef bint collect_targets(
             else:
                 here = deliver_to_group(core, origin, subs + at, count, m, targets)
             if here and targets.note_groups:
-                add_group(&targets.served, subs[at])
+                note_served_group(result, targets, subs[at])
             targets.delivered += here
     return True
 
@@ -502,6 +436,8 @@ cdef int send_to_server(
         mapped = <bytes>target.subject
         subject = mapped
         slen = <int>len(mapped)
+    if room_in_line(core, slen, m.rlen) < 0:
+        return report_long_line(target.account, m.subject, m.slen)
     flush_if_full(core, dest)
     target.sub.delivered += 1
     if dest.allowed_replies != NULL and m.rlen:

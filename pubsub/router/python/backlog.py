@@ -69,6 +69,8 @@ def match_and_deliver(
             work = count if router.trace is None else count * _TRACED
             waits = work > left
             turns.spend_at_once(0 if waits else work)
+        if account.gateways_used and left < UNLIMITED and not waits:
+            waits = router.gateways.takes_long(account, message.subject)
         if not waits:
             return deliver_at_once(router, account, publisher, result, message, payload)
     return _backlog_of(router, owner).append(

@@ -23,9 +23,11 @@ from pubsub.steps import Steps
 from pubsub.values.links import BATCHED, CALLED_BACK, COUNTED, LIMITED, SERVER
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from pubsub.router.python.account import Account
     from pubsub.router.python.index import Entry, Result
-    from pubsub.router.python.state import Link, Router
+    from pubsub.router.python.state import GatewayMatch, Link, Router
 
 __all__ = [
     "Fanout",
@@ -105,7 +107,7 @@ class Fanout:
         #: the number of deliveries to plain subscriptions
         self._delivered = 0
         #: the queue groups that have received the message here
-        self._served: list[bytes] = []
+        self._served: set[bytes] = set()
         self._targets: Targets | None = None
 
     def at_once(self) -> int:
@@ -125,9 +127,12 @@ class Fanout:
         for start in range(0, len(groups), size):
             self._to_groups(groups[start : start + size])
             yield
+        gateways, subject, matches = self._router.gateways, self._message.subject, None
+        if gateways.takes_long(self._account, subject):
+            matches = yield from gateways.match_in_steps(self._account, subject)
         if self._targets is not None:
             self._targets.replace_ended()
-        return self._to_servers()
+        return self._to_servers(matches)
 
     def _to_plain(self, entries: tuple[Entry, ...]) -> None:
         router, publisher, message = self._router, self._publisher, self._message
@@ -147,7 +152,7 @@ class Fanout:
                 start = router.random.next() % len(members)
                 for entry in members[start:] + members[:start]:
                     if _deliver_to_one(router, publisher, entry, message, self._payload):
-                        self._served.append(entry.queue)
+                        self._served.add(entry.queue)
                         break
             return
         # The sender names the groups that it has chosen this server for.
@@ -159,23 +164,32 @@ class Fanout:
             if only_named and queue not in named:
                 continue
             if deliver_to_group(members, publisher, targets, router.random, self._to_member):
-                self._served.append(queue)
+                self._served.add(queue)
 
     def _to_member(self, entry: Entry) -> bool:
         return bool(
             _deliver_to_one(self._router, self._publisher, entry, self._message, self._payload)
         )
 
-    def _to_servers(self) -> int:
-        """Send to the other servers; return the number of all deliveries."""
+    def _to_servers(self, matches: Sequence[GatewayMatch] | None = None) -> int:
+        """Send to the other servers; return the number of all deliveries.
+
+        :param matches: the gateways for the subject, if they were found in steps.
+        """
         router, served = self._router, self._served
         delivered = self._delivered + len(served)
         if self._targets is not None:
             delivered += self._targets.send(self._account, self._payload)
-            served += self._targets.served
+            served.update(self._targets.served)
         if router.gateways.links:
             delivered += send_to_gateways(
-                router, self._account, self._publisher, self._message, self._payload, served
+                router,
+                self._account,
+                self._publisher,
+                self._message,
+                self._payload,
+                served,
+                matches,
             )
         return delivered
 

@@ -13,7 +13,9 @@ subject of a cluster (:mod:`pubsub.router.python.prefixes`) goes to that cluster
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Container, Sequence
+from itertools import accumulate
 from typing import TYPE_CHECKING
 
 from pubsub.interfaces import PeerKind
@@ -22,6 +24,8 @@ from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.prefixes import MAPPED_SECONDS, GatewayPrefix, gateway_prefix_of
 from pubsub.router.python.server_delivery import (
     ANSWERS,
+    report_long_line,
+    room_in_line,
     send_frame,
     server_may_receive,
     sizes_and_payload,
@@ -77,11 +81,13 @@ def send_to_gateways(
     publisher: Link | None,
     message: Message,
     payload: bytes,
-    served: Sequence[bytes],
+    served: Container[bytes],
+    matches: Sequence[GatewayMatch] | None = None,
 ) -> int:
     """Send to the gateways with subscriptions, or to that of the prefix; return their number.
 
     :param served: queue groups that have received the message.
+    :param matches: the gateways for the subject, if they were found in steps.
     """
     gateways = router.gateways
     if not gateways.links or not _is_for_gateways(publisher, message):
@@ -94,7 +100,9 @@ def send_to_gateways(
         if publisher is not None and publisher.kind == PeerKind.LEAF and not message.via:
             # The leaf node, or the server that sent the message there, serves the others.
             only = frozenset(message.queues)
-        chosen = _choose(gateways.match(account, message.subject), served, only)
+        if matches is None:
+            matches = gateways.match(account, message.subject)
+        chosen = _choose(account, message, matches, served, only)
     if not chosen:
         return 0
     reply = _prefixed_reply(router, account, chosen[0][0], message.reply)
@@ -106,13 +114,27 @@ def _leads_to(prefix: GatewayPrefix, link: Link) -> bool:
 
 
 def _choose(
-    gateway_matches: Sequence[GatewayMatch], served: Sequence[bytes], only: Container[bytes] | None
+    account: Account,
+    message: Message,
+    matches: Sequence[GatewayMatch],
+    served: Container[bytes],
+    only: Container[bytes] | None,
 ) -> list[tuple[Link, list[bytes]]]:
     """The gateways for a message, and their queue groups: each group is served by one cluster."""
     chosen = []
-    done = set(served)
-    for link, plain, groups in gateway_matches:
-        queues = [q for q in groups if q not in done and (only is None or q in only)]
+    done: set[bytes] = set()
+    for link, plain, groups in matches:
+        queues = [
+            queue
+            for queue in groups
+            if queue not in served and queue not in done and (only is None or queue in only)
+        ]
+        if queues:
+            ends = [*accumulate(len(queue) + 1 for queue in queues)]
+            room = room_in_line(link, message.subject, message.reply)
+            if ends[-1] > room:
+                del queues[bisect_right(ends, room) :]
+                report_long_line(link, account, message)
         done.update(queues)
         if plain or queues:
             chosen.append((link, queues))
@@ -135,6 +157,9 @@ def _send(
             lambda changed, body: _send(account, link, changed, reply, queues, body),
         )
     if link.closed or not server_may_receive(link, message.subject):
+        return False
+    if room_in_line(link, message.subject, message.reply) < 0:
+        report_long_line(link, account, message)
         return False
     sizes, payload = sizes_and_payload(link, message, payload)
     verb = b"HMSG" if len(sizes) > 1 else b"RMSG"

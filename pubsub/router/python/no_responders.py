@@ -24,7 +24,8 @@ def notify_no_responders(link: Link, message: Message) -> None:
         result = link.home.match(message.reply, _INBOX)
     except LongMatching:
         return
-    for sub in result.plain:
+    # a cached result can have any size
+    for sub in result.plain[: 8 * _INBOX]:
         if isinstance(sub, Subscription) and sub.link is link:
             size = 32 + len(message.subject)
             link.write(

@@ -15,7 +15,7 @@ from pubsub.router.python.gateway_replies import (
     lacks_interest,
     send_gateway_reply,
 )
-from pubsub.router.python.index import LongMatching
+from pubsub.router.python.index import UNLIMITED, LongMatching
 from pubsub.router.python.latency_tracking import is_tracked, track_answer
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
@@ -168,7 +168,15 @@ def _deliver(link: Link, home: Account, message: Message, payload: bytes, parsed
             result = home.match(message.subject, most)
         except LongMatching:
             result = None
-        if result is None or len(result.plain) + len(result.groups) > most:
+        if (
+            result is None
+            or len(result.plain) + len(result.groups) > most
+            or (
+                home.gateways_used
+                and most < UNLIMITED
+                and link.router.gateways.takes_long(home, message.subject)
+            )
+        ):
             delivered = deliver_long(link, home, result, message, payload)
         else:
             delivered = deliver_at_once(link.router, home, link, result, message, payload)

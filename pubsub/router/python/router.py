@@ -31,6 +31,7 @@ from pubsub.interfaces import (
     SubscriptionInfo,
     TrafficCounters,
 )
+from pubsub.router.long_lines import LongLines
 from pubsub.router.python.account import Account
 from pubsub.router.python.backlog import match_and_deliver
 from pubsub.router.python.gateway_replies import find_mapped_reply, send_gateway_reply
@@ -112,6 +113,7 @@ class PythonRouter(Router):
         self.routes = {}
         self.hubs = {}
         self.gateways = Gateways()
+        self.long_lines = LongLines()
         self._interest_listeners: list[IInterestListener] = []
         self._subscription_listeners: list[ISubscriptionListener] = []
         self._serial = 0

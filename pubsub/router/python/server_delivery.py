@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.errors import SlowConsumer
 from pubsub.interfaces import PeerKind
+from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.prefixes import without_prefix
@@ -22,7 +23,15 @@ if TYPE_CHECKING:
     from pubsub.router.python.account import Account
     from pubsub.router.python.state import Link
 
-__all__ = ["ANSWERS", "Targets", "sizes_and_payload", "server_may_receive", "send_frame"]
+__all__ = [
+    "ANSWERS",
+    "Targets",
+    "report_long_line",
+    "room_in_line",
+    "send_frame",
+    "server_may_receive",
+    "sizes_and_payload",
+]
 
 #: The first token of the subjects for answers from imported services.
 ANSWERS = b"_R_."
@@ -43,7 +52,7 @@ def _origin_of(publisher: Link | None, message: Message) -> bytes:
 class Targets:
     """The servers that receive one message, in the order in which they were found."""
 
-    __slots__ = ("_found", "_message", "_origin", "_publisher", "served")
+    __slots__ = ("_found", "_message", "_origin", "_publisher", "_room", "served")
 
     def __init__(self, publisher: Link | None, message: Message) -> None:
         self._publisher = publisher
@@ -52,6 +61,8 @@ class Targets:
         self._origin = b"" if message.via else _origin_of(publisher, message)
         #: the matching subscriptions of each server, and the queue groups chosen there
         self._found: dict[Link, tuple[list[RemoteSubscription], list[bytes]]] = {}
+        #: the bytes that each line has left for queue groups; negative if one did not fit
+        self._room: dict[Link, int] = {}
         #: queue groups that the message was sent to on other servers
         self.served: list[bytes] = []
 
@@ -60,9 +71,24 @@ class Targets:
         found = self._found.get(entry.link)
         if found is None:
             found = self._found[entry.link] = ([], [])
-        found[0].append(entry)
-        if entry.queue:
+        if entry.queue and self._take_room(entry):
             found[1].append(entry.queue)
+        elif entry.queue and found[0]:
+            return
+        found[0].append(entry)
+
+    def _take_room(self, entry: RemoteSubscription) -> bool:
+        """Whether the line for the server of ``entry`` has room for its queue group."""
+        link, message = entry.link, self._message
+        room = self._room.get(link)
+        if room is None:
+            room = room_in_line(link, message.subject, message.reply)
+        if room < 0:
+            return False
+        room = self._room[link] = room - len(entry.queue) - 1
+        if room < 0:
+            report_long_line(link, entry.home, message)
+        return room >= 0
 
     def replace_ended(self) -> None:
         """Send to each server for its first subscription that has not ended since :meth:`add`."""
@@ -146,6 +172,9 @@ class Targets:
         if link.no_deliveries or not entry.active:
             return False
         subject = message.subject if entry.mapping is None else entry.mapping(message.subject)
+        if room_in_line(link, subject, message.reply) < 0:
+            report_long_line(link, account, message)
+            return False
         sizes, payload = sizes_and_payload(link, message, payload)
         head = self._head(account, link, subject, queues, sizes)
         entry.delivered += 1
@@ -207,6 +236,16 @@ class Targets:
 def server_may_receive(link: Link, subject: bytes) -> bool:
     """Whether a server may receive messages on ``subject``; prefixes of replies are ignored."""
     return link.deliver_check is None or link.deliver_check(without_prefix(subject), b"")
+
+
+def room_in_line(link: Link, subject: bytes, reply: bytes) -> int:
+    """The bytes that a line for a server has for queue groups; negative if it is too long."""
+    return link.router.settings.max_control_line * LINE_FACTOR - len(subject) - len(reply)
+
+
+def report_long_line(link: Link, account: Account, message: Message) -> None:
+    """Log that a message does not reach all subscribers of another server."""
+    link.router.long_lines.report(account.name, message.subject, link.router.monotonic())
 
 
 def sizes_and_payload(link: Link, message: Message, payload: bytes) -> tuple[list[bytes], bytes]:

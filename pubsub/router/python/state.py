@@ -27,6 +27,8 @@ from pubsub.interfaces import (
     ServerPeer,
     TrafficCounters,
 )
+from pubsub.router.long_lines import MOST_DISTANT_GROUPS, LongLines
+from pubsub.router.python.index import BRIEF, LongMatching
 from pubsub.router.python.interned import Interned
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
@@ -38,8 +40,10 @@ from pubsub.router.python.turns import Turns
 
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account
+    from pubsub.router.python.cache import ResultCache
     from pubsub.router.python.index import Entry, Result
     from pubsub.router.python.interfaces import Undelivered
+    from pubsub.steps import Steps
 
 __all__ = ["GatewayMatch", "Gateways", "Link", "Router"]
 
@@ -206,17 +210,64 @@ class Gateways:
 
     def match(self, account: Account, subject: bytes) -> tuple[GatewayMatch, ...]:
         """The gateways with subscriptions for ``subject``, in order."""
+        cache = self._cache_of(account)
+        known = cache.results.get(subject)
+        if known is None:
+            known = self._by_gateway(account, subject, account.gateway_index.match(subject))
+            if account.caching:
+                cache.keep(subject, known)
+        return known
+
+    def takes_long(self, account: Account, subject: bytes) -> bool:
+        """Whether other clusters have so many subscriptions for ``subject`` that a message for them
+        has to be delivered in steps."""
+        if account.gateway_index.count <= BRIEF or not self.links:
+            return False
+        known = self.recall(account, subject)
+        if known is not None:
+            return sum(len(match.queues) for match in known) > BRIEF
+        try:
+            account.gateway_index.match(subject, BRIEF)
+        except LongMatching:
+            return True
+        return False
+
+    def match_in_steps(self, account: Account, subject: bytes) -> Steps[tuple[GatewayMatch, ...]]:
+        """The same as :meth:`match`, in steps."""
+        # sending takes long, too, so the slice may end here even if the result is cached
+        yield
+        known = self.recall(account, subject)
+        if known is None:
+            version = account.version
+            result = yield from account.gateway_index.match_in_steps(subject)
+            cache = self._cache_of(account)
+            known = self._by_gateway(account, subject, result)
+            # After a change, the result may be incomplete for later messages.
+            if account.caching and account.version == version:
+                cache.keep(subject, known)
+        return known
+
+    def _cache_of(self, account: Account) -> ResultCache[tuple[GatewayMatch, ...]]:
         if account.gateway_matches_version != self.version:
             account.gateway_matches.clear()
             account.gateway_matches_version = self.version
-        known = account.gateway_matches.results.get(subject)
-        if known is None:
-            result = account.gateway_index.match(subject)
-            found = (_match_gateway(link, result, account, subject) for link in self.links)
-            known = tuple(match for match in found if match.plain or match.queues)
-            if account.caching:
-                account.gateway_matches.keep(subject, known)
-        return known
+        return account.gateway_matches
+
+    def _by_gateway(
+        self, account: Account, subject: bytes, result: Result
+    ) -> tuple[GatewayMatch, ...]:
+        # groups and their members are in order of age
+        most = MOST_DISTANT_GROUPS + 1
+        grouped = [entry for members in result.groups[:most] for entry in members[:most]]
+        grouped.sort(key=attrgetter("serial"))
+        if len(grouped) > MOST_DISTANT_GROUPS and self.links:
+            del grouped[MOST_DISTANT_GROUPS:]
+            router = self.links[0].router
+            router.long_lines.report(account.name, subject, router.monotonic())
+        found = (
+            _match_gateway(link, result.plain, grouped, account, subject) for link in self.links
+        )
+        return tuple(match for match in found if match.plain or match.queues)
 
     def recall(self, account: Account, subject: bytes) -> tuple[GatewayMatch, ...] | None:
         """The cached result of :meth:`match`, if any; this calls no code outside the router."""
@@ -232,12 +283,17 @@ class Gateways:
         return prefix.cluster == self.names.old_cluster
 
 
-def _match_gateway(link: Link, result: Result, account: Account, subject: bytes) -> GatewayMatch:
+def _match_gateway(
+    link: Link,
+    ungrouped: Sequence[Entry],
+    grouped: Sequence[Entry],
+    account: Account,
+    subject: bytes,
+) -> GatewayMatch:
     if link.closed:
         return GatewayMatch(link, False, ())
-    groups = [entry for members in result.groups for entry in members if _is_of(link, entry)]
-    queues = dict.fromkeys(entry.queue for entry in sorted(groups, key=attrgetter("serial")))
-    plain = any(_is_of(link, entry) for entry in result.plain)
+    queues = dict.fromkeys(entry.queue for entry in grouped if _is_of(link, entry))
+    plain = any(_is_of(link, entry) for entry in ungrouped)
     if not plain and link.peer.presumed is not None:
         plain = bool(link.peer.presumed(account.name, subject))
     return GatewayMatch(link, plain, tuple(queues))
@@ -275,6 +331,7 @@ class Router(ABC):
     routes: dict[Link, None]
     hubs: dict[Link, None]
     gateways: Gateways
+    long_lines: LongLines
     turns: Turns
     dirty: list[Link]
 

@@ -50,6 +50,7 @@ COVERS = {
     "unsubscribe_all": "router/test_turns.py",
     "subscribing": "router/test_subscribing.py",
     "delivery": "router/test_delivering.py",
+    "forwarding": "router/test_leaf_links.py",
     "server_delivery": "router/test_routed_groups.py",
     "long_delivery": "router/test_long_deliveries.py",
     "backlog": "router/test_backlog.py",
