@@ -39,6 +39,7 @@ from pubsub.errors import (
     go_quote,
 )
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, ILink, ServerPeer
+from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.values.compression import OFF, CompressionOptions
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
 from pubsub.wire.server_lines import LeafConnect
@@ -307,6 +308,10 @@ class LeafProtocol(CompressibleConnection):
         elif not self.permissions.may_subscribe(subject):
             if not self.spoke:
                 self._violation("Subscription", subject)
+        elif len(subject) + len(queue) > LINE_FACTOR * self.context.options.max_control_line:
+            # The line for a route or gateway is longer, so the other server could close that link.
+            start = go_quote(subject[:100])
+            self.log(LogLevel.warn, f"Ignoring a subscription that is too long; it begins {start}")
         elif not link.add_interest(account, subject, queue, weight, self.remote_cluster):
             self.send(b"-ERR 'Invalid Subscription'\r\n")
 

@@ -329,3 +329,12 @@ def test_detailed_request_info_lists_other_clusters(world: World) -> None:
     wire.send(connect(user="u", **{"pass": "p"}))
     assert json.loads(server.leaf.request_info(True))["alts"] == ["WEST", "EAST"]
     assert "alts" not in json.loads(server.leaf.request_info(False))
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_interest_that_is_too_long_for_a_route_is_ignored(world: World, excess: int) -> None:
+    hub, spoke = world.pair()
+    queue = b"q" * (15 * 4096 - len(b"long") + excess)
+    spoke.leaf.send_interest(b"LS+ long %b 1\r\n" % queue)
+    spoke.client().subscribe("short")
+    assert sorted(hub.remote_interest()) == [(b"long", queue), (b"short", b"")][excess:]
