@@ -83,6 +83,8 @@ def main(arguments: list[str]) -> int:
     shutil.rmtree(REPORTS, ignore_errors=True)
     REPORTS.mkdir()
     environment = {
+        # the sanitizers make tests several times as slow, which must not be taken for a hang
+        "PUBSUB_TEST_LIMIT": "600",
         **os.environ,
         "ASAN_OPTIONS": ADDRESS,
         "LD_PRELOAD": runtime(),
