@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+import signal
 from typing import Any
 
 import pytest
@@ -77,19 +77,30 @@ def test_lists_are_bounded(server: FakeServer) -> None:
     assert [call["next"] for call in calls] == [*range(ROWS)]
 
 
-def work(seconds: float) -> None:
-    """Use CPU time."""
-    end = time.thread_time() + seconds
-    while time.thread_time() < end:
+def count_samples() -> list[None]:
+    """Return a list that grows with each sample of the current measurement.
+
+    A busy machine can let a process run for long without a sample, so CPU time is no measure.
+    """
+    take: Any = signal.getsignal(signal.SIGPROF)
+    taken: list[None] = []
+    signal.signal(signal.SIGPROF, lambda number, frame: taken.append(take(number, frame)))
+    return taken
+
+
+def work(taken: list[None]) -> None:
+    """Use CPU time for five samples."""
+    end = len(taken) + 5
+    while len(taken) < end:
         pass
 
 
-def work_and_call(seconds: float) -> None:
+def work_and_call(taken: list[None]) -> None:
     """Use as much CPU time as the function that this one calls."""
-    end = time.thread_time() + seconds
-    while time.thread_time() < end:
+    end = len(taken) + 5
+    while len(taken) < end:
         pass
-    work(seconds)
+    work(taken)
 
 
 def test_measurements_follow_each_other(server: FakeServer) -> None:
@@ -97,7 +108,7 @@ def test_measurements_follow_each_other(server: FakeServer) -> None:
     options = DebugOptions.from_query(Query(b"cpu=2&memory=3"))
     Slices(server.clock).run(debug(server, (), options)).addCallback(pages.append)
     server.clock.advance(0)
-    work_and_call(0.1)
+    work_and_call(count_samples())
     server.clock.pump([0.1] * 22)
     kept = [bytearray(100_000) for _ in range(10)]
     server.clock.pump([0.05] * 62)
