@@ -147,8 +147,10 @@ class Retention:
         while most > 0 and 0 < config.max_bytes < store.size and store.messages:
             found = store.oldest(store.size - config.max_bytes)
             stream.remove_all(found, BY_LIMITS)
-            # the rest of a block counts as much as a whole one: the next may take milliseconds
-            most -= max(len(found), _TOGETHER)
+            # The rest of a block counts as much as a whole one, since the next may take
+            # milliseconds; but not if only the last few sequences remain.
+            is_small = store.last_seq - store.first_seq < _SINGLE
+            most -= max(len(found), 1 if is_small else _TOGETHER)
 
     def _is_full(self) -> bool:
         """Whether the oldest messages have to be removed."""

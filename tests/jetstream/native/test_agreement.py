@@ -148,6 +148,13 @@ def test_answers_and_files_are_the_same(config: dict[str, Any], turns: list[Any]
     assert play(native_backend(), config, turns) == play(PythonBackend(), config, turns)
 
 
+@pytest.mark.parametrize("limit", [{"max_bytes": 200}, {"max_msgs": 2}])
+def test_small_stream_is_trimmed_at_once_across_two_blocks(limit: dict[str, int]) -> None:
+    config = {**limit, "storage": "file", "first_seq": 4090}
+    turns = [[Publish("S.a", b"12345", "", False)] * 12]
+    assert play(native_backend(), config, turns) == play(PythonBackend(), config, turns)
+
+
 @pytest.mark.parametrize("subjects", [1, 7, 5000])
 def test_many_messages_fill_blocks_and_segments(subjects: int) -> None:
     turns = [
