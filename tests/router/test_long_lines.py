@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from pubsub.interfaces import ILink
+from pubsub.interfaces import ILink, PeerKind
 from pubsub.router.long_lines import LINE_FACTOR, MOST_DISTANT_GROUPS, LongLines
 from tests.router.recording import World
 from tests.router.serving import add_interest, gateway, leaf, route, stop_clock, use
@@ -171,3 +171,12 @@ def test_router_warns_once_in_ten_seconds(world: World, logged: Any) -> None:
 def test_warning_shows_the_account_and_the_start_of_the_subject(logged: Any) -> None:
     LongLines().report("A", b"x" * 100_000, 0.0)
     assert formatEvent(logged[0]).startswith(f"Account A: a message on {'x' * 100} does not reach")
+
+
+def test_message_of_the_server_for_many_groups_of_other_clusters_waits(world: World) -> None:
+    add_groups(used_gateway(world, "server"), groups := names(5000))
+    world.router.share_turns(turns := Turns(), 0.0, 1)
+    world.attach("stream", kind=PeerKind.INTERNAL).publish(b"a", b"", b"", b"")
+    assert not world.output("server")
+    turns.finish()
+    assert listed(world.output("server")) == groups

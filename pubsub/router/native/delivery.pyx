@@ -24,6 +24,7 @@ from pubsub import errors
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.faults cimport log_failure, report_fault, report_slow_consumer
+from pubsub.router.native.gateway_matching cimport count_groups, gateway_matches_of
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport delivered_to, members, primary_of, queue_of, sid_of
@@ -363,6 +364,8 @@ cdef int match_and_deliver(Core* core, Account* account, Conn* origin, Message* 
         if result == NULL or (behind and (result.plain or result.groups or result.remote)):
             return core.postpone(account, origin, m)
         count = result.plain + result.groups
+        if result.gateway_matches:
+            count += count_groups(gateway_matches_of(result))
         if count > FEW:
             units = count * (1 + (m.size >> 9) + (0 if core.trace == NULL else TRACED))
             if units > left:

@@ -22,7 +22,7 @@ from pubsub.router.native.delivery cimport match_and_deliver
 from pubsub.router.native.faults cimport report_slow_consumer
 from pubsub.router.native.forwarding cimport is_service_answer
 from pubsub.router.native.gateway_matching cimport (
-    Gateway, gateway_matches_of, leads_to, report_long_line,
+    Gateway, count_groups, gateway_matches_of, leads_to, report_long_line,
 )
 from pubsub.router.native.group_names cimport (
     GroupSet, add_group, add_if_new, free_set, has_group, start_set,
@@ -134,17 +134,6 @@ cdef int send_to_gateways(
         return send_frames(core, origin, matches, m, served_groups, &served)
     finally:
         free_set(&served)
-
-
-cdef size_t count_groups(GatewayMatches* matches) noexcept:
-    """The queue groups of all gateways together."""
-    cdef GatewayMatch* match = <GatewayMatch*>(matches + 1)
-    cdef size_t count = 0
-    cdef size_t number
-    for number in range(matches.count):
-        count += match.groups
-        match = <GatewayMatch*>(<Sub**>(match + 1) + match.groups)
-    return count
 
 
 cdef int send_frames(

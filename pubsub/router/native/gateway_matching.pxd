@@ -2,7 +2,7 @@
 from pubsub.router.native.group_names cimport GroupSet
 from pubsub.router.native.index cimport is_remote
 from pubsub.router.native.types cimport (
-    GATEWAY_KIND, Account, Conn, Core, GatewayMatches, Result, Sub,
+    GATEWAY_KIND, Account, Conn, Core, GatewayMatch, GatewayMatches, Result, Sub,
 )
 
 cdef enum:
@@ -35,3 +35,14 @@ cdef inline bint is_distant(Sub* sub) noexcept:
 cdef inline GatewayMatches* gateway_matches_of(Result* result) noexcept nogil:
     """The gateways at the end of a result; only if ``result.gateway_matches`` is not 0."""
     return <GatewayMatches*>(<void**>(result + 1) + result.gateway_matches - 1)
+
+
+cdef inline size_t count_groups(GatewayMatches* matches) noexcept:
+    """The queue groups of all gateways together."""
+    cdef GatewayMatch* match = <GatewayMatch*>(matches + 1)
+    cdef size_t count = 0
+    cdef size_t number
+    for number in range(matches.count):
+        count += match.groups
+        match = <GatewayMatch*>(<Sub**>(match + 1) + match.groups)
+    return count

@@ -353,3 +353,12 @@ def test_no_message_is_skipped_and_no_confirmed_one_returns(slow: Slow, seed: in
     world.advance(1.1)
     stored = {*world.jetstream.accounts["A"].streams["S"].stream.store.search(None, 1, 1000)[0]}
     assert stored <= {*confirmations, *pull(1000, 0.0)}
+
+
+def test_removed_message_after_a_skipped_one_is_delivered_as_a_new_one(slow: Slow) -> None:
+    _skip_second_message(slow, "delete")
+    begin(slow.world, "STREAM.MSG.DELETE.S", seq=3)
+    slow.recover(fails=True)
+    info = slow.world.request("CONSUMER.INFO.S.c")
+    assert (info["num_pending"], info["num_ack_pending"]) == (2, 0)
+    assert numbers(slow.world.pull({"batch": 5, "no_wait": True})) == [2, 3]

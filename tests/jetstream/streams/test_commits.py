@@ -277,3 +277,14 @@ def test_callback_that_has_waited_does_not_show_messages_that_were_lost_since() 
     store.commits[1].errback(StoreFailed("sync"))
     world.advance()
     assert context.visible == 0
+
+
+def test_commit_is_durable_only_when_all_earlier_ones_have_ended(setting: _Setting) -> None:
+    for _ in range(3):
+        setting.commits.changed()
+        setting.commits.flush()
+    numbers = []
+    for at in (1, 0, 2):
+        setting.store.commits[at].callback(None)
+        numbers.append(setting.commits.durable)
+    assert numbers == [0, 1, 3]
