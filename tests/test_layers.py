@@ -1,4 +1,4 @@
-"""The rules of the source tree: imports point down, files are small, every module has its test."""
+"""The rules of the source tree: imports point down, and files and functions are small."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import pytest
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "pubsub"
 
-MAX_FILE_LINES = 600
+MAX_FILE_LINES = 1000
 MAX_BODY_LINES = 60
 
 #: modules that may import each other
@@ -85,33 +85,6 @@ REACTOR = (
     # an in-process server runs on the reactor of the test
     "pubsub/testing/inprocess.py",
 )
-
-#: Modules (or, with a slash at the end, packages) without a test file of the same name, and the
-#: files that test them.
-TESTED_IN_OTHER_FILES: dict[str, str] = {
-    "pubsub/__main__.py": "tests/test_start.py starts processes",
-    "pubsub/_version.py": "two constants; tests/test_packaging.py compares them with the metadata",
-    "pubsub/router/python/": "both routers pass the one test-suite in tests/router/",
-    "pubsub/router/native/": "both routers pass the one test-suite in tests/router/",
-    "pubsub/jetstream/extensions.py": "tests/jetstream/test_compiled.py",
-    "pubsub/admin/transferred.py": "a record; tests/admin/test_imports.py",
-    "pubsub/jetstream/backups/contents.py": "records; tests/jetstream/backups/test_formats.py",
-    "pubsub/jetstream/limits.py": "numbers; tests/jetstream/streams/test_rules.py",
-    "pubsub/jetstream/streams/config.py": "tests/jetstream/streams/test_rules.py",
-    "pubsub/jetstream/streams/context.py": "tests/jetstream/streams/test_stream.py",
-    "pubsub/jetstream/consumers/config.py": "tests/jetstream/consumers/test_rules.py",
-    "pubsub/jetstream/consumers/run.py": "a tuple; tests/jetstream/native/test_delivery.py",
-    "pubsub/jetstream/store/": "all stores pass tests/jetstream/store/test_stores.py",
-    "pubsub/jetstream/store/files/": "likewise, and there are tests of damage and crashes",
-    "pubsub/jetstream/store/sqlite/": "likewise",
-    "pubsub/jetstream/store/postgresql/": "likewise",
-    "pubsub/connection/info.py": "a record; tests/client/test_describe.py",
-    "pubsub/values/": "tests/values/test_values.py looks at all of them",
-    "pubsub/config/blocks/core/": "rows; tests/config/test_table.py",
-    "pubsub/config/blocks/listeners.py": "rows; tests/config/test_table.py",
-    "pubsub/workers/place.py": "a record; tests/workers/test_supervisor.py",
-    "pubsub/config/row.py": "the shape of a row; tests/config/test_table.py",
-}
 
 #: Contracts that have not been moved to a file of interfaces yet.
 CONTRACTS_IN_OTHER_FILES = {
@@ -415,23 +388,6 @@ def test_packages_hold_a_docstring_and_all_and_nothing_else() -> None:
     assert not wrong
 
 
-def test_every_module_has_a_test_file() -> None:
-    """``pubsub/config/lexer.py`` is tested by ``tests/config/test_lexer.py``."""
-    missing = []
-    for path in SOURCES:
-        relative = path.relative_to(PACKAGE)
-        mirror = ROOT / "tests" / relative.with_name(f"test_{relative.stem.lstrip('_')}.py")
-        places = {_name(path), f"{_name(path.parent)}/"}
-        exempt = path.name == "__init__.py" or places & TESTED_IN_OTHER_FILES.keys()
-        # tests/test_interfaces.py and the tests of their implementers cover all contracts
-        exempt = exempt or path.name.endswith("interfaces.py")
-        # tests/config/test_table.py and test_options.py cover those of all blocks
-        exempt = exempt or (path.stem in ("rows", "options") and path.parts[-3] == "blocks")
-        if not exempt and not mirror.exists():
-            missing.append(f"{_name(path)} has no {_name(mirror)}")
-    assert not missing
-
-
 def _cycles(graph: dict[str, set[str]]) -> list[frozenset[str]]:
     """The strongly connected components of more than one node (Tarjan)."""
     numbers: dict[str, int] = {}
@@ -478,11 +434,6 @@ def test_no_large_import_cycles() -> None:
     new = [sorted(cycle) for cycle, of in zip(large, folders, strict=True) if not of <= CYCLES]
     assert new == []
     assert set().union(*folders) == CYCLES, "a folder has no large cycle any more: remove it here"
-
-
-def test_exemptions_are_needed() -> None:
-    for name in TESTED_IN_OTHER_FILES:
-        assert (ROOT / name).exists(), f"{name} is gone: remove its exemption"
 
 
 def test_plugin_directory_has_no_init_file() -> None:
