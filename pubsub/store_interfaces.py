@@ -40,6 +40,7 @@ __all__ = [
     "IExtendedStoreBackend",
     "IFetchingStreamStore",
     "IMeasuredStore",
+    "IReportingStore",
     "ISegmentArchive",
     "ISegmentArchivePlugin",
     "IShard",
@@ -52,6 +53,7 @@ __all__ = [
     "PendingAck",
     "StoreExtras",
     "StoreFailed",
+    "StoreProblem",
     "StoredMessage",
     "SubjectState",
 ]
@@ -352,6 +354,31 @@ class ICompressingStore(IStore):
         """Compress the older messages of a stream from now on, or no further ones.
 
         Called for each stream with ``compression``, also after a restart.
+        """
+
+
+class StoreProblem(NamedTuple):
+    """Something in a store that is lost, skipped or unavailable."""
+
+    #: for the operator: what is wrong, in which file or database, and what to do
+    text: str
+    #: the account and the name of the stream; both ``""`` if it is about no single stream
+    account: str = ""
+    stream: str = ""
+    #: The stream exists, but :meth:`IStore.recover` did not return it. Its name stays taken, and
+    #: requests about it are answered with ``text``.
+    unopened: bool = False
+
+
+class IReportingStore(Interface):
+    """An :class:`IStore` or :class:`ISharedStore` that reports what is wrong with it. This is
+    optional."""
+
+    def problems() -> Sequence[StoreProblem]:
+        """Return the present problems; ``/healthz`` fails while there is one.
+
+        Called for each check of the server's health, so it does no I/O, and its time does not
+        depend on the number of healthy streams. The store itself logs a problem when it finds it.
         """
 
 
