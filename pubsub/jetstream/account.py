@@ -1,34 +1,27 @@
-"""Creates, updates and deletes the streams and consumers of one account."""
+"""Creates, updates and deletes the streams of one account."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.gojson import decode_object
 from pubsub.jetstream import errors
+from pubsub.jetstream.account_consumers import AccountConsumers
 from pubsub.jetstream.catalog import OwnCatalog
 from pubsub.jetstream.claims import SubjectClaims
-from pubsub.jetstream.consumers.config import (
-    ConsumerConfig,
-)
-from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
-from pubsub.jetstream.consumers.progress import Progress
-from pubsub.jetstream.consumers.rules import check_consumer, check_consumer_update
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.interest import InterestObservers
 from pubsub.jetstream.interfaces import IStreamAccount
-from pubsub.jetstream.names import HASH_LENGTH, MAX_NAME, is_record, random_name
+from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.jetstream.origins.stream import StreamOrigins
-from pubsub.jetstream.streams.config import FILE, WORK_QUEUE, StreamConfig
+from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.usage import Usage, account_usage, count_reserved, release, reserve
@@ -44,18 +37,15 @@ if TYPE_CHECKING:
 
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.interfaces import IInternalClient, ILinkHandler, IRouter, IStreamHook
+    from pubsub.jetstream.consumers.config import ConsumerConfig
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.interfaces import IAdvisories, IStreamCatalog
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
-    from pubsub.store_interfaces import IConsumerStore, IStore, IStreamStore
+    from pubsub.store_interfaces import IStore, IStreamStore
     from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = ["JetStreamAccount"]
-
-_SECOND = 1_000_000_000
-#: How long an ephemeral consumer is kept after its client has disconnected.
-_EPHEMERAL = 5 * _SECOND
 
 
 @implementer(IStreamAccount)
@@ -71,8 +61,6 @@ class JetStreamAccount:
     :param slices: runs long work in steps.
     :param faults: limits the log lines about all streams of the server.
     """
-
-    _log = Logger()
 
     def __init__(
         self,
@@ -110,6 +98,7 @@ class JetStreamAccount:
         self.faults = faults
         self.usage = account_usage(limits)
         self.streams: dict[str, HostedStream] = {}
+        self.consumers = AccountConsumers(self)
         self._subjects = SubjectClaims()
         #: the names of streams that are being created, or whose restore is almost complete
         self._pending: set[str] = set()
@@ -365,24 +354,11 @@ class JetStreamAccount:
 
         :raises ApiError: the configuration of a consumer cannot be read.
         """
-        store, stream, config = hosted.stream.store, hosted.stream.context, hosted.stream.config
+        config = hosted.stream.config
         yield from self._subjects.add(config.name, config.subjects)
         yield from hosted.listen()
         yield from hosted.stream.recall()
-        for name, (record, kept) in store.consumers().items():
-            if is_record(name):
-                continue
-            fields = decode_object(record)
-            consumer = ConsumerConfig.from_json(fields["config"], unknown=lambda name: None)
-            ended = partial(self._consumer_ended, hosted)
-            progress = Progress(kept)
-            yield from progress.recall(self.clock.seconds, consumer.wait_after)
-            cursor = yield from Cursor.at(consumer, stream, progress.next_seq)
-            added = hosted.add_consumer(
-                name, consumer, fields["created"], kept, ended, cursor, progress
-            )
-            if added.push is not None:
-                self.interest.add(consumer.deliver_subject, added)
+        yield from self.consumers.resume(hosted)
         # a crash may leave messages without the removal of those that they replaced
         yield from hosted.stream.retention.apply_limits()
 
@@ -433,11 +409,7 @@ class JetStreamAccount:
         :raises ApiError: there is no stream of that name.
         """
         hosted = self.find(name)
-        # The store keeps the consumers: a crash must not leave a stream without them.
-        for consumer in list(hosted.consumers):
-            if consumer in hosted.consumers:
-                self.delete_consumer(hosted, consumer, with_stream=True)
-            yield
+        yield from self.consumers.delete_all(hosted)
         yield from hosted.leave()
         yield from hosted.stream.forget_ids()
         yield from self._subjects.release(name, hosted.stream.config.subjects)
@@ -463,103 +435,14 @@ class JetStreamAccount:
         action: str = "",
         pedantic: bool = False,
     ) -> Steps[Consumer]:
-        """Create a consumer, or update the existing one, in steps.
-
-        :param action: ``"create"`` or ``"update"`` to allow only one of these.
-        :raises ApiError: the consumer cannot be created or updated.
-        """
-        stream = hosted.stream.config
-        if requested.num_replicas > 1:
-            raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
-        limits = self.limits, self.server_limits
-        config = yield from check_consumer(requested, stream, *limits, pedantic=pedantic)
-        name = config.durable_name or config.name
-        known = hosted.consumers.get(name)
-        if known is not None:
-            yield from self._change_consumer(hosted, known, config, action)
-            return known
-        if action == "update":
-            raise ApiError(errors.CONSUMER_DOES_NOT_EXIST)
-        yield from hosted.check_new_consumer(config, *limits)
-        if len(name.encode()) > MAX_NAME:
-            raise ApiError(errors.CONSUMER_NAME_TOO_LONG, MAX_NAME)
-        while not name or name in hosted.consumers:
-            name = random_name()
-        if not config.durable_name and not config.inactive_threshold:
-            config = replace(config, inactive_threshold=_EPHEMERAL)
-        config = replace(config, name=name)
-        consumer = yield from self._start_consumer(hosted, name, config)
-        # the caller will describe it, which takes milliseconds if it has many filters
-        yield
-        return consumer
-
-    def _start_consumer(
-        self, hosted: HostedStream, name: str, config: ConsumerConfig
-    ) -> Steps[Consumer]:
-        created = self.now()
-        fields = {"created": created, "config": config.to_json()}
-        record = b"".join((yield from go_json_pieces(fields)))
-        cursor = yield from Cursor.begin(config, hosted.stream.context)
-        kept: IConsumerStore = hosted.stream.store.add_consumer(name, record)
-        progress, ended = Progress(kept, cursor.first), partial(self._consumer_ended, hosted)
-        consumer = hosted.add_consumer(name, config, created, kept, ended, cursor, progress)
-        if consumer.push is not None:
-            self.interest.add(config.deliver_subject, consumer)
-        hosted.stream.context.commits.changed()
-        self._advise_consumer("CREATED", "create", hosted, name)
-        return consumer
-
-    def _change_consumer(
-        self, hosted: HostedStream, known: Consumer, config: ConsumerConfig, action: str
-    ) -> Steps[None]:
-        before = known.config
-        config = replace(config, name=before.name)
-        # nats-server would delete a durable consumer soon if an update does not repeat the name
-        if not (config.durable_name or before.durable_name or config.inactive_threshold):
-            config = replace(config, inactive_threshold=_EPHEMERAL)
-        if config == before:
-            return
-        if action == "create":
-            raise ApiError(errors.CONSUMER_ALREADY_EXISTS)
-        if hosted.stream.config.retention == WORK_QUEUE and not config.is_for_copies:
-            yield from hosted.check_unique(config, known.name)
-        check_consumer_update(
-            before, config, lambda subject: self.client.has_interest(subject.encode())
-        )
-        yield from known.update(config)
-        if known.push is not None and config.deliver_subject != before.deliver_subject:
-            self.interest.remove(before.deliver_subject, known)
-            self.interest.add(config.deliver_subject, known)
+        """Create a consumer, or update the existing one: :meth:`AccountConsumers.create`."""
+        return self.consumers.create(hosted, requested, action=action, pedantic=pedantic)
 
     def delete_consumer(
         self, hosted: HostedStream, name: str, *, with_stream: bool = False
     ) -> None:
-        """Delete a consumer.
-
-        :param with_stream: the stream will be deleted, too.
-        :raises ApiError: there is no consumer of that name.
-        """
-        if name not in hosted.consumers:
-            raise ApiError(errors.CONSUMER_NOT_FOUND)
-        consumer = hosted.consumers[name]
-        if consumer.push is not None:
-            self.interest.remove(consumer.config.deliver_subject, consumer)
-        hosted.remove_consumer(name, with_stream=with_stream)
-        self._advise_consumer("DELETED", "delete", hosted, name)
-
-    def _consumer_ended(self, hosted: HostedStream, consumer: Consumer) -> None:
-        """Delete a consumer that has been inactive for its ``inactive_threshold``."""
-        self._log.debug(
-            "Consumer {stream} > {name} was deleted because it was inactive",
-            stream=hosted.stream.name,
-            name=consumer.name,
-        )
-        self.delete_consumer(hosted, consumer.name)
-
-    def _advise_consumer(self, subject: str, action: str, hosted: HostedStream, name: str) -> None:
-        stream = hosted.stream.name
-        fields = {"stream": stream, "consumer": name, "action": action}
-        self.advisories.publish("consumer_action", f"CONSUMER.{subject}.{stream}.{name}", fields)
+        """Delete a consumer: :meth:`AccountConsumers.delete`."""
+        self.consumers.delete(hosted, name, with_stream=with_stream)
 
     # shutdown
 
@@ -576,9 +459,7 @@ class JetStreamAccount:
         closed."""
         hosted = self.streams.pop(name)
         hosted.stream.context.work.stop(ApiError(errors.CLUSTER_NOT_AVAIL))
-        for consumer in hosted.consumers.values():
-            if consumer.push is not None:
-                self.interest.remove(consumer.config.deliver_subject, consumer)
+        self.consumers.forget(hosted)
         config = hosted.stream.config
         self.slices.run(self._subjects.release(name, config.subjects))
         release(self._usages, config)
