@@ -50,6 +50,7 @@ from pubsub.interfaces import (
 from pubsub.router.mappings import AccountMapper
 from pubsub.values.accounts import AccountOptions, MappingEntry
 from pubsub.values.identity import SYSTEM_ACCOUNT, Identity
+from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -78,6 +79,7 @@ class Accounts:
     :param cluster: the name of this server's cluster; mappings can be limited to one cluster.
     :param domain: the domain of this server's JetStream, ``""`` without one.
 
+    :ivar global_jetstream: whether ``$G`` may have streams although its options give it no limits.
     :ivar remote_latency: exchanges measurements of services with other servers after it was
         started.
 
@@ -111,6 +113,7 @@ class Accounts:
         self.missing: Callable[[str], Deferred[AccountOptions] | None] | None = None
         self.appeared: Callable[[str], None] | None = None
         self.refused_by_list = 0
+        self.global_jetstream = True
         self._router = router
         self._clock = clock
         self._wall = wall
@@ -131,6 +134,8 @@ class Accounts:
         self._traced: set[str] = set()
         #: by exporting account: the accounts that import from it
         self._importers: dict[str, dict[str, None]] = {}
+        #: accounts that have expired, and were not renewed
+        self._ended: set[str] = set()
         #: missing accounts, and those that are being fetched
         self._unknown: set[str] = set()
         self._requested: set[str] = set()
@@ -150,6 +155,15 @@ class Accounts:
     def names(self) -> Sequence[str]:
         """Return the names of all accounts that this server knows."""
         return list(self._options)
+
+    def jetstream_limits(self, name: str) -> JetStreamLimits | None:
+        """Return the limits of the account's streams; ``None`` if it may have none at present."""
+        options = self._options.get(name)
+        if options is None or name == self.system_account or name in self._ended:
+            return None
+        if options.jetstream is None and name == GLOBAL_ACCOUNT and self.global_jetstream:
+            return NO_LIMITS
+        return options.jetstream
 
     def connections(self, name: str) -> int:
         """Return the number of the account's clients on this server."""
@@ -191,7 +205,7 @@ class Accounts:
         self.listen(changed)
 
     def listen(self, changed: Callable[[str], None]) -> None:
-        """Call ``changed`` with the name of each new or changed account."""
+        """Call ``changed`` with the name of each new, changed, expired or removed account."""
         self._watchers.append(changed)
 
     def stop_listening(self, changed: Callable[[str], None]) -> None:
@@ -324,6 +338,8 @@ class Accounts:
             else:
                 self._options[name] = before
             raise
+        if not 0 < options.expires <= self._wall():
+            self._ended.discard(name)
         self._index(before, options)
         self._requested.discard(name)
         self._apply(name, plan, mapper)
@@ -435,7 +451,10 @@ class Accounts:
                 self._log.warn("{reason}", reason=reason)
         self._unknown |= plan.unknown
         self._timers.at(("activation", name), plan.until, lambda: self._plan_again(name))
-        for changed in self._watchers:
+        self._notify(name)
+
+    def _notify(self, name: str) -> None:
+        for changed in list(self._watchers):
             changed(name)
 
     def _trace(self, name: str, on: bool) -> None:
@@ -459,6 +478,8 @@ class Accounts:
         publisher = self._publishers.pop(name, None)
         if publisher is not None:
             publisher.close()
+        self._ended.discard(name)
+        self._notify(name)
 
     def _plan_again(self, name: str) -> None:
         """Update the imports of an account after an account that it depends on has changed."""
@@ -491,8 +512,13 @@ class Accounts:
         for group in self._groups:
             group.changed(options)
         self._timers.at(
-            ("account", options.name), options.expires, lambda: self._expired(options.name)
+            ("account", options.name), options.expires, lambda: self._expire(options.name)
         )
+
+    def _expire(self, name: str) -> None:
+        self._expired(name)
+        self._ended.add(name)
+        self._notify(name)
 
     def _expired(self, name: str) -> None:
         for group in self._groups:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pubsub.parts.access import ServerAccess
     from pubsub.parts.shared_shards import SharedShards
     from pubsub.parts.shared_streams import SharedStreams
-    from pubsub.store_interfaces import IShard, IStore
+    from pubsub.store_interfaces import IShard, IStore, StoreProblem
 
     #: JetStream, or what turns it on while this server has streams of a database
     _Prepared: TypeAlias = JetStream | SharedStreams | SharedShards
@@ -77,6 +77,10 @@ class Streams(ServerPart):
             self.service = self._create(self._options)
             recover_streams(self.service, self._options.jetstream)
         return None
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """Return what is lost or unavailable, also while JetStream cannot start."""
+        return ()
 
     def _refuse(self, failure: Failure) -> None:
         raise ConfigError(f"jetstream: {failure.getErrorMessage()}")
@@ -231,3 +235,7 @@ class NoStreams(ServerPart):
         self, options: Options, access: ServerAccess, hook: Callable[[], IStreamHook | None]
     ) -> None:
         pass
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """Return none: the process with the streams reports them."""
+        return ()
