@@ -7,9 +7,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import FirstError, gatherResults, succeed
+from zope.interface import implementer
 
 from pubsub.jetstream.shards.catalog import Shards
 from pubsub.parts.shared_streams import SharedStreams
+from pubsub.store_interfaces import IReportingStore
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -17,11 +19,12 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.jetstream.service import JetStream
-    from pubsub.store_interfaces import IShard, IStore
+    from pubsub.store_interfaces import IShard, IStore, StoreProblem
 
 __all__ = ["SharedShards"]
 
 
+@implementer(IReportingStore)
 class SharedShards:
     """The turns of this server with each of the shards.
 
@@ -57,6 +60,16 @@ class SharedShards:
         """Wait for shards. The Deferred fires when each one has a server, or fails with
         :class:`StoreFailed` if this server cannot have them."""
         return _all([turn.start() for turn in self._turns])
+
+    @property
+    def identity(self) -> str:
+        """The same on all servers that share these streams; ``""`` while it is not known."""
+        return next((turn.identity for turn in self._turns if turn.identity), "")
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """Return why this server could not have shards. Their open stores report their own
+        problems."""
+        return [*dict.fromkeys(each for turn in self._turns for each in turn.problems())]
 
     def _add(self, number: int, store: IStore) -> None:
         if self._service is None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred
 from twisted.logger import Logger
+from zope.interface import implementer
 
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import ISharedStore, IStore
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 __all__ = ["SharedStreams"]
 
 
+@implementer(IReportingStore)
 class SharedStreams:
     """The turns of this server with the shared streams.
 
@@ -50,6 +52,19 @@ class SharedStreams:
     def _check(self) -> None:
         if self._failure is not None:
             raise self._failure
+
+    @property
+    def identity(self) -> str:
+        """The same on all servers that share these streams; ``""`` while it is not known."""
+        return str(getattr(self._store, "identity", ""))
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """Return why this server could not have the streams. The open store reports its own
+        problems."""
+        if self._failure is not None:
+            return [StoreProblem(f"JetStream stays off: {self._failure}")]
+        reporting: IReportingStore | None = IReportingStore(self._store, None)
+        return () if reporting is None else reporting.problems()
 
     async def _take_turns(self) -> None:
         try:
