@@ -6,6 +6,8 @@ one, of the library, sends them in batches. Both drop what does not fit into the
 Only one thread can run Python code at a time. So the thread rests after each piece of work, the
 batches are small, and the reactor gets its turn after half a millisecond. With 1000 traced messages
 per second, clients wait no longer than without spans; before, one answer in ten took 33 ms.
+
+One value that the protocol cannot encode would cost its whole batch, so all are made encodable.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ from opentelemetry.trace import (
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan
 
-    from pubsub.telemetry.spans import SpanFields
+    from pubsub.telemetry.spans import Attributes, SpanFields
 
 __all__ = ["MOST_WAITING", "SpanThread"]
 
@@ -51,6 +53,19 @@ _BATCH = 64
 _SWITCH = 0.0005
 #: Creates spans in the thread.
 Work = Callable[[], "Sequence[SpanFields]"]
+
+
+def _text(value: object) -> str:
+    """Replace halves of surrogate pairs, which UTF-8 does not have."""
+    return str(value).encode(errors="replace").decode()
+
+
+def _encodable(attributes: Attributes) -> dict[str, str | int | float]:
+    """Convert all values to text, except the numbers that fit into 64 bits."""
+    return {
+        key: value if isinstance(value, int | float) and -(2**63) <= value < 2**63 else _text(value)
+        for key, value in attributes.items()
+    }
 
 
 class _Ids(IdGenerator):
@@ -83,7 +98,10 @@ class _Monitored(SpanExporter):
 
     def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
         """Send spans."""
-        result = self._exporter.export(spans)
+        try:
+            result = self._exporter.export(spans)
+        except Exception:  # noqa: BLE001  the library would report it to a log that is not shown
+            result = SpanExportResult.FAILURE
         fails = result is not SpanExportResult.SUCCESS
         if fails != self._fails:
             self._fails = fails
@@ -102,6 +120,7 @@ class SpanThread:
     :param resource: describes the server; ``OTEL_RESOURCE_ATTRIBUTES`` adds to it.
     :param report: called with True when the export begins to fail, and with False when it works
         again, in another thread.
+    :ivar failed: how often the creation of spans has raised an exception.
     """
 
     def __init__(
@@ -109,9 +128,14 @@ class SpanThread:
     ) -> None:
         # Without a handler, the library's warnings would go to standard error.
         logging.getLogger("opentelemetry").addHandler(logging.NullHandler())
+        self.failed = 0
         self._ids = _Ids()
+        described = Resource.create(resource)
+        # the library's name for a service that neither the options nor the environment name
+        if str(described.attributes["service.name"]).startswith("unknown_service"):
+            described = described.merge(Resource({"service.name": "nats"}))
         self._provider = TracerProvider(
-            resource=Resource.create(resource), id_generator=self._ids, shutdown_on_exit=False
+            resource=described, id_generator=self._ids, shutdown_on_exit=False
         )
         exporter = _Monitored(OTLPSpanExporter(endpoint or None), report)
         self._provider.add_span_processor(
@@ -151,8 +175,11 @@ class SpanThread:
     def _run(self) -> None:
         while (work := self._queue.get()) is not None:
             began = time.perf_counter()
-            for span in work():
-                self._record(span)
+            try:
+                for span in work():
+                    self._record(span)
+            except Exception:  # noqa: BLE001  this is the only thread for spans
+                self.failed += 1
             self._stopping.wait((time.perf_counter() - began) * _REST)
 
     def _record(self, fields: SpanFields) -> None:
@@ -163,14 +190,14 @@ class SpanThread:
             context = set_span_in_context(NonRecordingSpan(parent))
         self._ids.span = fields.span
         span = self._tracer.start_span(
-            fields.name,
+            _text(fields.name),
             context,
             SpanKind[fields.kind.upper()],
-            dict(fields.attributes),
+            _encodable(fields.attributes),
             start_time=fields.start,
         )
         for event in fields.events:
-            span.add_event(event.name, dict(event.attributes), event.time)
+            span.add_event(event.name, _encodable(event.attributes), event.time)
         if fields.error:
-            span.set_status(Status(StatusCode.ERROR, fields.error))
+            span.set_status(Status(StatusCode.ERROR, _text(fields.error)))
         span.end(fields.end)

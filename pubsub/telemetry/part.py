@@ -54,7 +54,8 @@ class TelemetryOptions(NamedTuple):
 
     #: the URL for spans; ``""``: that of the environment, or of a collector on this machine
     endpoint: str = ""
-    service_name: str = "nats"
+    #: ``""``: that of the environment, or else ``nats``
+    service_name: str = ""
     #: seconds from which on an operation has a span
     slow: float = 0.1
 
@@ -138,6 +139,7 @@ class TelemetryPart(ServerPart):
         self, options: TelemetryOptions, server: IServerAccess, create_thread: type[SpanThread]
     ) -> None:
         self.dropped = 0
+        self._failures_logged = 0
         self._log_after = 0.0
         self._options = options
         self._server = server
@@ -152,7 +154,9 @@ class TelemetryPart(ServerPart):
     def open(self) -> None:
         """Start the thread, and subscribe."""
         options, server = self._options, self._server
-        resource = {"service.name": options.service_name, "service.instance.id": server.server_id}
+        resource = {"service.instance.id": server.server_id}
+        if options.service_name:
+            resource["service.name"] = options.service_name
         self._thread = self._create_thread(options.endpoint, resource, self._export_changed)
         self._thread.start()
         server.accounts.listen(self._account_changed)
@@ -172,6 +176,14 @@ class TelemetryPart(ServerPart):
                 dropped=self.dropped,
             )
             self.dropped = 0
+        failed = self._thread.failed if self._thread is not None else 0
+        if failed > self._failures_logged and now >= self._log_after:
+            self._log_after = now + _QUIET_LOG
+            self._log.warn(
+                "OpenTelemetry: {count} reports could not be converted to spans",
+                count=failed - self._failures_logged,
+            )
+            self._failures_logged = failed
 
     def close(self) -> Deferred[None] | None:
         """Export the last spans."""

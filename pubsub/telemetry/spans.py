@@ -44,6 +44,17 @@ _SECOND = 1_000_000_000
 #: nats-server's names of connections, by the numbers in reports
 _KINDS = {0: "client", 1: "route", 2: "gateway", 4: "leafnode"}
 
+#: what JSON of another shape raises
+_NO_REPORT = (
+    ValueError,
+    TypeError,
+    LookupError,
+    AttributeError,
+    ArithmeticError,
+    RecursionError,
+    zlib.error,
+)
+
 Attributes = Mapping[str, "str | int"]
 
 
@@ -91,7 +102,7 @@ def convert_report(
         if encoding == b"gzip":
             payload = zlib.decompressobj(_GZIP).decompress(payload, _LARGEST)
         return _Report(json.loads(payload), new_id()).spans()
-    except (ValueError, TypeError, LookupError, AttributeError, RecursionError, zlib.error):
+    except _NO_REPORT:
         return ()
 
 
@@ -205,4 +216,7 @@ def _nanoseconds(text: str) -> int:
         raise ValueError(f"not a time: {text!r}")
     zone = "+00:00" if match[3] == "Z" else match[3]
     seconds = round(datetime.fromisoformat(match[1] + zone).timestamp())
-    return seconds * _SECOND + int((match[2] or "0").ljust(9, "0"))
+    time = seconds * _SECOND + int((match[2] or "0").ljust(9, "0"))
+    if not 0 <= time < 2**64:
+        raise ValueError(f"not a time of OpenTelemetry: {text!r}")
+    return time

@@ -82,3 +82,40 @@ def test_work_is_refused_when_too_much_is_waiting() -> None:
         assert accepted == [True] * MOST_WAITING + [False]
         free.set()
         stop(thread)
+
+
+def test_neither_an_exception_nor_a_strange_value_costs_other_spans() -> None:
+    strange = SpanFields(
+        "strange", 1, 2, attributes={"large": 2**64, "half": "a\ud800"}, error="\udc80",
+        events=[SpanEvent("m", 1, {"half": "\ud800"})],
+    )  # fmt: skip
+    with collecting() as collector:
+        thread = thread_for(collector, [])
+        thread.put(lambda: [1 / 0])
+        thread.put(lambda: [strange, FIELDS])
+        stop(thread)
+    assert [span.name for span in collector.spans] == ["strange", "receive"]
+    assert attributes(collector.spans[0]) == {"large": str(2**64), "half": "a?"}
+    assert thread.failed == 1
+
+
+@pytest.mark.parametrize(
+    ("option", "environment", "name"),
+    [
+        ({}, {}, "nats"),
+        ({}, {"OTEL_SERVICE_NAME": "outer"}, "outer"),
+        ({}, {"OTEL_RESOURCE_ATTRIBUTES": "service.name=outer"}, "outer"),
+        ({"service.name": "own"}, {"OTEL_SERVICE_NAME": "outer"}, "own"),
+    ],
+)
+def test_environment_names_the_service_unless_the_option_does(
+    option, environment, name, monkeypatch
+) -> None:
+    for variable in ("OTEL_SERVICE_NAME", "OTEL_RESOURCE_ATTRIBUTES"):
+        monkeypatch.setenv(variable, environment.get(variable, ""))
+    with collecting() as collector:
+        thread = SpanThread(f"{collector.url}/v1/traces", option, [].append)
+        thread.start()
+        thread.put(lambda: [FIELDS])
+        stop(thread)
+    assert [resource["service.name"] for resource in collector.resources] == [name]

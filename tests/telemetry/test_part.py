@@ -27,7 +27,7 @@ from tests.telemetry.tree import CONFIG, HEADERS, TRACE, check_tree
 @pytest.mark.parametrize(
     ("written", "options"),
     [
-        ({}, TelemetryOptions("", "nats", 0.1)),
+        ({}, TelemetryOptions("", "", 0.1)),
         ({"endpoint": "http://c:4318"}, TelemetryOptions("http://c:4318/v1/traces")),
         ({"endpoint": "https://c/otlp/"}, TelemetryOptions("https://c/otlp/")),
         ({"slow": "1s", "service_name": "a"}, TelemetryOptions("", "a", 1.0)),

@@ -135,3 +135,18 @@ def test_reports_may_be_compressed() -> None:
 def test_other_messages_have_no_spans(payload: bytes) -> None:
     assert not spans(payload)
     assert not spans(payload, b"gzip")
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong"),
+    [
+        (b": 40", b": 1e999"),
+        (b": 40", b": NaN"),
+        (b'"cid": 5', b'"cid": -Infinity'),
+        (b"1970-", b"1969-"),
+        (b"1970-", b"9999-"),
+    ],
+)
+def test_report_with_a_number_or_time_out_of_range_has_no_spans(right, wrong) -> None:
+    assert spans(report())
+    assert spans(report().replace(right, wrong)) == ()
