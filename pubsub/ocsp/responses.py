@@ -1,7 +1,7 @@
 """OCSP requests and responses (RFC 6960). Sans-IO.
 
-A response is accepted under the conditions of nats-server: the issuer of the certificate has signed
-it, or a certificate that the issuer has authorized to do so.
+A response is accepted under the conditions of section 3.2: it names the certificate and its issuer,
+and the issuer has signed it, or a valid certificate that the issuer has authorized to do so.
 """
 
 from __future__ import annotations
@@ -63,6 +63,8 @@ class CertificateStatus:
     next_update: float
     #: the whole response
     der: bytes
+    #: when the certificate of a delegated signer expires
+    signer_expires: float = math.inf
 
     def time_fault(self, now: float, skew: float = 0.0, default_validity: float = math.inf) -> str:
         """Return why the response is not valid at ``now``, ``""`` if it is.
@@ -73,6 +75,8 @@ class CertificateStatus:
         end = self.next_update or self.this_update + default_validity
         if end < now - skew:
             return f"invalid ocsp NextUpdate, is past time: {rfc3339(end)}"
+        if self.signer_expires < now - skew:
+            return f"the signer of the OCSP response expired at {rfc3339(self.signer_expires)}"
         if self.this_update > now + skew:
             return f"invalid ocsp ThisUpdate, is future time: {rfc3339(self.this_update)}"
         return ""
@@ -117,32 +121,47 @@ def read_response(
             status = response.response_status.name.lower().replace("_", " ")
             raise OcspError(f"ocsp: error from server: {status}")
         found = next(
-            (
-                each
-                for each in response.responses
-                if each.serial_number == certificate.serial_number
-            ),
-            None,
+            (each for each in response.responses if _names(each, certificate, issuer)), None
         )
         if found is None:
             raise OcspError("no response matching the supplied certificate")
-        _check_signature(response, issuer)
+        signer_expires = _check_signature(response, issuer)
         return CertificateStatus(
             _STATUS[found.certificate_status],
             _seconds(found.this_update_utc),
-            _seconds(found.next_update_utc),
+            # so that a new response is requested in time
+            min(_seconds(found.next_update_utc), signer_expires),
             der,
+            signer_expires,
         )
     except (ValueError, UnsupportedAlgorithm) as error:
         raise OcspError(f"invalid OCSP response: {error}") from None
+
+
+def _names(
+    single: ocsp.OCSPSingleResponse, certificate: x509.Certificate, issuer: x509.Certificate
+) -> bool:
+    """Whether a part of a response is about a certificate: serial numbers are unique only for one
+    issuer."""
+    if single.serial_number != certificate.serial_number:
+        return False
+    own = (
+        ocsp.OCSPRequestBuilder()
+        .add_certificate(certificate, issuer, single.hash_algorithm)
+        .build()
+    )
+    return (single.issuer_name_hash, single.issuer_key_hash) == (
+        own.issuer_name_hash,
+        own.issuer_key_hash,
+    )
 
 
 def _seconds(moment: dt.datetime | None) -> float:
     return moment.timestamp() if moment is not None else 0.0
 
 
-def _check_signature(response: ocsp.OCSPResponse, issuer: x509.Certificate) -> None:
-    """Check that ``issuer`` or its delegate signed the response.
+def _check_signature(response: ocsp.OCSPResponse, issuer: x509.Certificate) -> float:
+    """Check that ``issuer`` or its delegate signed the response; return when the delegate expires.
 
     :raises OcspError: another key did, or the delegate has no permission for it.
     """
@@ -150,10 +169,17 @@ def _check_signature(response: ocsp.OCSPResponse, issuer: x509.Certificate) -> N
     signer = next(iter(response.certificates), issuer)
     if signer != issuer:
         _check_delegate(signer, issuer)
+        if (
+            not signer.not_valid_before_utc
+            <= response.produced_at_utc
+            <= signer.not_valid_after_utc
+        ):
+            raise OcspError("bad OCSP signature: its signer has expired, or is not valid yet")
     try:
         _verify(signer, response)
     except InvalidSignature:
         raise OcspError("bad OCSP signature") from None
+    return _seconds(signer.not_valid_after_utc) if signer != issuer else math.inf
 
 
 def _check_delegate(signer: x509.Certificate, issuer: x509.Certificate) -> None:

@@ -142,3 +142,25 @@ def test_response_without_an_end_has_the_default_validity() -> None:
     assert endless.time_fault(1e9) == ""
     assert endless.time_fault(110, default_validity=10.0) == ""
     assert endless.time_fault(111, default_validity=10.0).startswith("invalid ocsp NextUpdate")
+
+
+@pytest.mark.parametrize("days", [(-30, -1), (1, 30)])
+def test_delegate_may_sign_only_while_it_is_valid(ca, server, days) -> None:
+    delegate = ca.issue("delegate", client=True, ocsp_signing=True, days=days)
+    with pytest.raises(OcspError, match="its signer has expired, or is not valid yet"):
+        read(ca, server, make_response(ca, server.certificate, signer=delegate))
+
+
+@pytest.mark.parametrize("ends", [None, 10 * 86400])
+def test_response_ends_with_its_delegate(ca, server, ends) -> None:
+    delegate = ca.issue("delegate", client=True, ocsp_signing=True, days=(-1, 1))
+    found = read(ca, server, make_response(ca, server.certificate, ends=ends, signer=delegate))
+    assert not found.time_fault(delegate.not_after - 1)
+    assert found.time_fault(delegate.not_after + 1)
+
+
+def test_same_serial_number_of_another_issuer_is_another_certificate(ca, server, tmp_path) -> None:
+    own = Issued(ca.certificate, ca.key, "", "")
+    der = make_response(Authority(tmp_path), server.certificate, signer=own)
+    with pytest.raises(OcspError, match="no response matching the supplied certificate"):
+        read(ca, server, der)
