@@ -175,7 +175,7 @@ class UpgradeProtocol(Protocol):
         settings = self._factory.settings
         client = settings.accept(upgrade, self._address, self.transport)
         limit = settings.max_decompressed() if upgrade.compressed else 0
-        codec = FrameCodec(settings.max_frame(client), limit)
+        codec = FrameCodec(settings.max_frame(client), limit, window_bits=upgrade.window_bits)
         self._frames = WebSocketTransport(
             self.transport, client, codec, settings.clock, settings.max_frame
         )

@@ -19,6 +19,7 @@ from websockets.protocol import Protocol, Side, State
 from pubsub.closed import ClosedState
 from pubsub.extensions import are_enabled
 from pubsub.wire.frame_reader import FrameReader
+from pubsub.wire.upgrade import MAX_WINDOW_BITS
 
 if are_enabled() and not TYPE_CHECKING:
     # otherwise it is not compiled
@@ -35,7 +36,6 @@ LARGEST_FRAME = 64 * 1024 * 1024
 MAX_COMPRESSED = 128 * 1024
 #: Frames with fewer bytes are sent without compression, as in nats-server.
 _MIN_COMPRESSED = 65
-_WINDOW_BITS = 15
 #: the fastest level, as in nats-server
 _SETTINGS = {"level": 1}
 _MAX_REASON = 123
@@ -81,10 +81,11 @@ class _Deflate(PerMessageDeflate):
     """Compression without context takeover, which would need 300 KB for each connection.
 
     :param max_size: of a decompressed frame.
+    :param window_bits: the window for the output.
     """
 
-    def __init__(self, max_size: int) -> None:
-        super().__init__(True, True, _WINDOW_BITS, _WINDOW_BITS, _SETTINGS)
+    def __init__(self, max_size: int, window_bits: int) -> None:
+        super().__init__(True, True, MAX_WINDOW_BITS, window_bits, _SETTINGS)
         self._max_size = max_size
 
     def decode(self, frame: Frame, *, max_size: int | None = None) -> Frame:
@@ -123,16 +124,21 @@ class FrameCodec:
     :param max_decompressed: maximum bytes of a compressed frame after decompression; 0 if
         compression was not agreed on.
     :param protocol: the side that has sent the request, ``None`` for the server's side.
+    :param window_bits: the binary logarithm of the window with which the output is compressed.
     """
 
     def __init__(
-        self, max_frame: int, max_decompressed: int = 0, protocol: Protocol | None = None
+        self,
+        max_frame: int,
+        max_decompressed: int = 0,
+        protocol: Protocol | None = None,
+        window_bits: int = MAX_WINDOW_BITS,
     ) -> None:
         self._protocol = protocol or _Server(
             Side.SERVER, state=State.OPEN, max_size=(None, max_frame), logger=SILENT
         )
         if max_decompressed:
-            self._protocol.extensions = [_Deflate(max_decompressed)]
+            self._protocol.extensions = [_Deflate(max_decompressed, window_bits)]
         self._reader = FrameReader(self._protocol.side is Side.SERVER)
         self._max_frame = max_frame
         #: whether the output needs neither masks nor compression

@@ -20,6 +20,7 @@ from pubsub.values.origins import Origin
 
 __all__ = [
     "MAX_REQUEST",
+    "MAX_WINDOW_BITS",
     "Request",
     "Upgrade",
     "UpgradeRefused",
@@ -38,6 +39,16 @@ _KEY_BYTES = 16
 _END = b"\r\n\r\n"
 _DEFLATE = "permessage-deflate"
 _NO_CONTEXT = f"{_DEFLATE}; server_no_context_takeover; client_no_context_takeover"
+#: The binary logarithm of the largest window of compression, which is the default.
+MAX_WINDOW_BITS = 15
+#: The values that an offer may have; ``None`` is a parameter without one.
+_DEFLATE_PARAMETERS: dict[str, set[str | None]] = {
+    "server_no_context_takeover": {None},
+    "client_no_context_takeover": {None},
+    # zlib cannot compress with a window of 8 bits
+    "server_max_window_bits": {*map(str, range(9, MAX_WINDOW_BITS + 1))},
+    "client_max_window_bits": {None, *map(str, range(8, MAX_WINDOW_BITS + 1))},
+}
 
 
 class Request(NamedTuple):
@@ -119,6 +130,8 @@ class Upgrade(NamedTuple):
     cookies: Mapping[str, str]
     #: the connection is that of a leaf node
     leafnode: bool = False
+    #: the binary logarithm of the window with which the server may compress
+    window_bits: int = MAX_WINDOW_BITS
 
 
 def read_request(data: bytes) -> tuple[Request, bytes] | None:
@@ -188,18 +201,33 @@ def check_request(request: Request, rules: UpgradeRules, now: float) -> Upgrade:
     check(not fault, 403, f"origin not allowed: {fault}")
     leafnode = request.path.endswith("/leafnode")
     check(rules.leafnodes or not leafnode, 404, "not configured to accept leaf node connections")
-    compressed = rules.compression and any(
-        parameter.strip(" \t").lower() == _DEFLATE
-        for extension in request.tokens("sec-websocket-extensions")
-        for parameter in extension.split(";")
-    )
+    offers = request.tokens("sec-websocket-extensions") if rules.compression else ()
+    extension, window_bits = next(filter(None, map(_accept_deflate, offers)), ("", MAX_WINDOW_BITS))
     return Upgrade(
-        _acceptance(key, compressed, rules),
-        compressed,
+        _acceptance(key, extension, rules),
+        bool(extension),
         _forwarded_for(request),
         request.cookies(),
         leafnode,
+        window_bits,
     )
+
+
+def _accept_deflate(offer: str) -> tuple[str, int] | None:
+    """Return the answer to an offer of compression, and the size of the server's window; ``None``
+    to decline the offer (RFC 7692, section 7)."""
+    name, *parameters = (part.strip(" \t") for part in offer.lower().split(";"))
+    given: dict[str, str | None] = {}
+    for parameter in filter(None, parameters):
+        key, equals, value = (part.strip(" \t") for part in parameter.partition("="))
+        if key in given:
+            return None
+        given[key] = value.removeprefix('"').removesuffix('"') if equals else None
+    if name != _DEFLATE or any(given[key] not in _DEFLATE_PARAMETERS.get(key, ()) for key in given):
+        return None
+    if bits := given.get("server_max_window_bits"):
+        return f"{_NO_CONTEXT}; server_max_window_bits={bits}", int(bits)
+    return _NO_CONTEXT, MAX_WINDOW_BITS
 
 
 def _refusal(request: Request, status: int, now: float) -> bytes:
@@ -217,14 +245,14 @@ def _refusal(request: Request, status: int, now: float) -> bytes:
     return "\r\n".join(lines).encode()
 
 
-def _acceptance(key: str, compressed: bool, rules: UpgradeRules) -> bytes:
+def _acceptance(key: str, extension: str, rules: UpgradeRules) -> bytes:
     digest = hashlib.sha1(key.encode("latin-1") + _GUID, usedforsecurity=False).digest()
     answer = (
         b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
         b"Sec-WebSocket-Accept: " + base64.b64encode(digest) + b"\r\n"
     )
-    if compressed:
-        answer += b"Sec-WebSocket-Extensions: " + _NO_CONTEXT.encode() + b"\r\n"
+    if extension:
+        answer += b"Sec-WebSocket-Extensions: " + extension.encode() + b"\r\n"
     return answer + rules.headers + b"\r\n"
 
 

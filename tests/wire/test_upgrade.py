@@ -212,3 +212,39 @@ def test_cookies_are_read() -> None:
 )
 def test_a_single_address_from_a_proxy_is_kept(value: bytes, address: str) -> None:
     assert answer(with_header(b"X-Forwarded-For: " + value)).forwarded_for == address
+
+
+@pytest.mark.parametrize(
+    ("offer", "bits"),
+    [
+        ("; client_max_window_bits", None),
+        ("; client_max_window_bits=8; server_no_context_takeover", None),
+        ("; server_max_window_bits=9", 9),
+        ('; Server_Max_Window_Bits = "15"', 15),
+        ("; server_max_window_bits=8, permessage-deflate; server_max_window_bits=11", 11),
+    ],
+)
+def test_first_usable_offer_of_compression_is_confirmed(offer, bits) -> None:
+    header = f"Sec-WebSocket-Extensions: permessage-deflate{offer}".encode()
+    upgrade = answer(with_header(header), UpgradeRules(compression=True))
+    confirmed = b"; server_max_window_bits=%d" % bits if bits else b""
+    assert b"; client_no_context_takeover%b\r\n" % confirmed in upgrade.answer
+    assert (upgrade.compressed, upgrade.window_bits) == (True, bits or 15)
+
+
+@pytest.mark.parametrize(
+    "offer",
+    [
+        "server_max_window_bits",
+        "server_max_window_bits=8",
+        "server_max_window_bits=16",
+        "server_max_window_bits=010",
+        "client_max_window_bits=7",
+        "client_no_context_takeover=1",
+        "server_no_context_takeover; server_no_context_takeover",
+        "colour=red",
+    ],
+)
+def test_unusable_offer_of_compression_is_declined(offer) -> None:
+    header = f"Sec-WebSocket-Extensions: permessage-deflate; {offer}".encode()
+    assert answer(with_header(header), UpgradeRules(compression=True)) == answer(REQUEST)
