@@ -227,8 +227,9 @@ TLS = [
     # CVE-2026-45409
     "idna>=3.15",
 ]
-# user lists: argon2 strings are rare, and their library is compiled
-ARGON2 = ["argon2-cffi>=21.2"]
+# user lists: argon2 strings are rare, and their library is compiled; 23.1 is the first with
+# InvalidHashError
+ARGON2 = ["argon2-cffi>=23.1"]
 # the page /metrics
 METRICS = ["prometheus-client>=0.11"]
 # clients over WebSocket; 16 is the first with a limit for frames of its own
