@@ -286,6 +286,10 @@ class OutdatedJwt(CredentialsError):
     request to delete the account."""
 
 
+class AccountEnded(CredentialsError):
+    """The JWT of the account has expired, or its operator has deleted it."""
+
+
 class UnknownIssuer(CredentialsError):
     """The post-quantum key that signed a JWT is unknown, so its signature cannot be verified."""
 

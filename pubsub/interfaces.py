@@ -81,6 +81,7 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.errors import ClientFault, ClosedState
+    from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
     "ANONYMOUS",
@@ -342,10 +343,13 @@ class IAccounts(Interface):
         """Remove the account and close its clients."""
 
     def listen(changed: Callable[[str], None]) -> None:
-        """Call ``changed`` with the name of each new or changed account."""
+        """Call ``changed`` with the name of each new, changed, expired or removed account."""
 
     def stop_listening(changed: Callable[[str], None]) -> None:
         """No longer call ``changed``."""
+
+    def jetstream_limits(name: str) -> JetStreamLimits | None:
+        """The limits of the account's streams; ``None`` if it may have none at present."""
 
     def connections(name: str) -> int:
         """The number of clients of the account on this server."""

@@ -75,6 +75,7 @@ if TYPE_CHECKING:
     from pubsub.parts.systemd import SystemdNotifier
     from pubsub.process.files import ServerPorts
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import StoreProblem
     from pubsub.wire.info import ServerInfo
 
 __all__ = ["PreparedReload", "PubSubServer"]
@@ -256,6 +257,10 @@ class PubSubServer:
     def jetstream(self) -> JetStream | None:
         """The streams of this server, ``None`` without them and before they are open."""
         return self._streams.service
+
+    def jetstream_problems(self) -> Sequence[StoreProblem]:
+        """Return what is lost or unavailable, also while JetStream cannot start."""
+        return self._streams.problems()
 
     @property
     def port(self) -> int:
