@@ -6,7 +6,6 @@ import os
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
@@ -14,6 +13,7 @@ from twisted.logger import Logger
 from pubsub.errors import PubSubError
 from pubsub.process.files import check_directory, check_files
 from pubsub.server import PubSubServer
+from pubsub.text_files import read_file
 from pubsub.transport.bound import WILDCARDS
 from pubsub.transport.listen import check_entries, tcp_address
 from pubsub.values.addresses import host_port
@@ -34,7 +34,7 @@ def read_again(command_line: CommandLine) -> Options:
 
     :raises pubsub.errors.ConfigError: the file is invalid.
     """
-    loaded = command_line.load(lambda path: Path(path).read_bytes(), os.environ)
+    loaded = command_line.load(read_file, os.environ)
     for warning in loaded.warnings:
         _log.warn("{warning}", warning=warning)
     return loaded.options

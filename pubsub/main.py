@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 
 from pubsub._version import NATS_VERSION, VERSION
 from pubsub.config.flags import PROGRAM, Action, CommandLine, parse_command_line
@@ -14,13 +13,9 @@ from pubsub.config.signaling import find_processes, send_signal
 from pubsub.early import EarlySignals
 from pubsub.errors import PubSubError, UsageError
 from pubsub.lean import lean_imports
+from pubsub.text_files import read_file
 
 __all__ = ["main", "read_file"]
-
-
-def read_file(path: str) -> bytes:
-    """Return the content of a file; raises OSError."""
-    return Path(path).read_bytes()
 
 
 def main(argv: Sequence[str] | None = None, early: EarlySignals | None = None) -> int:

@@ -163,7 +163,10 @@ def _encode(text: str) -> bytes:
 
 
 def _first_line(stdin: TextIO) -> str:
-    line = stdin.readline(_MAX_INPUT + 2).rstrip("\r\n")
+    # a byte order mark would become a part of the password
+    line = stdin.readline(_MAX_INPUT + 3).removeprefix("\ufeff").rstrip("\r\n")
+    if "\0" in line:
+        raise CredentialsError("standard input contains zero bytes, like UTF-16: use UTF-8")
     if not line:
         raise CredentialsError("the first line of standard input is empty")
     if len(line) > _MAX_INPUT:

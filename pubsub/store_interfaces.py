@@ -39,6 +39,8 @@ __all__ = [
     "IDistantArchive",
     "IExtendedStoreBackend",
     "IFetchingStreamStore",
+    "IHurriedStore",
+    "IIdentifiedStore",
     "IMeasuredStore",
     "IReportingStore",
     "ISegmentArchive",
@@ -415,6 +417,16 @@ class EncryptionKeys:
     #: ``"chachapoly"`` or ``"aes"``
     cipher: str = "chachapoly"
 
+    @staticmethod
+    def spellings(key: str) -> Sequence[str]:
+        """Return the texts to try for a key, itself first; none for ``""``.
+
+        An editor may add a byte order mark to a file with the key, or remove it.
+        """
+        if not key.startswith("\ufeff"):
+            return [key, f"\ufeff{key}"] if key else []
+        return [key, bare] if (bare := key[1:].strip()) else [key]
+
 
 class IEncryptionKeyPlugin(Interface):
     """A plugin that returns encryption keys, for example from a service that keeps them. Found with
@@ -532,6 +544,23 @@ class ISharedStore(Interface):
 
     def close() -> Deferred[None]:
         """End ``acquire``, which then never fires, and release all resources."""
+
+
+class IIdentifiedStore(Interface):
+    """An :class:`ISharedStore` that can name its database. This is optional."""
+
+    identity = Attribute(
+        "str: letters and digits, the same on all servers that share these streams, and different "
+        "for other streams; ``''`` until this server has reached the database"
+    )
+
+
+class IHurriedStore(Interface):
+    """An :class:`ISharedStore` whose commits can wait for a long time. This is optional."""
+
+    def hurry() -> None:
+        """The server is stopping: let commits fail that do not end within a few seconds. Called
+        before the open store is closed."""
 
 
 class CatalogRecord(NamedTuple):

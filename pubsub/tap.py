@@ -10,7 +10,6 @@ import os
 import sys
 from collections.abc import Sequence
 from functools import partial
-from pathlib import Path
 
 from twisted.application.service import IService
 from twisted.logger import Logger
@@ -19,16 +18,13 @@ from twisted.python import usage
 from pubsub.config.flags import Action, CommandLine, parse_command_line
 from pubsub.config.help import usage as flags_help
 from pubsub.errors import PubSubError
+from pubsub.text_files import read_file
 
 __all__ = ["Options", "TwistdOptions", "makeService"]
 
 PROGRAM = "twistd pubsub"
 
 _log = Logger()
-
-
-def _read_file(path: str) -> bytes:
-    return Path(path).read_bytes()
 
 
 class TwistdOptions(usage.Options):
@@ -46,7 +42,7 @@ class TwistdOptions(usage.Options):
         """
         try:
             self.command_line = parse_command_line(
-                sys.argv[1:] if options is None else options, os.environ, _read_file
+                sys.argv[1:] if options is None else options, os.environ, read_file
             )
         except PubSubError as error:
             raise usage.UsageError(str(error)) from error

@@ -37,6 +37,7 @@ LAYERS = (
         "planted",
         "quoting",
         "slow_operations",
+        "text_files",
     ),
     ("errors",),
     ("values",),

@@ -11,6 +11,7 @@ from pubsub.config.build import configure
 from pubsub.dataclass import dataclass
 from pubsub.errors import ConfigError, UsageError
 from pubsub.parts.stores import store_directory
+from pubsub.text_files import read_file
 
 if TYPE_CHECKING:
     from pubsub.config.options import JetStreamOptions
@@ -66,9 +67,7 @@ def find_place(config: str, directory: str) -> StorePlace:
     """
     if not config and not directory:
         raise UsageError("specify a directory, or the server's configuration file with -c")
-    loaded = configure(
-        path=config, read_file=lambda path: Path(path).read_bytes(), environ=os.environ
-    )
+    loaded = configure(path=config, read_file=read_file, environ=os.environ)
     options = loaded.options.jetstream
     if directory:
         options = replace(options, store_dir=directory)

@@ -18,6 +18,7 @@ from pubsub.config.tokens import ReadFile, Token
 from pubsub.config.values import invalid
 from pubsub.credentials.nkeys import looks_secret
 from pubsub.errors import CredentialsError
+from pubsub.text_files import as_utf8
 from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.values.identity import SYSTEM_ACCOUNT, Permissions
 
@@ -174,7 +175,7 @@ def _jwt(text: str, read_file: ReadFile | None) -> str:
     from pubsub.credentials.jwt import find_jwt
 
     try:
-        return find_jwt(read_file(text))
+        return find_jwt(as_utf8(read_file(text)))
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         raise CredentialsError(f"open {shown}: {reason.lower()}") from error

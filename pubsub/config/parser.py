@@ -16,18 +16,28 @@ import math
 import os.path
 import re
 from collections.abc import Mapping
+from copy import copy
 from datetime import datetime, timezone
 from typing import NoReturn
 
-from pubsub.config.lexer import Item, Kind, Lexer
+from pubsub.config.lexer import MAX_DEPTH, Item, Kind, Lexer
 from pubsub.config.tokens import ReadFile, Token, Value
 from pubsub.errors import ConfigError, ConfigSyntaxError
+from pubsub.text_files import LARGEST_FILE, as_utf8
 
 __all__ = ["parse", "parse_file"]
 
 #: Maximum nesting of includes. Deeper nesting is a mistake, and the limit ends a cycle that the
 #: names of the files do not reveal (because of a symbolic link).
 MAX_INCLUDES = 32
+#: Maximum number of different included files: one for each account of a large server. Through
+#: symbolic links, a few files have any number of names.
+MAX_FILES = 20_000
+#: Maximum bytes that variables and repeated includes add to a configuration. Each level of them can
+#: double its size, so 40 short lines would be terabytes.
+MAX_REPEATED = 64 * 1024 * 1024
+#: What a value counts besides its text, so that there are at most a million.
+_VALUE_SIZE = 64
 
 #: bcrypt strings may be written without quotes although they begin with a ``$``.
 _BCRYPT = ("2a$", "2b$", "2y$")
@@ -54,7 +64,9 @@ def parse(
     :raises ConfigError: with the position; ConfigSyntaxError for invalid syntax.
     """
     including = (os.path.normpath(file),) if file else ()
-    return _Parser(text, file, read_file, environ or {}, including, frozenset()).parse()
+    text = text.removeprefix("\ufeff")
+    parser = _Parser(text, file, read_file, environ or {}, including, frozenset(), _Expansion())
+    return parser.parse()
 
 
 def parse_file(
@@ -65,10 +77,41 @@ def parse_file(
     :raises ConfigError: also when the file cannot be read.
     """
     try:
-        raw = read_file(path)
+        raw = as_utf8(read_file(path))
     except OSError as error:
         raise ConfigError(f"open {path}: {_reason(error)}") from error
     return parse(_decoded(raw), path, read_file=read_file, environ=environ)
+
+
+class _Expansion:
+    """What the variables and includes of one configuration have added. Each is parsed once."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, dict[str, Token]] = {}
+        self.variables: dict[str, Value] = {}
+        #: the bytes of all included files
+        self.read = 0
+        self._repeated = 0
+
+    def repeat(self, value: Value, depth: int) -> str:
+        """Count another use of a value inside ``depth`` containers; return why it is too much, or
+        ``""``."""
+        level: list[Value] = [value]
+        while level:
+            inner: list[Value] = []
+            for each in level:
+                self._repeated += _VALUE_SIZE + (len(each) if isinstance(each, str) else 0)
+                if self._repeated + len(inner) * _VALUE_SIZE > MAX_REPEATED:
+                    return f"variables and includes repeat more than {MAX_REPEATED >> 20} MiB"
+                if isinstance(each, dict):
+                    self._repeated += sum(map(len, each))
+                    inner += [token.value for token in each.values()]
+                elif isinstance(each, list):
+                    inner += [token.value for token in each]
+            level, depth = inner, depth + 1
+            if level and depth > MAX_DEPTH:
+                return f"more than {MAX_DEPTH} levels of nesting"
+        return ""
 
 
 class _Parser:
@@ -82,7 +125,12 @@ class _Parser:
         environ: Mapping[str, str],
         including: tuple[str, ...],
         references: frozenset[str],
+        expansion: _Expansion,
+        depth: int = 0,
     ) -> None:
+        self._expansion = expansion
+        #: the containers of other files around this text
+        self._depth = depth
         self._lexer = Lexer(text, file)
         self._file = file
         self._read_file = read_file
@@ -117,7 +165,17 @@ class _Parser:
     def _fail(self, message: str, item: Item) -> NoReturn:
         raise ConfigSyntaxError(message, self._file, item.line, item.column)
 
+    def _nesting(self) -> int:
+        return self._depth + len(self._starts)
+
+    def _repeat(self, value: Value, item: Item) -> Value:
+        if problem := self._expansion.repeat(value, self._nesting()):
+            self._fail(problem, item)
+        return value
+
     def _open(self, container: dict[str, Token] | list[Token], item: Item) -> None:
+        if self._nesting() > MAX_DEPTH:
+            self._fail(f"more than {MAX_DEPTH} levels of nesting", item)
         self._containers.append(container)
         self._starts.append(item)
 
@@ -178,7 +236,9 @@ class _Parser:
         for container in reversed(self._containers):
             if isinstance(container, dict) and name in container:
                 container[name].used_variable = True
-                return container[name].value
+                return self._repeat(container[name].value, item)
+        if name in self._expansion.variables:
+            return self._repeat(self._expansion.variables[name], item)
         if name in self._references:
             self._fail(f"the environment variable {name} refers to itself", item)
         if name not in self._environ:
@@ -190,9 +250,11 @@ class _Parser:
         references = self._references | {name}
         # nats-server parses the text as the value of a key
         text = f"value={self._environ[name]}"
-        nested = _Parser(text, f"${name}", None, self._environ, (), references)
+        nested = _Parser(
+            text, f"${name}", None, self._environ, (), references, self._expansion, self._nesting()
+        )
         try:
-            return nested.parse()["value"].value
+            return self._expansion.variables.setdefault(name, nested.parse()["value"].value)
         except ConfigError as error:
             self._fail(f"the environment variable {name} cannot be read: {error.message}", item)
 
@@ -201,40 +263,58 @@ class _Parser:
     def _include(self, item: Item) -> None:
         if self._read_file is None:
             self._fail("include works only in a configuration file", item)
-        path, raw = self._read_included(item, self._read_file)
-        if path in self._including:
-            chain = " includes ".join((*self._including, path))
-            self._fail(f"these includes form a cycle: {chain}", item)
-        if len(self._including) >= MAX_INCLUDES:
-            self._fail(f"more than {MAX_INCLUDES} files include each other", item)
-        included = _Parser(
-            _decoded(raw),
-            path,
-            self._read_file,
-            self._environ,
-            (*self._including, path),
-            self._references,
-        ).parse()
         container = self._containers[-1]
         assert isinstance(container, dict), "the lexer sees includes only where keys can be"
-        container.update(included)
+        # the including file may use an entry as a variable, which marks only its own token
+        container.update(
+            {key: copy(token) for key, token in self._included(item, self._read_file).items()}
+        )
 
-    def _read_included(self, item: Item, read_file: ReadFile) -> tuple[str, bytes]:
-        """Return the path and the content of an included file.
+    def _included(self, item: Item, read_file: ReadFile) -> dict[str, Token]:
+        """Return the entries of an included file.
 
         As in nats-server, every path is relative to the directory of the including file, even one
         that begins with ``/``. If that file does not exist, such a path is used as an absolute one.
         """
-        path = os.path.normpath(f"{os.path.dirname(self._file) or '.'}/{item.text}")
-        try:
-            return path, read_file(path)
-        except OSError as error:
-            if os.path.isabs(item.text):
-                try:
-                    return item.text, read_file(item.text)
-                except OSError:
-                    pass
-            self._fail(f"cannot read the included file {path}: {_reason(error)}", item)
+        paths = [os.path.normpath(f"{os.path.dirname(self._file) or '.'}/{item.text}")]
+        if os.path.isabs(item.text):
+            paths.append(item.text)
+        reasons = []
+        for path in paths:
+            if (known := self._expansion.files.get(path)) is not None:
+                self._repeat(known, item)
+                return known
+            try:
+                raw = as_utf8(read_file(path))
+            except OSError as error:
+                reasons.append(_reason(error))
+            else:
+                return self._parse_included(item, path, raw)
+        message = f"cannot read the included file {paths[0]}: {reasons[0]}"
+        raise ConfigSyntaxError(message, self._file, item.line, item.column)
+
+    def _parse_included(self, item: Item, path: str, raw: bytes) -> dict[str, Token]:
+        expansion, including = self._expansion, (*self._including, path)
+        if path in self._including:
+            self._fail(f"these includes form a cycle: {' includes '.join(including)}", item)
+        if len(self._including) >= MAX_INCLUDES:
+            self._fail(f"more than {MAX_INCLUDES} files include each other", item)
+        if len(expansion.files) >= MAX_FILES:
+            self._fail(f"more than {MAX_FILES} different files are included", item)
+        expansion.read += len(raw)
+        if expansion.read > LARGEST_FILE:
+            self._fail(f"the included files have more than {LARGEST_FILE >> 20} MiB", item)
+        entries = expansion.files[path] = _Parser(
+            _decoded(raw),
+            path,
+            self._read_file,
+            self._environ,
+            including,
+            self._references,
+            expansion,
+            self._nesting(),
+        ).parse()
+        return entries
 
 
 def _decoded(raw: bytes) -> str:

@@ -20,6 +20,7 @@ from pubsub.ocsp.responses import (
     UNKNOWN,
     CertificateStatus,
 )
+from pubsub.text_files import read_file
 from pubsub.wire.gotime import rfc3339
 from pubsub.wire.s2 import S2Reader, frames
 
@@ -110,7 +111,7 @@ class ResponseCache:
 
     def _load(self) -> None:
         try:
-            entries = json.loads(self._path.read_bytes())
+            entries = json.loads(read_file(str(self._path)))
             for key, entry in entries.items():
                 entry["resp"], entry["resp_status"] = str(entry["resp"]), str(entry["resp_status"])
                 self._entries[key] = entry

@@ -14,10 +14,10 @@ import os
 import socket
 from collections.abc import MutableMapping
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pubsub.errors import ConfigError
+from pubsub.text_files import read_file
 
 if TYPE_CHECKING:
     from pubsub.config.flags import CommandLine
@@ -43,7 +43,7 @@ def with_inherited_sockets(
     assert command_line.options is not None
     inherited = inherited_settings(command_line.options, environ, first)
     command_line = replace(command_line, settings={**command_line.settings, **inherited})
-    loaded = command_line.load(lambda path: Path(path).read_bytes(), environ)
+    loaded = command_line.load(read_file, environ)
     return replace(command_line, options=loaded.options)
 
 

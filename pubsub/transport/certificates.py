@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime as dt
-from pathlib import Path
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -18,6 +17,7 @@ from OpenSSL import SSL
 from pubsub.config.options import TlsOptions
 from pubsub.dataclass import dataclass
 from pubsub.errors import InvalidOption
+from pubsub.text_files import read_as_saved, wide_encoding
 
 __all__ = [
     "LoadedCertificate",
@@ -128,10 +128,14 @@ def _certificates(option: str, path: str) -> list[x509.Certificate]:
 
 def _read(option: str, path: str) -> bytes:
     try:
-        return Path(path).read_bytes()
+        raw = read_as_saved(path)
     except OSError as error:
         reason = error.strerror or str(error)
         raise InvalidOption(f"tls: cannot read {option} {path!r}: {reason}") from None
+    # OpenSSL reads the file, too, and knows a byte order mark only for UTF-8
+    if encoding := wide_encoding(raw):
+        raise InvalidOption(f"tls: {option} {path!r} has the encoding {encoding}: save it as UTF-8")
+    return raw
 
 
 def validity_warning(pair: LoadedCertificate, now: float) -> str:

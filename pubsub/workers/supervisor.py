@@ -17,13 +17,13 @@ import signal
 import socket
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pubsub.dataclass import dataclass
 from pubsub.errors import ListenError, PubSubError
 from pubsub.process.identity import ServerIdentity
 from pubsub.process.notify import notify_systemd, watchdog_seconds
+from pubsub.text_files import read_file
 from pubsub.workers.channel import Channel, channel_pair
 from pubsub.workers.check import check_workers, count_workers
 from pubsub.workers.place import WorkerPlace, WorkerStage
@@ -76,7 +76,7 @@ def supervise(command_line: CommandLine, early: EarlySignals) -> tuple[WorkerPla
     check_workers(options)
 
     def read_again() -> Options:
-        return command_line.load(lambda path: Path(path).read_bytes(), os.environ).options
+        return command_line.load(read_file, os.environ).options
 
     try:
         ports = WorkerPorts(options)

@@ -14,20 +14,16 @@ from pubsub.credentials.jwt import split_credentials
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.credentials.signatures import LEAF_NONCE
 from pubsub.errors import CredentialsError
+from pubsub.text_files import read_file
 
 __all__ = ["credentials"]
-
-
-def _read(path: str) -> bytes:
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def credentials(
     remote: LeafRemoteOptions,
     url: LeafUrl,
     nonce: str,
-    read: Callable[[str], bytes] = _read,
+    read: Callable[[str], bytes] = read_file,
 ) -> dict[str, str]:
     """Return the credentials as attributes of :class:`pubsub.wire.server_lines.LeafConnect`.
 

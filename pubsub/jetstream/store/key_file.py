@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from twisted.plugin import IPlugin
@@ -11,6 +10,7 @@ from zope.interface import implementer
 
 from pubsub.errors import ConfigError
 from pubsub.store_interfaces import IEncryptionKeyPlugin
+from pubsub.text_files import as_utf8, read_as_saved
 
 __all__ = ["KeyFilePlugin"]
 
@@ -36,9 +36,18 @@ class KeyFilePlugin:
 
 def _read(path: object) -> str:
     try:
-        key = Path(str(path)).read_text(encoding="utf-8").strip()
+        key = _decode(read_as_saved(str(path))).replace("\r\n", "\n").replace("\r", "\n").strip()
     except (OSError, ValueError) as error:
         raise ConfigError(f"cannot read the encryption key in {path}: {error}") from None
     if not key:
         raise ConfigError(f"there is no encryption key in {path}")
     return key
+
+
+def _decode(raw: bytes) -> str:
+    """Valid UTF-8 stays as it is, even with a byte order mark: stores are encrypted with such keys.
+    See :meth:`~pubsub.store_interfaces.EncryptionKeys.spellings`."""
+    try:
+        return raw.decode()
+    except UnicodeDecodeError:
+        return as_utf8(raw).decode()

@@ -30,6 +30,7 @@ from pubsub.dataclass import dataclass
 from pubsub.errors import CredentialsError, OutdatedJwt
 from pubsub.gojson import InvalidJson
 from pubsub.planted import refuse_planted
+from pubsub.text_files import as_utf8
 
 __all__ = ["AccountDirectory", "Deletion"]
 
@@ -308,6 +309,8 @@ class AccountDirectory:
         with path.open("rb") as file:
             raw = file.read(MAX_TOKEN_SIZE + 1)
         # if it is not text or too long, decoding it reports the error
+        with contextlib.suppress(OSError):
+            raw = as_utf8(raw)
         return raw.decode("utf-8", "replace").strip()
 
     def _write(self, path: Path, token: str) -> None:

@@ -7,6 +7,7 @@ hangs or sends endlessly affects only the waiting client.
 from __future__ import annotations
 
 import base64
+import re
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote, urlsplit, urlunsplit
 
@@ -18,6 +19,7 @@ from pubsub.auth.jwt.requests import UpdateRequests
 from pubsub.credentials.jwt import MAX_TOKEN_SIZE
 from pubsub.errors import CredentialsError, InvalidOption
 from pubsub.interfaces import IAccountBook, IAccountResolver, IServerAccess
+from pubsub.text_files import read_file
 from pubsub.transport.http_body import read_body
 
 if TYPE_CHECKING:
@@ -124,16 +126,13 @@ def _policy(tls: TlsOptions) -> Any:
 
     trust = None
     if tls.ca_file:
-        with open(tls.ca_file, "rb") as file:
-            pem = file.read()
-        authorities = [
-            ssl.Certificate.loadPEM(part + _END) for part in pem.split(_END) if _BEGIN in part
-        ]
+        pem = read_file(tls.ca_file)
+        authorities = [ssl.Certificate.loadPEM(each) for each in _CERTIFICATE.findall(pem)]
         trust = ssl.trustRootFromCertificates(authorities)
     own = None
     if tls.cert_file:
-        with open(tls.cert_file, "rb") as cert, open(tls.key_file or tls.cert_file, "rb") as key:
-            own = ssl.PrivateCertificate.loadPEM(cert.read() + b"\n" + key.read())
+        key = read_file(tls.key_file or tls.cert_file)
+        own = ssl.PrivateCertificate.loadPEM(read_file(tls.cert_file) + b"\n" + key)
 
     @implementer(IPolicyForHTTPS)
     class Policy:
@@ -145,7 +144,7 @@ def _policy(tls: TlsOptions) -> Any:
     return Policy()
 
 
-_BEGIN, _END = b"-----BEGIN CERTIFICATE-----", b"-----END CERTIFICATE-----\n"
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 
 
 def _decode(body: bytes) -> str:
