@@ -18,7 +18,7 @@ import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import Field, field, fields
-from datetime import datetime, timezone
+from datetime import datetime, timedelta
 from functools import lru_cache, partial
 from itertools import islice
 from types import NoneType
@@ -54,6 +54,10 @@ _Item = TypeVar("_Item")
 #: Go's zero time
 NO_TIME = "0001-01-01T00:00:00Z"
 _SECOND = 1_000_000_000
+_YEAR_ONE = -62_135_596_800 * _SECOND
+#: the end of the year 9999
+_LAST_SECOND = 253_402_300_799
+_EPOCH = datetime(1970, 1, 1)
 #: The maximum length of most lists: each object takes some microseconds.
 _MOST_OBJECTS = 1000
 #: The maximum length of a subject, which is that of a line of the protocol, and the maximum number
@@ -235,21 +239,33 @@ def duration(name: str, default: int = 0, *, always: bool = False) -> Any:
     return _made(name, _reads_integer("time.Duration"), default, always=always)
 
 
-def choice(name: str, choices: Sequence[str], *, always: bool = True, complaint: str = "") -> Any:
+def choice(
+    name: str,
+    choices: Sequence[str],
+    *,
+    always: bool = True,
+    complaint: str = "",
+    any_case: bool = False,
+    aliases: Mapping[str, str] | None = None,
+) -> Any:
     """One of several strings; the first one is the default.
 
     :param always: write the field even if it has the default value.
     :param complaint: the error message, which the invalid value follows.
+    :param any_case: accept capital letters, too. nats-server does so only for some fields.
+    :param aliases: other accepted strings, with the choices that they stand for.
     """
     default = choices[0]
+    known = {**{each: each for each in choices}, **(aliases or {})}
 
     def read(value: Any) -> str:
-        if type(value) is not str or value not in choices:
+        found = known.get(value.lower() if any_case else value) if type(value) is str else None
+        if found is None:
             shown = json.dumps(value)
             raise InvalidField(
                 f"{complaint}: {shown}" if complaint else f"can not unmarshal {json.dumps(shown)}"
             )
-        return value
+        return found
 
     return field(default=default, metadata={"json": _Wire(name, read, _same, always, (default,))})
 
@@ -295,13 +311,26 @@ def mapping(name: str) -> Any:
     return field(default_factory=dict, metadata={"json": _Wire(name, _read_mapping, dict, False)})
 
 
-def moment(name: str) -> Any:
-    """A point in time: nanoseconds since 1970, or 0 if it is not set."""
+class _GivenMoment(int):
+    """A time that a text contains. It is true even at the start of 1970, unlike a missing time."""
+
+    __slots__ = ()
+
+    def __bool__(self) -> bool:
+        return True
+
+
+def moment(name: str, *, zero_is_set: bool = False) -> Any:
+    """A point in time: nanoseconds since 1970. It is false only if it is not set, so test its truth
+    instead of comparing it with 0.
+
+    :param zero_is_set: whether Go's zero time is a time in the year 1, instead of a missing one.
+    """
 
     def read(value: Any) -> int:
         if type(value) is not str:
             raise WrongKind(value, "time.Time")
-        return parse_moment(value)
+        return _GivenMoment(_YEAR_ONE) if zero_is_set and value == NO_TIME else parse_moment(value)
 
     return _made(name, read, 0, render_moment)
 
@@ -347,7 +376,7 @@ def always_there(name: str, kind: type[JsonFields]) -> Any:
 
 
 def parse_moment(value: str) -> int:
-    """Parse an RFC 3339 time into nanoseconds since 1970; Go's zero time gives 0.
+    """Parse an RFC 3339 time into nanoseconds since 1970; only Go's zero time gives a false 0.
 
     :raises InvalidField: the text is not a valid time.
     """
@@ -364,7 +393,9 @@ def parse_moment(value: str) -> int:
         raise InvalidField(f'parsing time "{value}": out of range') from None
     if value == NO_TIME:
         return 0
-    return int(seconds) * _SECOND + int((match[2] or "").ljust(9, "0"))
+    # a zone can move the time out of the years that have four digits
+    seconds = min(max(seconds, _YEAR_ONE // _SECOND), _LAST_SECOND)
+    return int(seconds) * _SECOND + int((match[2] or "").ljust(9, "0")) or _GivenMoment(0)
 
 
 def _wrong_part(value: str) -> str:
@@ -392,7 +423,7 @@ def render_moment(nanos: int) -> str:
 def _render_second(seconds: int) -> str:
     """Format a time without decimals. Messages are often requested together with others from the
     same second."""
-    return datetime.fromtimestamp(seconds, timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
+    return (_EPOCH + timedelta(seconds=seconds)).isoformat()
 
 
 def render_progress(consumer_seq: int, stream_seq: int, last: int) -> dict[str, Any]:

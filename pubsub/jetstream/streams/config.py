@@ -124,7 +124,7 @@ class StreamConfig(JsonFields):
     #: the maximum size of one message in bytes, including headers
     max_msg_size: int = f.integer("max_msg_size", kind="int32")
     #: what to discard at a limit: ``old`` messages, or the ``new`` one
-    discard: str = f.choice("discard", (OLD, NEW))
+    discard: str = f.choice("discard", (OLD, NEW), any_case=True)
     #: ``file`` or ``memory``; cannot be changed
     storage: str = f.choice("storage", (FILE, MEMORY))
     #: the number of replicas: only 1 is supported yet
@@ -139,7 +139,7 @@ class StreamConfig(JsonFields):
     mirror: StreamSource | None = f.optional("mirror", StreamSource)
     #: other streams, whose messages are stored as new ones
     sources: tuple[StreamSource, ...] = f.sequence("sources", StreamSource)
-    #: only ``none`` is supported yet
+    #: ``none``, or ``s2`` to compress older messages in files
     compression: str = f.choice("compression", ("none", "s2"))
     #: the sequence of the first message in a new stream
     first_seq: int = f.integer("first_seq", kind="uint64")

@@ -57,10 +57,10 @@ class GetRequest(JsonFields):
     next_by_subj: str = f.subject("next_by_subj")
     batch: int = f.integer("batch")
     max_bytes: int = f.integer("max_bytes")
-    start_time: int = f.moment("start_time")
+    start_time: int = f.moment("start_time", zero_is_set=True)
     multi_last: tuple[str, ...] = f.subjects("multi_last")
     up_to_seq: int = f.integer("up_to_seq", kind="uint64")
-    up_to_time: int = f.moment("up_to_time")
+    up_to_time: int = f.moment("up_to_time", zero_is_set=True)
     no_hdr: bool = f.flag("no_hdr")
 
     @property

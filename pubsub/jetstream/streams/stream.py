@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from pubsub.jetstream import errors
@@ -30,7 +31,6 @@ from pubsub.jetstream.streams.removal import first_kept, remove_selected
 from pubsub.jetstream.streams.retention import Retention
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IReactorTime
     from twisted.python.failure import Failure
 
@@ -274,6 +274,14 @@ class Stream:
         self._stop()
         self.context.commits.flush()
         return self.store.close().addBoth(self._end)
+
+    def suspend(self) -> Deferred[None]:
+        """Stop the stream like :meth:`close`, but leave its store open for another ``Stream``."""
+        self._stop()
+        self.context.commits.flush()
+        done: Deferred[None] = Deferred()
+        self.context.commits.after(lambda: done.callback(None), lambda _: done.callback(None))
+        return done.addCallback(self._end)
 
     def _stop(self) -> None:
         self._expiry.stop()
