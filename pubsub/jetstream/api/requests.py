@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 from pubsub.gojson import decode, decode_object
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.fields import InvalidField, JsonFields, render_moment
+from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.limits import API_LEVEL
+from pubsub.jetstream.origins.identity import IDENTITY, SHARED, identity_at, shared_with
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, add_headers
 from pubsub.long_json import LONG, InvalidSyntax, decode_long, release
-from pubsub.values.digests import short_hash
 from pubsub.wire.headers import get_header
 from pubsub.wire.json_pieces import go_json_pieces
 
@@ -41,8 +41,6 @@ __all__ = [
     "page",
 ]
 
-_IDENTITY = b"Nats-Stream-Identity"
-_IDENTITY_LENGTH = 8
 
 _Fields = TypeVar("_Fields", bound=JsonFields)
 
@@ -95,7 +93,7 @@ class ApiRequest:
     """One API request from a client of an account.
 
     :param names: the tokens that match the wildcards of the subject; ``>`` gives one string.
-    :ivar answer_headers: the header block of the answer.
+    :ivar answer_headers: the header block of the answer; ``error_headers``: that of a refusal.
     :ivar requester: the handler of the link that sent the request.
     :ivar hosted: the stream whose changes the answer depends on, set by :meth:`stream`.
     """
@@ -114,7 +112,7 @@ class ApiRequest:
         self.names = names
         self.headers = headers
         self.payload = payload
-        self.answer_headers = b""
+        self.answer_headers = self.error_headers = b""
         self.requester: ILinkHandler | None = None
         #: when it arrived, in seconds of the reactor's clock
         self.began = 0.0
@@ -204,12 +202,26 @@ class ApiRequest:
 
         :raises ApiError: the requester expects a stream with another identity.
         """
-        created = render_moment(hosted.stream.store.created)
-        identity = short_hash(created, _IDENTITY_LENGTH)
-        expected = get_header(self.headers, _IDENTITY)
-        if expected and expected != identity:
+        if not self.add_identity(hosted):
+            identity = identity_at(hosted.stream.store.created)
             raise ApiError(errors.CONSUMER_STREAM_IDENTITY_MISMATCH, identity.decode())
-        self.answer_headers = add_headers(b"", [(_IDENTITY, identity)])
+
+    def add_identity(self, hosted: HostedStream) -> bool:
+        """Add the identity of a stream to the answer; return whether the requester accepts it.
+
+        If the requester expects the stream from whose backup this one was restored, the answer also
+        says up to where they are the same.
+        """
+        store, expected = hosted.stream.store, get_header(self.headers, IDENTITY)
+        identity = identity_at(store.created)
+        fields = [(IDENTITY, identity)]
+        is_other = bool(expected) and expected != identity
+        shared = shared_with(store, expected) if expected and is_other else None
+        if shared is not None:
+            fields.append((SHARED, b"%d" % shared))
+            self.error_headers = add_headers(b"", fields)
+        self.answer_headers = add_headers(b"", fields)
+        return not is_other
 
 
 def _ignore(name: str) -> None:
