@@ -28,6 +28,7 @@ from pubsub.jetstream.store.files.checkpoint import RecoveredConsumers
 from pubsub.jetstream.store.files.erase import Erased
 from pubsub.jetstream.store.files.hints import hint_path, read_hint
 from pubsub.jetstream.store.files.log import Segment, remove_segments, segment_name
+from pubsub.jetstream.store.files.losses import Losses
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, place_at, segment_of
 from pubsub.store_interfaces import StoreFailed
 
@@ -63,6 +64,7 @@ class Contents:
         self.segments: dict[int, Segment] = {}
         self.entry = 0
         self.lost: set[int] = set()
+        self.losses = Losses()
         #: messages that still have to be overwritten
         self.erased: list[Erased] = []
         #: how many entries were missing since the last one with a new sequence
@@ -162,6 +164,9 @@ class Contents:
             # Each missing entry may have been a message, and no sequence may be used twice.
             self._pass(self.index.last_seq + self.missing)
         self.lost = {seq for seq in self.lost if seq >= self._floor}
+        for seq in self.lost:
+            self.losses.lost.add(seq, seq)
+            self.losses.add("messages are damaged", seq)
 
     def _apply_stream(self, record: Record) -> None:
         first_seq, self.last_time, self.config = records.unpack_stream(record.payload)

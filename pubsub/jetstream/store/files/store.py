@@ -16,8 +16,9 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, cast
+from urllib.parse import unquote
 
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
@@ -42,9 +43,11 @@ from pubsub.store_interfaces import (
     IDistantArchive,
     IExtendedStoreBackend,
     IMeasuredStore,
+    IReportingStore,
     IStreamStore,
     StoreExtras,
     StoreFailed,
+    StoreProblem,
 )
 
 if TYPE_CHECKING:
@@ -105,7 +108,7 @@ def _remove_directory(disk: Disk, path: str) -> None:
     disk.sync_directory(os.path.dirname(path))
 
 
-@implementer(IMeasuredStore, ICompressingStore)
+@implementer(IMeasuredStore, ICompressingStore, IReportingStore)
 class FileStore:
     """The store for all streams in a directory.
 
@@ -133,6 +136,8 @@ class FileStore:
         self._in_thread = in_thread
         self._new_id = new_id
         self._kept = extras.kept
+        #: the streams that were not opened, by directory
+        self._unopened: dict[str, StoreProblem] = {}
         self._journals = f"{directory}/journal"
         journal = Journal(disk, self._journals) if disk.needs_journal else None
         self._group = GroupCommit(disk, clock, in_thread, sync_interval, journal)
@@ -245,7 +250,7 @@ class FileStore:
             if self._marker.crashed:
                 write_again(self._files, contents)
         except (OSError, StoreFailed) as error:
-            self._log.error("cannot recover {path}: {error}", path=directory, error=error)
+            self._keep_closed(directory, error)
             return None
         return contents
 
@@ -254,9 +259,19 @@ class FileStore:
         try:
             sync_paths(self._disk, [segment.path for segment in unsynced(contents)])
         except OSError as error:
-            self._log.error("cannot recover {path}: {error}", path=directory, error=error)
+            self._keep_closed(directory, error)
             return False
         return True
+
+    def _keep_closed(self, directory: str, error: Exception) -> None:
+        self._log.error("cannot recover {path}: {error}", path=directory, error=error)
+        account, name = (unquote(each) for each in directory[:-17].split("/")[-2:])
+        text = f"cannot recover {directory}: {error}"
+        self._unopened[directory] = StoreProblem(text, account, name, unopened=True)
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """The streams that could not be opened."""
+        return [*self._unopened.values()]
 
     def _open_stream(self, directory: str, contents: Contents) -> FileStream:
         log = StreamLog(self._files, directory, bytes.fromhex(directory[-16:]))
@@ -287,6 +302,9 @@ class FileStore:
         stream_id = self._new_id()
         parent = f"{self._streams}/{quote(account)}"
         directory = f"{parent}/{quote(name)}.{stream_id.hex()}"
+        for other, problem in self._unopened.items():
+            if other[:-16] == directory[:-16]:
+                raise StoreFailed(problem.text)
         log = StreamLog(self._files, directory, stream_id)
         try:
             if not self._disk.is_directory(parent):
