@@ -94,7 +94,7 @@ def _fill(instance: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
 def _compile_init(made: Any, kw_only: bool) -> Callable[..., None]:
     """Compile the ``__init__`` that the standard library would generate."""
     parameters, body = ["self"], []
-    names: dict[str, Any] = {"store": object.__setattr__, "MADE": MISSING}
+    names: dict[str, Any] = {"STORE": object.__setattr__, "MADE": MISSING}
     if kw_only:
         parameters.append("*")
     for field in dataclasses.fields(made):
@@ -113,7 +113,7 @@ def _compile_init(made: Any, kw_only: bool) -> Callable[..., None]:
         else:
             # the default, if any, is an attribute of the class
             continue
-        body.append(f"store(self, {name!r}, {value})")
+        body.append(f"STORE(self, {name!r}, {value})")
     if hasattr(made, "__post_init__"):
         body.append("self.__post_init__()")
     text = f"def __init__({', '.join(parameters)}):\n " + "\n ".join(body or ["pass"])

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
     from pubsub.part_interfaces import IServerPart
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import StoreProblem
     from pubsub.wire.info import ServerInfo
 
 __all__ = [
@@ -113,6 +114,9 @@ class IServerState(Interface):
 
         :raises pubsub.transport.inprocess.InProcessRefused: the server is not running.
         """
+
+    def jetstream_problems() -> Sequence[StoreProblem]:
+        """What is lost or unavailable, also while JetStream cannot start."""
 
     def not_ready() -> str:
         """Return ``""`` if clients can connect, otherwise the name of the unavailable part:

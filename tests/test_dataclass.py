@@ -134,3 +134,11 @@ def test_class_may_define_its_own_methods() -> None:
     assert repr(Shown(2)) == "<2>"
     with pytest.raises(FrozenInstanceError, match="cannot assign to field 'x'"):
         Shown(2).x = 3  # type: ignore[misc]
+
+
+def test_a_field_may_have_the_name_of_a_helper_of_the_compiled_method() -> None:
+    @dataclass
+    class Shop:
+        store: int
+
+    assert [Shop(number).store for number in range(40)] == list(range(40))

@@ -19,6 +19,7 @@ __all__ = [
     "ExportClaims",
     "ExternalAuthorization",
     "ImportClaims",
+    "JetStreamClaims",
     "Scope",
     "WeightedMapping",
     "is_revoked",
@@ -48,6 +49,32 @@ class Scope:
 
 
 @dataclass(frozen=True)
+class JetStreamClaims:
+    """The limits for the streams of an account, or of one tier. A negative number means no limit,
+    and so does 0, except for the two kinds of storage."""
+
+    mem_storage: int = 0
+    disk_storage: int = 0
+    streams: int = 0
+    consumer: int = 0
+    max_ack_pending: int = 0
+    mem_max_stream_bytes: int = 0
+    disk_max_stream_bytes: int = 0
+    max_bytes_required: bool = False
+
+    @classmethod
+    def read(cls, data: Fields) -> JetStreamClaims:
+        """Parse ``limits``, or an object in its ``tiered_limits``."""
+        numbers = {name: data.integer(name) for name in _JETSTREAM_NUMBERS}
+        return cls(**numbers, max_bytes_required=data.flag("max_bytes_required"))
+
+    @property
+    def has_storage(self) -> bool:
+        """Whether these limits grant JetStream."""
+        return bool(self.mem_storage or self.disk_storage)
+
+
+@dataclass(frozen=True)
 class AccountLimitClaims:
     """The limits of an account. -1 means no limit; 0, also the value of an absent field, allows
     nothing."""
@@ -63,6 +90,9 @@ class AccountLimitClaims:
     leafnodes: int = 0
     #: the limits for JetStream, unparsed
     jetstream: Mapping[str, Any] = field(default_factory=dict)
+    #: the same, parsed: either for all streams, or by the name of a tier
+    streams: JetStreamClaims = JetStreamClaims()
+    tiers: Mapping[str, JetStreamClaims] = field(default_factory=dict)
 
     @classmethod
     def read(cls, data: Fields) -> AccountLimitClaims:
@@ -78,10 +108,15 @@ class AccountLimitClaims:
             connections=data.integer("conn"),
             leafnodes=data.integer("leaf"),
             jetstream={name: value for name in _JETSTREAM if (value := data.raw(name))},
+            streams=JetStreamClaims.read(data),
+            tiers={
+                name: JetStreamClaims.read(Fields(tier))
+                for name, tier in data.object("tiered_limits").items()
+            },
         )
 
 
-_JETSTREAM = (
+_JETSTREAM_NUMBERS = (
     "mem_storage",
     "disk_storage",
     "streams",
@@ -89,9 +124,8 @@ _JETSTREAM = (
     "max_ack_pending",
     "mem_max_stream_bytes",
     "disk_max_stream_bytes",
-    "max_bytes_required",
-    "tiered_limits",
 )
+_JETSTREAM = (*_JETSTREAM_NUMBERS, "max_bytes_required", "tiered_limits")
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import gatherResults
 from zope.interface import implementer
 
 from pubsub.gojson import decode_object
@@ -19,12 +20,21 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.interest import InterestObservers
 from pubsub.jetstream.interfaces import IStreamAccount
+from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.jetstream.origins.stream import StreamOrigins
 from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.jetstream.streams.stream import Stream
-from pubsub.jetstream.usage import Usage, account_usage, count_reserved, release, reserve
+from pubsub.jetstream.unserved import UnservedStreams
+from pubsub.jetstream.usage import (
+    Usage,
+    account_usage,
+    check_reservation,
+    count_reserved,
+    release,
+    reserve,
+)
 from pubsub.router.internal import MessageSink
 from pubsub.steps import awaited, difference
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
@@ -87,6 +97,8 @@ class JetStreamAccount:
         #: requests to the API
         self.requests = 0
         self.refused = 0
+        #: the number of restores that are under way
+        self.restores = 0
         self.domain = domain
         self.scope = f"{domain or '_'}.{short_hash(name, HASH_LENGTH).decode()}"
         self.limits = limits
@@ -98,6 +110,10 @@ class JetStreamAccount:
         self.faults = faults
         self.usage = account_usage(limits)
         self.streams: dict[str, HostedStream] = {}
+        #: its streams that do not run; their names are taken
+        self.unserved = UnservedStreams(server)
+        #: whether the account has lost JetStream; it gets another object if it has it again
+        self._suspended = False
         self.consumers = AccountConsumers(self)
         self._subjects = SubjectClaims()
         #: the names of streams that are being created, or whose restore is almost complete
@@ -137,6 +153,7 @@ class JetStreamAccount:
         :raises ApiError: the server or the account has reached its limit.
         """
         own, server = self._usages
+        self._check_tier()
         if size > server.free_space(storage):
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
         if size > own.free_space(storage):
@@ -161,10 +178,11 @@ class JetStreamAccount:
     def find(self, name: str) -> HostedStream:
         """The stream of this name.
 
-        :raises ApiError: there is no such stream, or another server has it now.
+        :raises ApiError: there is no such stream, it is offline, or another server has it now.
         """
         hosted = self.streams.get(name)
         if hosted is None:
+            self.unserved.check(name)
             own = self.catalog.is_responsible(name)
             raise ApiError(errors.STREAM_NOT_FOUND if own else errors.CLUSTER_NOT_AVAIL)
         return hosted
@@ -191,6 +209,7 @@ class JetStreamAccount:
             # the stream may not be on disk yet if the disk was full when the stream was created
             known.stream.context.commits.changed()
             return known
+        self.unserved.check(config.name)
         if config.name in self._pending:
             raise ApiError(errors.STREAM_NAME_EXIST)
         self._check_new_stream(config)
@@ -251,8 +270,24 @@ class JetStreamAccount:
         self._check_compression(config)
         if config.num_replicas > 1:
             raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
-        if 0 <= self.limits.max_streams <= len(self.streams):
+        self._check_limits(config)
+        if 0 < self.limits.max_streams <= self.stream_count + len(self._pending):
             raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
+
+    @property
+    def stream_count(self) -> int:
+        """The number of streams on this server, including those that are offline."""
+        return len(self.streams) + len(self.unserved)
+
+    def _check_tier(self) -> None:
+        if self.limits.lacks_tier:
+            raise ApiError(errors.NO_LIMITS)
+
+    def _check_limits(self, config: StreamConfig) -> None:
+        """Check a new or changed configuration against the limits of the account."""
+        self._check_tier()
+        if 0 < self.limits.max_consumers < config.max_consumers:
+            raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
 
     def _check_compression(self, config: StreamConfig) -> None:
         """Check that the store compresses streams if that is requested. In memory, nothing is."""
@@ -272,6 +307,7 @@ class JetStreamAccount:
         :param record: the encoded configuration.
         :raises ApiError: the store could not be created.
         """
+        self._check_enabled()
         try:
             store: IStreamStore = self._stores[config.storage].create(
                 self.name, config.name, record, self.now(), first_seq
@@ -280,12 +316,18 @@ class JetStreamAccount:
             raise ApiError(errors.STREAM_CREATE, error) from None
         return store
 
+    def _check_enabled(self) -> None:
+        """Requests that began before the account lost JetStream must not create streams."""
+        if self._suspended:
+            raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
+
     def check_restored(self, requested: StreamConfig) -> Steps[StreamConfig]:
         """Return the complete configuration of a stream that is restored from an archive.
 
         :raises ApiError: the stream cannot be restored.
         """
-        if requested.name in self.streams:
+        self._check_enabled()
+        if requested.name in self.streams or requested.name in self.unserved:
             raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
         limits = self.limits, self.server_limits
         yield from self.catalog.refresh()
@@ -293,6 +335,7 @@ class JetStreamAccount:
             requested, *limits, pedantic=False, create=False, find=self._config_of
         )
         self._check_new_stream(config)
+        check_reservation(self._usages, None, config)
         yield from self._subjects.check(config.name, config.subjects)
         return config
 
@@ -345,9 +388,11 @@ class JetStreamAccount:
         :raises ApiError: the configuration of the stream cannot be read.
         """
         config = StreamConfig.from_json(decode_object(store.config), unknown=lambda name: None)
+        _check_stored(config, store.name)
         self._pending.discard(config.name)
+        hosted = self._host(config, store)
         count_reserved(self._usages, config)
-        return self._host(config, store)
+        return hosted
 
     def resume(self, hosted: HostedStream) -> Steps[None]:
         """Start the consumers of a recovered stream, in steps.
@@ -355,6 +400,10 @@ class JetStreamAccount:
         :raises ApiError: the configuration of a consumer cannot be read.
         """
         config = hosted.stream.config
+        if self._suspended:
+            # a restore has ended too late
+            yield from self.delete_stream(config.name)
+            raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
         yield from self._subjects.add(config.name, config.subjects)
         yield from hosted.listen()
         yield from hosted.stream.recall()
@@ -384,6 +433,7 @@ class JetStreamAccount:
         if config.num_replicas > 1:
             raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
         self._check_compression(config)
+        self._check_limits(config)
         hosted.check_consumers(config)
         record = b"".join((yield from go_json_pieces(config.to_json())))
         new = yield from difference(config.subjects, before.subjects)
@@ -406,8 +456,10 @@ class JetStreamAccount:
     def delete_stream(self, name: str) -> Steps[Deferred[None]]:
         """Delete a stream in steps; the Deferred fires when its messages are deleted, too.
 
-        :raises ApiError: there is no stream of that name.
+        :raises ApiError: there is no stream of that name, or its store could not open it.
         """
+        if name in self.unserved:
+            return (yield from self._delete_offline(name))
         hosted = self.find(name)
         yield from self.consumers.delete_all(hosted)
         yield from hosted.leave()
@@ -419,6 +471,16 @@ class JetStreamAccount:
         self._advise("DELETED", "delete", name)
         removal = self.catalog.remove(name)
         gone = hosted.stream.destroy()
+        return gone.addCallback(lambda _: self.slices.begin(removal))
+
+    def _delete_offline(self, name: str) -> Steps[Deferred[None]]:
+        stream = self.unserved.pop_deletable(name)
+        assert stream.store is not None
+        removal = self.catalog.remove(name)
+        gone: Deferred[None] = stream.store.destroy()
+        self._advise("DELETED", "delete", name)
+        self.slices.run(self._subjects.release(name, stream.subjects))
+        yield from ()
         return gone.addCallback(lambda _: self.slices.begin(removal))
 
     def _advise(self, subject: str, action: str, stream: str) -> None:
@@ -436,6 +498,7 @@ class JetStreamAccount:
         pedantic: bool = False,
     ) -> Steps[Consumer]:
         """Create a consumer, or update the existing one: :meth:`AccountConsumers.create`."""
+        self._check_tier()
         return self.consumers.create(hosted, requested, action=action, pedantic=pedantic)
 
     def delete_consumer(
@@ -457,16 +520,46 @@ class JetStreamAccount:
     def close_stream(self, name: str) -> Deferred[None]:
         """Stop one stream, since another server will have it; the Deferred fires when it is
         closed."""
+        stream = self._detach(name, ApiError(errors.CLUSTER_NOT_AVAIL))
+        self.slices.run(self._subjects.release(name, stream.config.subjects))
+        return stream.close()
+
+    def take_offline(self, name: str, reason: str) -> None:
+        """Stop a stream that could not be resumed. It keeps its name and its subjects."""
+        stream = self._detach(name, ApiError(errors.STREAM_OFFLINE_REASON, reason))
+        self.unserved.stop(stream, reason)
+
+    def suspend(self) -> Deferred[Any]:
+        """Stop all streams, since the account has lost JetStream, and leave them in ``unserved``.
+        The Deferred fires when their publishers have their acknowledgements."""
+        self._suspended = True
+        error = ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
+        names = list(self.streams)
+        return gatherResults([self.unserved.stop(self._detach(name, error)) for name in names])
+
+    def _detach(self, name: str, error: ApiError) -> Stream:
+        """Unsubscribe a stream and its consumers, and refuse the requests about it."""
         hosted = self.streams.pop(name)
-        hosted.stream.context.work.stop(ApiError(errors.CLUSTER_NOT_AVAIL))
+        hosted.stream.context.work.stop(error)
         self.consumers.forget(hosted)
-        config = hosted.stream.config
-        self.slices.run(self._subjects.release(name, config.subjects))
-        release(self._usages, config)
+        release(self._usages, hosted.stream.config)
         hosted.stop(moves=True)
-        return hosted.stream.close()
+        return hosted.stream
 
     def leave(self) -> None:
         """Stop publishing, after all streams are closed."""
         self._inbox.close()
         self.client.close()
+
+
+def _check_stored(config: StreamConfig, name: str) -> None:
+    """Check that this server can run a stored configuration.
+
+    :raises ApiError: it cannot.
+    """
+    if config.name != name:
+        raise ApiError(errors.STREAM_INVALID_CONFIG, f"its configuration is for {config.name!r}")
+    level = config.metadata.get("_nats.req.level", "0")
+    if level.isdecimal() and int(level) > API_LEVEL:
+        text = f"it needs a newer version: API level {level}, this server has {API_LEVEL}"
+        raise ApiError(errors.STREAM_INVALID_CONFIG, text)

@@ -38,7 +38,7 @@ def account_totals(account: JetStreamAccount) -> dict[str, int]:
         "storage": usage.stored[FILE],
         "reserved_memory": usage.reserved[MEMORY],
         "reserved_storage": usage.reserved[FILE],
-        "streams": len(account.streams),
+        "streams": account.stream_count,
         "consumers": sum(len(hosted.consumers) for hosted in account.streams.values()),
         "requests": account.requests,
         "refused": account.refused,
@@ -76,12 +76,14 @@ class OwnCatalog:
         """Return the sorted names of the streams."""
         account = self._account
         yield from ()
-        return sorted(account.selecting(subject) if subject else account.streams)
+        if subject:
+            return sorted(account.selecting(subject))
+        return sorted([*account.streams, *(stream.name for stream in account.unserved)])
 
     def infos(self, names: Sequence[str]) -> Steps[StreamInfos]:
         """Describe streams."""
         infos = yield from own_infos(self._account, names)
-        return list(infos.values()), []
+        return list(infos.values()), [name for name in names if name in self._account.unserved]
 
     def totals(self) -> Steps[dict[str, int]]:
         """Return the numbers of the account."""

@@ -1,8 +1,13 @@
-"""JetStream on one server: its stores, and the accounts that use them."""
+"""JetStream on one server: its stores, and the accounts that use them.
+
+Stores are read once, but accounts come and go: a JWT arrives late or expires, a reload takes
+JetStream away and gives it back. So each recovered stream first waits in
+:mod:`~pubsub.jetstream.unserved`, runs while its account has JetStream, and then waits again.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -14,6 +19,7 @@ from zope.interface import implementer
 from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.gojson import InvalidJson
 from pubsub.interfaces import ISubscriptionListener
+from pubsub.jetstream import errors
 from pubsub.jetstream.account import JetStreamAccount
 from pubsub.jetstream.advisories import Advisories
 from pubsub.jetstream.api.account_purge import AccountPurge
@@ -22,12 +28,15 @@ from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.limits import API_LEVEL
+from pubsub.jetstream.owners import StreamOwners
 from pubsub.jetstream.shards.account import ShardedCatalog
 from pubsub.jetstream.shards.members import ShardMembers
+from pubsub.jetstream.streams.config import FILE
+from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
 from pubsub.jetstream.usage import Usage
 from pubsub.long_json import prepare_decoding
 from pubsub.steps import Slices, complete
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -40,6 +49,8 @@ if TYPE_CHECKING:
     from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = ["JetStream"]
+
+_SECOND = 1_000_000_000
 
 
 @implementer(ISubscriptionListener)
@@ -57,7 +68,6 @@ class JetStream:
         streams.
     :ivar stores: the same as the argument.
     :ivar directory: the directory of ``storage: file``, for monitoring pages.
-    :ivar closed: the streams that could not be recovered: account, name and reason.
     """
 
     _log = Logger()
@@ -77,11 +87,13 @@ class JetStream:
         shards: Shards | None = None,
     ) -> None:
         self.accounts: dict[str, JetStreamAccount] = {}
-        self.closed: list[tuple[str, str, str]] = []
+        #: by account, also for those that are unknown or have no JetStream
+        self._unserved: dict[str, UnservedStreams] = {}
+        self._owners = StreamOwners(server.accounts, server.clock, self._absent_owners)
         self.directory = ""
         self.api_level = API_LEVEL
         self._refusals: dict[str, Refusals] = {}
-        self._dispatchers: list[Dispatcher] = []
+        self._dispatchers: dict[str, Dispatcher] = {}
         self._purge: AccountPurge | None = None
         self.usage = usage
         self.domain = domain
@@ -110,14 +122,17 @@ class JetStream:
         self._is_open = True
         self._server.router.add_subscription_listener(self)
         operator = self._server.internal_client(self._server.system_account)
-        self._purge = AccountPurge(operator, self.accounts, self._answers_for_all)
+        self._purge = AccountPurge(
+            operator, self.accounts, self._answers_for_all, self._purge_waiting
+        )
         self._server.accounts.listen(self.account_changed)
         for name in self._server.accounts.names():
             self.account_changed(name)
-        for store in self.stores.values():
-            self._recover(store)
+        for storage, store in self.stores.items():
+            self._recover(storage, store)
 
-    def _recover(self, store: IStore) -> None:
+    def _recover(self, storage: str, store: IStore) -> None:
+        found: dict[tuple[str, str], UnservedStream] = {}
         for name, stream in store.recover():
             if stream.config == INCOMPLETE:
                 self._log.warn(
@@ -126,25 +141,122 @@ class JetStream:
                     stream=stream.name,
                 )
                 stream.destroy().addErrback(_not_removed)
-                continue
-            account = self.accounts.get(name)
-            if account is None:
-                self._log.warn(
-                    "Stream {stream} was not opened: account {account} has no JetStream",
-                    stream=stream.name,
-                    account=name,
+            else:
+                found[name, stream.name] = UnservedStream(stream.name, storage, stream)
+        for text, name, stream_name, unopened in _problems_of(store):
+            if unopened:
+                found.setdefault(
+                    (name, stream_name), UnservedStream(stream_name, storage, None, text)
                 )
+        for (name, _), unserved in found.items():
+            self._unserved_of(name).add(unserved)
+        for name in dict.fromkeys(name for name, _ in found):
+            if name in self.accounts:
+                self._serve(name)
+            elif self._server.accounts.missing is None or self._server.accounts.find(name):
+                self._report_waiting(name)
+        self._owners.fetch()
+
+    def _unserved_of(self, account: str) -> UnservedStreams:
+        if account not in self._unserved:
+            self._unserved[account] = UnservedStreams(self.usage)
+        return self._unserved[account]
+
+    def _serve(self, name: str) -> None:
+        """Start the waiting streams of an account, if it has JetStream.
+
+        This is not done in steps: the client whose login has fetched the account may publish next.
+        """
+        account = self.accounts.get(name)
+        if account is None or not self._is_open:
+            return
+        for stream in account.unserved:
+            if stream.store is None or stream.reason or stream.stopping is not None:
                 continue
+            account.unserved.pop(stream.name)
             try:
-                complete(account.resume(account.recover(stream)))
-            except (ApiError, InvalidField, InvalidJson) as error:
-                self.closed.append((name, stream.name, str(error)))
-                self._log.error(
-                    "Stream {account} > {stream} was not opened: {error}",
-                    account=name,
-                    stream=stream.name,
-                    error=str(error),
-                )
+                complete(account.resume(account.recover(stream.store)))
+            except (ApiError, InvalidField, InvalidJson, StoreFailed) as error:
+                self._take_offline(account, stream, str(error))
+            except Exception as error:  # noqa: BLE001  one stream must not keep the others closed
+                self._log.failure("Stream {name} has failed to start", name=stream.name)
+                self._take_offline(account, stream, repr(error))
+
+    def _take_offline(self, account: JetStreamAccount, stream: UnservedStream, reason: str) -> None:
+        self._log.error(
+            "Stream {account} > {stream} was not opened: {error}",
+            account=account.name,
+            stream=stream.name,
+            error=reason,
+        )
+        if stream.name in account.streams:
+            account.take_offline(stream.name, reason)
+        else:
+            stream.reason = reason
+            account.unserved.add(stream)
+
+    def _report_waiting(self, name: str) -> None:
+        known = self._server.accounts.find(name) is not None
+        self._log.warn(
+            "Account {account} {state}: its {count} streams are kept, but not served",
+            account=name,
+            state="has no JetStream" if known else "does not exist",
+            count=len(self._unserved[name]),
+        )
+
+    def _absent_owners(self) -> Iterator[str]:
+        """The accounts that have streams, and are unknown or have expired."""
+        for name, streams in self._unserved.items():
+            if streams and name not in self.accounts:
+                known = self._server.accounts.find(name)
+                if known is None or 0 < known.expires * _SECOND <= self._now():
+                    yield name
+
+    def _purge_waiting(self, name: str) -> Sequence[Deferred[None]]:
+        """Delete the streams of an account without JetStream.
+
+        :raises ApiError: a store could not open one of them. The others are deleted.
+        """
+        unserved = self._unserved.get(name) or UnservedStreams(self.usage)
+        deletions = []
+        for stream in unserved:
+            if stream.store is not None and stream.stopping is None:
+                unserved.pop(stream.name)
+                deletions.append(stream.store.destroy())
+        for stream in unserved:
+            unserved.check(stream.name)
+        return deletions
+
+    # health
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """Return what is lost, and what should be served but is not.
+
+        The streams of an account that has expired, was deleted, or has no JetStream are not meant
+        to be served.
+        """
+        problems = [problem for store in self._open_stores() for problem in _problems_of(store)]
+        for name, streams in self._unserved.items():
+            problems += [
+                StoreProblem(stream.reason, name, stream.name, unopened=True)
+                for stream in streams
+                if stream.reason and stream.store is not None and name in self.accounts
+            ]
+        for name in self._absent_owners():
+            if name not in self._owners.ended and self._server.accounts.find(name) is None:
+                reason = self._owners.errors.get(name, "the server does not know it")
+                text = f"JetStream account '{name}' could not be resolved: {reason}"
+                problems.append(StoreProblem(text, name))
+        return problems
+
+    @property
+    def closed(self) -> list[tuple[str, str, str]]:
+        """The streams that could not be recovered: account, name and reason."""
+        return [(each.account, each.stream, each.text) for each in self.problems() if each.unopened]
+
+    def _open_stores(self) -> Sequence[IStore]:
+        parts = self._shards.store.parts.values() if self._shards is not None else ()
+        return [*self.stores.values(), *parts]
 
     # shards
 
@@ -159,7 +271,7 @@ class JetStream:
         """
         assert self._shards is not None
         self._shards.store.parts[number] = store
-        self._recover(store)
+        self._recover(FILE, store)
         self._slices.run(self._shards.correct(number, partial(self._records, number)))
 
     def _streams_of(self, shard: int) -> Sequence[tuple[JetStreamAccount, str]]:
@@ -171,37 +283,83 @@ class JetStream:
             if self._shards.shard_of(account.name, name) == shard
         ]
 
+    def _unserved_in(self, shard: int) -> Sequence[tuple[str, UnservedStream]]:
+        assert self._shards is not None
+        return [
+            (account, stream)
+            for account, streams in self._unserved.items()
+            for stream in streams
+            if self._shards.shard_of(account, stream.name) == shard
+        ]
+
     def _records(self, shard: int) -> dict[tuple[str, str], bytes]:
         """The configurations of the streams in a shard, by account and name."""
-        return {
+        assert self._shards is not None
+        records = {
             (account.name, name): account.streams[name].stream.store.config
             for account, name in self._streams_of(shard)
         }
+        for owner, stream in self._unserved_in(shard):
+            # the other servers could not read the configuration of an offline stream either
+            record = self._shards.known(owner).records.get(stream.name)
+            if stream.store is not None and not stream.reason:
+                record = stream.store.config
+            if record:
+                records[owner, stream.name] = record
+        return records
 
     def remove_shard(self, number: int) -> Deferred[None]:
         """Stop the streams of a shard that another server will have. The Deferred fires when they
         are closed."""
         assert self._shards is not None
         closing = [account.close_stream(name) for account, name in self._streams_of(number)]
+        for owner, stream in self._unserved_in(number):
+            closing.append(self._unserved[owner].close(stream.name))
         store = self._shards.store.parts.pop(number)
         gathered = DeferredList(closing, consumeErrors=True).addCallback(self._report_unwritten)
         return gathered.addCallback(lambda _: store.close())
 
+    # accounts
+
     def account_changed(self, name: str) -> None:
-        """Apply the limits of a new or changed account."""
+        """Give an account what it may have now, after it was added, changed or removed."""
         limits = self._limits(name)
         known = self.accounts.get(name)
-        if known is not None:
-            if limits is None:
-                self._log.warn("Account {account} keeps its streams until a restart", account=name)
-            else:
-                known.change_limits(limits)
-            return
-        if limits is None:
-            self._refuse(name)
-            return
-        if name in self._refusals:
+        exists = self._server.accounts.find(name) is not None
+        if exists:
+            self._owners.forget(name)
+        elif self._unserved.get(name) or known is not None:
+            self._owners.ended.add(name)
+        if name in self._refusals and (limits is not None or not exists):
             self._refusals.pop(name).close()
+        if limits is None:
+            if known is not None:
+                self._disable(known)
+            if exists and name not in self._refusals:
+                self._refuse(name)
+        elif known is not None:
+            known.change_limits(limits)
+        else:
+            self._enable(name, limits)
+
+    def _disable(self, account: JetStreamAccount) -> None:
+        """Stop the streams of an account, which keep their messages and consumers."""
+        del self.accounts[account.name]
+        dispatcher = self._dispatchers.pop(account.name)
+        dispatcher.close()
+
+        def stopped(_: object) -> None:
+            dispatcher.refuse_rest(errors.NOT_ENABLED_FOR_ACCOUNT)
+            account.leave()
+            # the account may have JetStream again by now
+            self._serve(account.name)
+
+        account.suspend().addCallback(stopped)
+        if account.unserved:
+            self._report_waiting(account.name)
+            self._owners.fetch()
+
+    def _enable(self, name: str, limits: JetStreamLimits) -> None:
         client = self._server.internal_client(name)
         advisories = Advisories(client, self.domain, self._now)
         account = JetStreamAccount(
@@ -224,8 +382,10 @@ class JetStream:
         )
         if self._shards is not None and self._members is not None:
             account.catalog = ShardedCatalog(account, self._shards, self._members)
+        account.unserved = self._unserved_of(name)
         self.accounts[name] = account
-        self._dispatchers.append(Dispatcher(account, advisories, strict=self._strict))
+        self._dispatchers[name] = Dispatcher(account, advisories, strict=self._strict)
+        self._serve(name)
 
     def change_server_limits(self, limits: ServerLimits, most: Mapping[str, int]) -> None:
         """Apply new limits to later requests and messages. Existing streams and consumers are kept.
@@ -240,7 +400,7 @@ class JetStream:
     def _refuse(self, name: str) -> None:
         """Answer the requests of an account without JetStream with an error."""
         accounts = self._server.accounts
-        if name == self._server.system_account or name in self._refusals:
+        if name == self._server.system_account:
             return
         client = self._server.internal_client(name)
         # a server behind a leaf node may have the account's streams
@@ -268,6 +428,7 @@ class JetStream:
         if self._is_open:
             self._is_open = False
             self._server.accounts.stop_listening(self.account_changed)
+        self._owners.close()
         if self._purge is not None:
             self._purge.close()
         if self._members is not None:
@@ -279,6 +440,8 @@ class JetStream:
         # else requests are refused, as the other servers do not know yet that they have to do it
         self._slices.stop()
         closing = [done for account in self.accounts.values() for done in account.close()]
+        for streams in self._unserved.values():
+            closing += [streams.close(stream.name) for stream in streams]
         gathered = DeferredList(closing, consumeErrors=True).addCallback(self._report_unwritten)
         gathered.addCallback(
             lambda _: gatherResults([store.close() for store in self.stores.values()])
@@ -298,15 +461,20 @@ class JetStream:
             )
 
     def _unsubscribe(self) -> None:
-        for dispatcher in self._dispatchers:
+        for dispatcher in self._dispatchers.values():
             dispatcher.close()
 
     def _leave(self) -> None:
         self._unsubscribe()
-        for dispatcher in self._dispatchers:
+        for dispatcher in self._dispatchers.values():
             dispatcher.refuse_rest()
         for account in self.accounts.values():
             account.leave()
+
+
+def _problems_of(store: IStore) -> Sequence[StoreProblem]:
+    reporting: IReportingStore | None = IReportingStore(store, None)
+    return reporting.problems() if reporting is not None else ()
 
 
 def _not_removed(failure: Failure) -> None:

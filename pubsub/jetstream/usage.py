@@ -14,6 +14,7 @@ from pubsub.values.jetstream import JetStreamLimits
 __all__ = [
     "Usage",
     "account_usage",
+    "check_reservation",
     "count_reserved",
     "most_in_memory",
     "most_on_disk",
@@ -80,18 +81,34 @@ def account_usage(limits: JetStreamLimits) -> Usage:
     return Usage({FILE: limits.max_storage, MEMORY: limits.max_memory})
 
 
+def _reserved(config: StreamConfig | None) -> int:
+    return max(config.max_bytes, 0) if config is not None else 0
+
+
+def check_reservation(
+    usages: tuple[Usage, ...], before: StreamConfig | None, after: StreamConfig
+) -> None:
+    """Check what :meth:`reserve` checks. A new stream without ``max_bytes`` needs a byte that is
+    not reserved.
+
+    :raises ApiError: the limit would be exceeded.
+    """
+    more = _reserved(after) - _reserved(before) if before is not None else _reserved(after) or 1
+    if more > 0 and not all(usage.can_reserve(after.storage, more) for usage in usages):
+        in_memory = after.storage == MEMORY
+        raise ApiError(
+            errors.MEMORY_RESOURCES_EXCEEDED if in_memory else errors.STORAGE_RESOURCES_EXCEEDED
+        )
+
+
 def reserve(usages: tuple[Usage, ...], before: StreamConfig | None, after: StreamConfig) -> None:
     """Reserve the ``max_bytes`` of a stream.
 
     :param before: the previous configuration, ``None`` for a new stream.
     :raises ApiError: the limit would be exceeded.
     """
-    more = max(after.max_bytes, 0) - (max(before.max_bytes, 0) if before is not None else 0)
-    if more > 0 and not all(usage.can_reserve(after.storage, more) for usage in usages):
-        in_memory = after.storage == MEMORY
-        raise ApiError(
-            errors.MEMORY_RESOURCES_EXCEEDED if in_memory else errors.STORAGE_RESOURCES_EXCEEDED
-        )
+    check_reservation(usages, before, after)
+    more = _reserved(after) - _reserved(before)
     for usage in usages:
         usage.reserved[after.storage] += more
 
@@ -99,10 +116,10 @@ def reserve(usages: tuple[Usage, ...], before: StreamConfig | None, after: Strea
 def count_reserved(usages: tuple[Usage, ...], config: StreamConfig) -> None:
     """Count the bytes that an existing stream has reserved, even if the limits are lower now."""
     for usage in usages:
-        usage.reserved[config.storage] += max(config.max_bytes, 0)
+        usage.reserved[config.storage] += _reserved(config)
 
 
 def release(usages: tuple[Usage, ...], config: StreamConfig) -> None:
     """Release the bytes that a deleted stream had reserved."""
     for usage in usages:
-        usage.reserved[config.storage] -= max(config.max_bytes, 0)
+        usage.reserved[config.storage] -= _reserved(config)

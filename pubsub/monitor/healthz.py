@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING, Any
 from pubsub.config.options import LeafRemoteOptions
 from pubsub.dataclass import dataclass
 from pubsub.errors import go_quote
+from pubsub.gojson import omit_empty
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
+    from pubsub.store_interfaces import StoreProblem
 
 __all__ = ["Health", "HealthzOptions", "healthz"]
 
@@ -91,30 +93,35 @@ def healthz(state: IServerState, options: HealthzOptions) -> Health:
         text = _no_valid_operator(state)
         if text:
             return _unavailable(options, [text])
-    if state.jetstream is None or options.without_streams:
+    if options.without_streams:
         return Health(OK, {"status": "ok"})
-    return _streams(state.jetstream, options)
-
-
-def _streams(service: JetStream, options: HealthzOptions) -> Health:
-    """Check that the streams were recovered, and that the requested asset exists."""
-    assets = {"account": options.account, "stream": options.stream, "consumer": options.consumer}
-    lost = [
-        (account, stream)
-        for account, stream, _ in service.closed
-        if options.account in ("", account) and options.stream in ("", stream)
-    ]
-    if lost:
-        errors = [
-            {
-                "type": "STREAM",
-                "account": account,
-                "stream": stream,
-                "error": f"JetStream stream '{account} > {stream}' could not be recovered",
-            }
-            for account, stream in lost
-        ]
+    errors = [_error(each) for each in state.jetstream_problems() if _concerns(each, options)]
+    if errors:
         return _faults(options, SERVICE_UNAVAILABLE, errors)
+    if state.jetstream is None:
+        return Health(OK, {"status": "ok"})
+    return _assets(state.jetstream, options)
+
+
+def _concerns(problem: StoreProblem, options: HealthzOptions) -> bool:
+    """Whether a problem affects the account and the stream of a request."""
+    pairs = ((problem.account, options.account), (problem.stream, options.stream))
+    return all(not (affected and asked) or affected == asked for affected, asked in pairs)
+
+
+def _error(problem: StoreProblem) -> dict[str, str]:
+    text, account, stream, unopened = problem
+    if not stream:
+        kind = "ACCOUNT" if account else "JETSTREAM"
+        return {"type": kind, **omit_empty(account=account), "error": text}
+    state = " could not be recovered" if unopened else ""
+    text = f"JetStream stream '{account} > {stream}'{state}: {text}"
+    return {"type": "STREAM", "account": account, "stream": stream, "error": text}
+
+
+def _assets(service: JetStream, options: HealthzOptions) -> Health:
+    """Check that the requested account, stream and consumer exist."""
+    assets = {"account": options.account, "stream": options.stream, "consumer": options.consumer}
     kind, text = _not_found(service, options)
     if not kind:
         return Health(OK, {"status": "ok"})

@@ -55,6 +55,8 @@ class Streams(ServerPart):
         self._hook = hook
         #: fires when the streams that were closed last are on disk
         self._closed: Deferred[None] = succeed(None)
+        #: why a reload could not turn JetStream on
+        self._failure: Sequence[StoreProblem] = ()
         #: if other servers have the same streams
         self._shared: SharedStreams | SharedShards | None = None
         if options.jetstream.enabled:
@@ -80,7 +82,13 @@ class Streams(ServerPart):
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
-        return ()
+        problems = [*self.service.problems()] if self.service is not None else []
+        if self._shared is not None:
+            from pubsub.store_interfaces import IReportingStore
+
+            reporting: IReportingStore | None = IReportingStore(self._shared, None)
+            problems += reporting.problems() if reporting is not None else ()
+        return [*problems, *self._failure]
 
     def _refuse(self, failure: Failure) -> None:
         raise ConfigError(f"jetstream: {failure.getErrorMessage()}")
@@ -171,6 +179,7 @@ class Streams(ServerPart):
     def apply(self, reload: Reload, prepared: _Prepared | None) -> None:
         """Turn JetStream on or off, or apply new limits to later requests and messages."""
         self._options = reload.new
+        self._failure = ()
         options = reload.new.jetstream
         if prepared is not None:
             self._turn_on(prepared, reload.new)
@@ -187,7 +196,7 @@ class Streams(ServerPart):
         from pubsub.parts.shared_shards import SharedShards
         from pubsub.parts.shared_streams import SharedStreams
         from pubsub.parts.stores import recover_streams
-        from pubsub.store_interfaces import StoreFailed
+        from pubsub.store_interfaces import StoreFailed, StoreProblem
 
         if isinstance(service, (SharedShards, SharedStreams)):
             self._shared = service
@@ -198,6 +207,7 @@ class Streams(ServerPart):
             recover_streams(service, options.jetstream)
         except StoreFailed as error:
             self._log.error("JetStream stays off: {error}", error=str(error))
+            self._failure = [StoreProblem(f"JetStream could not start: {error}")]
             self._close(service)
         else:
             self.service = service

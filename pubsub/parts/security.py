@@ -90,6 +90,7 @@ class Security(ServerPart):
         )
         self.accounts.internal_client = self.access.internal_client
         self.accounts.client_of = client_of
+        self.accounts.global_jetstream = _has_only_global_account(options)
         self.accounts.replace_all(accounts_of(options))
         self.live = LiveAccounts(self.accounts, self.users, router.flush)
 
@@ -111,6 +112,7 @@ class Security(ServerPart):
         """Replace the accounts and users of the configuration; those from programs and JWTs are
         kept."""
         self.accounts.use_domain(_domain(reload.new))
+        self.accounts.global_jetstream = _has_only_global_account(reload.new)
         self.accounts.replace_all(self.live.with_accounts(accounts_of(reload.new)))
         self.users.replace_all(self.live.with_users(reload.new.users))
 
@@ -118,6 +120,14 @@ class Security(ServerPart):
         """Close the server's internal clients, and the timers of the accounts."""
         self.access.close()
         self.accounts.close()
+
+
+def _has_only_global_account(options: Options) -> bool:
+    """Whether a configuration has no accounts for clients, so that ``$G`` gets JetStream."""
+    if options.operator or options.trusted_keys:
+        return False
+    builtin = (GLOBAL_ACCOUNT, system_account_of(options))
+    return all(account.name in builtin for account in options.accounts)
 
 
 def _domain(options: Options) -> str:

@@ -14,6 +14,7 @@ from pubsub.config.feature_flags import effective
 from pubsub.errors import ConfigError
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.service import JetStream
+from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.usage import Usage, most_in_memory, most_on_disk
@@ -29,7 +30,6 @@ from pubsub.store_interfaces import (
     StoreExtras,
     StoreFailed,
 )
-from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
 from pubsub.values.places import concerning
 from pubsub.wire.gotime import nanoseconds
 
@@ -63,6 +63,8 @@ _GIB = 2**30
 _DIRECTORY = "pubsub"
 #: the names in nats-server's log
 _CIPHERS = {"chachapoly": "ChaCha20-Poly1305", "aes": "AES-GCM"}
+#: Keys are not stretched, so a key needs 128 random bits: 22 characters of Base64.
+_SHORTEST_KEY = 22
 _log = Logger()
 
 
@@ -156,7 +158,7 @@ def create_jetstream(
         },
         Usage({FILE: options.max_file_store, MEMORY: options.max_memory_store}),
         server_limits(options, flags),
-        lambda name: _account_limits(access, name),
+        access.accounts.jetstream_limits,
         options.domain,
         time.time_ns,
         strict=options.strict,
@@ -198,12 +200,20 @@ def open_store(
     backend, directory = find_store(options.backend), directory or store_directory(options)
     place = str(directory), clock, in_thread, options.sync_interval
     try:
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        _make_directory(directory)
         if options.encryption_key or options.key_source or options.archive:
             return _extended(backend).open_extended(*place, store_extras(options))
         return backend.open(*place)
     except (OSError, StoreFailed) as error:
         raise _unusable(directory, error) from None
+
+
+def _make_directory(directory: Path) -> None:
+    """Create a directory and its parents so that a power failure cannot take their names."""
+    missing = [each for each in (directory, *directory.parents) if not each.exists()]
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for each in missing:
+        Disk().sync_directory(str(each.parent))
 
 
 def _extended(backend: IStoreBackend) -> IExtendedStoreBackend:
@@ -236,6 +246,12 @@ def store_extras(options: JetStreamOptions) -> StoreExtras:
     if current:
         keys = EncryptionKeys(current, previous, options.cipher)
         _log.info("JetStream encryption: {cipher}", cipher=_CIPHERS[options.cipher])
+        if len(current.encode()) < _SHORTEST_KEY:
+            _log.warn(
+                "The encryption key has only {size} bytes and can be guessed; "
+                "create one with: openssl rand -base64 32",
+                size=len(current.encode()),
+            )
     if options.archive is None:
         return StoreExtras(keys)
     with concerning("jetstream", "archive"):
@@ -250,19 +266,6 @@ def _find_plugin(interface: Any, noun: str, name: str) -> Any:
         known = ", ".join(sorted(plugins))
         raise ConfigError(f"jetstream: there is no {noun} {name!r}; installed: {known}")
     return plugins[name]
-
-
-def _account_limits(access: ServerAccess, name: str) -> JetStreamLimits | None:
-    """Return the limits of an account. If no account has any, all accounts may use JetStream
-    without limits."""
-    if name == access.system_account:
-        return None
-    accounts = access.accounts
-    known = accounts.find(name)
-    if known is not None and known.jetstream is not None:
-        return known.jetstream
-    others = (accounts.find(other) for other in accounts.names())
-    return None if any(o is not None and o.jetstream is not None for o in others) else NO_LIMITS
 
 
 def server_limits(

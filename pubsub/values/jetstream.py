@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from pubsub.dataclass import dataclass
 
-__all__ = ["NO_LIMITS", "JetStreamLimits"]
+__all__ = ["NO_LIMITS", "TIER", "JetStreamLimits"]
+
+#: the tier of streams with one replica, which all streams of this server are
+TIER = "R1"
 
 
 @dataclass(frozen=True)
@@ -14,6 +17,7 @@ class JetStreamLimits:
     #: maximum bytes of its streams in memory and on disk
     max_memory: int = -1
     max_storage: int = -1
+    #: 0 means no limit, too, for this one and the next four
     max_streams: int = -1
     #: maximum number of consumers of one stream
     max_consumers: int = -1
@@ -23,6 +27,14 @@ class JetStreamLimits:
     storage_max_stream_bytes: int = -1
     #: streams must have ``max_bytes``
     max_bytes_required: bool = False
+    #: The limits by the number of replicas, if a JWT has them. The fields above are then those of
+    #: :data:`TIER`, and allow no bytes if there is no such tier.
+    tiers: tuple[tuple[str, JetStreamLimits], ...] = ()
+
+    @property
+    def lacks_tier(self) -> bool:
+        """Whether the account has limits only for replicated streams."""
+        return bool(self.tiers) and all(name != TIER for name, _ in self.tiers)
 
 
 NO_LIMITS = JetStreamLimits()

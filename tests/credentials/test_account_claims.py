@@ -6,6 +6,7 @@ from pubsub.credentials.account_claims import (
     AccountClaims,
     AccountLimitClaims,
     ExternalAuthorization,
+    JetStreamClaims,
     WeightedMapping,
     is_revoked,
 )
@@ -38,6 +39,7 @@ def test_limit_claims_are_read():
     assert limits == AccountLimitClaims(
         1, 2, 3, 4, 5, True, True, 6, 7,
         {"mem_storage": 8, "tiered_limits": {"R1": {"disk_storage": 9}}},
+        JetStreamClaims(mem_storage=8), {"R1": JetStreamClaims(disk_storage=9)},
     )  # fmt: skip
     assert limits != AccountLimitClaims()
 

@@ -147,9 +147,6 @@ def test_an_account_gets_other_limits() -> None:
     world.jetstream.account_changed("A")
     world.stream("T", max_bytes=1000)
     assert world.refused("STREAM.CREATE.U", {"name": "U", "max_bytes": 1}) == 10047
-    world.limits = None
-    world.jetstream.account_changed("A")
-    assert world.request("INFO")["streams"] == 2
 
 
 def test_ids_of_messages_are_known_after_a_restart(tmp_path: Path) -> None:

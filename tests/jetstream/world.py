@@ -84,6 +84,8 @@ class SlowClock(Clock):
 class _Accounts:
     """The accounts of the server."""
 
+    missing: Callable[[str], Deferred[AccountOptions] | None] | None = None
+
     def __init__(self, names: Sequence[str]) -> None:
         self._names = list(names)
         self.leafs = 0
@@ -91,6 +93,11 @@ class _Accounts:
 
     def names(self) -> Sequence[str]:
         return self._names
+
+    def add(self, name: str) -> None:
+        self._names.append(name)
+        for changed in self.listeners:
+            changed(name)
 
     def listen(self, changed: Callable[[str], None]) -> None:
         self.listeners.append(changed)

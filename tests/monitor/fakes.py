@@ -17,6 +17,7 @@ from pubsub.interfaces import IAccounts, LinkCounters, SubscriptionInfo, Traffic
 from pubsub.jetstream.service import JetStream
 from pubsub.server_interfaces import IListenerState, IServerControl, IServerState, ProcessUsage
 from pubsub.steps import Steps
+from pubsub.store_interfaces import StoreProblem
 from pubsub.values.accounts import AccountOptions
 from pubsub.wire.info import ServerInfo
 from tests.cluster.fakes import NoCluster, NoGateways, NoLeafs
@@ -204,6 +205,9 @@ class FakeServer:
         client.makeConnection(transport)
         self.clients.append(client)
         return transport
+
+    def jetstream_problems(self) -> Sequence[StoreProblem]:
+        return self.jetstream.problems() if self.jetstream is not None else ()
 
     def not_ready(self) -> str:
         return self.unreachable

@@ -10,6 +10,7 @@ from pubsub.config.options import LeafRemoteOptions, LeafUrl, Options
 from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.healthz import Health, HealthzOptions, healthz
 from pubsub.monitor.query import Query
+from pubsub.store_interfaces import StoreProblem
 from pubsub.wire.gotime import rfc3339
 from tests.auth.jwt.world import World as Operators
 from tests.jetstream.world import World
@@ -127,15 +128,32 @@ def test_an_asset_that_is_not_there(server: FakeServer, query: bytes, kind: str,
     assert health(server, b"account=A").code == 200
 
 
+def _report(server: FakeServer, *problems: StoreProblem) -> None:
+    server.jetstream_problems = lambda: problems  # type: ignore[method-assign]
+
+
 def test_a_stream_that_could_not_be_recovered(server: FakeServer) -> None:
-    world = World()
-    world.jetstream.closed.append(("A", "S", "reason"))
-    server.jetstream = world.jetstream
-    text = "JetStream stream 'A > S' could not be recovered"
+    server.jetstream = World().jetstream
+    _report(server, StoreProblem("reason", "A", "S", unopened=True))
+    text = "JetStream stream 'A > S' could not be recovered: reason"
     assert health(server) == Health(503, {"status": "unavailable", "error": text})
     errors = [{"type": "STREAM", "account": "A", "stream": "S", "error": text}]
     assert health(server, b"details=1") == Health(503, {"status": "error", "errors": errors})
+    assert health(server, b"account=A&stream=S").code == 503
+    assert health(server, b"account=A&stream=T").code == 404
     assert health(server, b"account=B").code == 404
+
+
+def test_problems_are_shown_while_the_server_has_no_streams(server: FakeServer) -> None:
+    _report(server, StoreProblem("no database"), StoreProblem("3 messages are lost", "A", "S"))
+    lost = "JetStream stream 'A > S': 3 messages are lost"
+    assert health(server, b"details=1").page["errors"] == [
+        {"type": "JETSTREAM", "error": "no database"},
+        {"type": "STREAM", "account": "A", "stream": "S", "error": lost},
+    ]
+    assert health(server, b"account=B").page["error"] == "no database"
+    # a restart would not help, so probes for liveness succeed
+    assert health(server, b"js-enabled-only=1").code == 200
 
 
 def test_expired_operators_are_reported_on_request(server: FakeServer) -> None:

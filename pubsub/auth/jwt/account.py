@@ -15,7 +15,13 @@ from twisted.logger import Logger
 
 from pubsub.accounts.exports import check_exports, encode, is_revoked
 from pubsub.auth.jwt.validation import activation_problems, is_contained
-from pubsub.credentials.account_claims import AccountClaims, ExportClaims, ImportClaims
+from pubsub.credentials.account_claims import (
+    AccountClaims,
+    AccountLimitClaims,
+    ExportClaims,
+    ImportClaims,
+    JetStreamClaims,
+)
 from pubsub.credentials.allowed import ALL_ALGORITHMS, AllowedAlgorithms
 from pubsub.credentials.claims import PermissionClaims, time_problem
 from pubsub.credentials.jwt import KeyOf, decode_activation, no_key
@@ -37,6 +43,7 @@ from pubsub.values.accounts import (
     WeightedDestination,
 )
 from pubsub.values.identity import Permissions, ResponsePermission
+from pubsub.values.jetstream import TIER, JetStreamLimits
 
 __all__ = ["account_options", "check_activation", "permissions_of"]
 
@@ -92,6 +99,7 @@ def account_options(claims: AccountClaims) -> AccountOptions:
             max_payload=limits.payload,
             max_leafnodes=limits.leafnodes,
         ),
+        jetstream=_jetstream(limits),
         default_permissions=permissions_of(claims.default_permissions),
         mappings=_expanded(expand_mapping, _mappings(claims), claims.subject),
         trace=_trace(claims.trace),
@@ -100,6 +108,32 @@ def account_options(claims: AccountClaims) -> AccountOptions:
         claims=claims,
     )
     return _with_exports(options, claims)
+
+
+def _jetstream(limits: AccountLimitClaims) -> JetStreamLimits | None:
+    """Return the limits for streams, ``None`` if the claims grant no storage."""
+    if not limits.tiers:
+        return _stream_limits(limits.streams) if limits.streams.has_storage else None
+    if not any(tier.has_storage for tier in limits.tiers.values()):
+        return None
+    tiers = tuple((name, _stream_limits(tier)) for name, tier in sorted(limits.tiers.items()))
+    return replace(_stream_limits(limits.tiers.get(TIER, JetStreamClaims())), tiers=tiers)
+
+
+def _stream_limits(claims: JetStreamClaims) -> JetStreamLimits:
+    def positive(number: int) -> int:
+        return number if number > 0 else -1
+
+    return JetStreamLimits(
+        max_memory=claims.mem_storage,
+        max_storage=claims.disk_storage,
+        max_streams=claims.streams,
+        max_consumers=claims.consumer,
+        max_ack_pending=positive(claims.max_ack_pending),
+        memory_max_stream_bytes=positive(claims.mem_max_stream_bytes),
+        storage_max_stream_bytes=positive(claims.disk_max_stream_bytes),
+        max_bytes_required=claims.max_bytes_required,
+    )
 
 
 def _mappings(claims: AccountClaims) -> Iterator[MappingEntry]:

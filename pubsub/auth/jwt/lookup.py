@@ -34,7 +34,7 @@ from pubsub.credentials.claims import time_problem
 from pubsub.credentials.jwt import written_algorithm
 from pubsub.credentials.nkeys import KeyKind, is_key_id
 from pubsub.dataclass import dataclass
-from pubsub.errors import ConfigError, CredentialsError, OutdatedJwt
+from pubsub.errors import AccountEnded, ConfigError, CredentialsError, OutdatedJwt
 from pubsub.interfaces import IAccountBook
 from pubsub.values.accounts import AccountOptions
 
@@ -79,7 +79,8 @@ def verify_account(
     if late:
         problems.append(late)
     if problems:
-        raise CredentialsError(f"account validation failed: {'; '.join(problems[:8])}")
+        refusal = AccountEnded if 0 < claims.expires <= now else CredentialsError
+        raise refusal(f"account validation failed: {'; '.join(problems[:8])}")
     strict = claims.strict or trust.is_strict(claims.issuer)
     return replace(claims, strict=strict, token=token)
 
@@ -158,7 +159,7 @@ class AccountBook:
         known = self._known.get(name)
         there = self._accounts.find(name) is not None
         if there and known is not None and self._wall() - known.updated < _TOO_SOON:
-            return fail(CredentialsError(f"account {name} has expired"))
+            return fail(AccountEnded(f"account {name} has expired"))
         if not is_key_id(name, KeyKind.ACCOUNT):
             return fail(CredentialsError("will only fetch valid account keys"))
         if name not in self._fetching and len(self._fetching) >= _MAX_FETCHES:
@@ -257,7 +258,8 @@ class AccountBook:
                 )
         for deferred in waiting:
             if isinstance(outcome, Failure):
-                deferred.errback(Failure(CredentialsError(outcome.getErrorMessage())))
+                refusal = AccountEnded if outcome.check(AccountEnded) else CredentialsError
+                deferred.errback(Failure(refusal(outcome.getErrorMessage())))
             else:
                 deferred.callback(outcome)
 

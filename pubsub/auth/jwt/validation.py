@@ -19,6 +19,7 @@ from pubsub.credentials.account_claims import (
     ExportClaims,
     ExternalAuthorization,
     ImportClaims,
+    JetStreamClaims,
     WeightedMapping,
 )
 from pubsub.credentials.algorithms import Algorithm
@@ -68,11 +69,10 @@ def activation_problems(claims: ActivationClaims) -> list[str]:
 def account_problems(claims: AccountClaims) -> list[str]:
     """Return the blocking problems of an account."""
     problems = [*_imports(claims), *_exports(claims.exports)]
-    if (
-        "tiered_limits" in claims.limits.jetstream
-        and "" in claims.limits.jetstream["tiered_limits"]
-    ):
+    if "" in claims.limits.tiers:
         problems.append("tiered JetStream limits cannot have a tier without a name")
+    if claims.limits.tiers and claims.limits.streams != JetStreamClaims():
+        problems.append("JetStream limits and tiered JetStream limits exclude each other")
     problems += _permissions(claims.default_permissions)
     for source, destinations in claims.mappings.items():
         problems += _mapping(source, destinations)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, FirstError, fail, gatherResults
+from twisted.internet.defer import Deferred, FirstError, gatherResults, maybeDeferred
 from twisted.logger import Logger
 
 from pubsub.gojson import go_json
@@ -13,7 +13,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
     from twisted.python.failure import Failure
 
@@ -28,12 +28,10 @@ _TYPE = "io.nats.jetstream.api.v1.account_purge_response"
 class AccountPurge:
     """Answers the system account's requests to delete all streams of an account.
 
-    nats-server also accepts requests for accounts without JetStream. Here, they are refused: the
-    streams that such an account had stay on disk.
-
     :param client: a client of the system account.
     :param accounts: the accounts with JetStream.
     :param answers: whether this server answers; others delete their streams, too.
+    :param purge_waiting: deletes the streams of an account that is unknown, or has no JetStream.
     """
 
     _log = Logger()
@@ -43,25 +41,30 @@ class AccountPurge:
         client: IInternalClient,
         accounts: Mapping[str, JetStreamAccount],
         answers: Callable[[], bool] = lambda: True,
+        purge_waiting: Callable[[str], Sequence[Deferred[None]]] = lambda name: (),
     ) -> None:
         self._client = client
         self._answers = answers
+        self._purge_waiting = purge_waiting
         self._accounts = accounts
         client.subscribe(b"$JS.API.ACCOUNT.PURGE.*", self.received)
 
     def received(self, message: InternalMessage) -> None:
         """Delete the streams of the account in the subject."""
-        account = self._accounts.get(message.subject.rpartition(b".")[2].decode(errors="replace"))
-        done: Deferred[Any]
-        if account is None:
-            done = fail(ApiError(errors.NOT_ENABLED_FOR_ACCOUNT))
-        else:
-            done = self._delete_streams(account)
+        name = message.subject.rpartition(b".")[2].decode(errors="replace")
+        done: Deferred[Any] = maybeDeferred(self._purge, name)
         done.addCallbacks(lambda _: {"initiated": True}, _refuse)
         done.addCallback(lambda fields: go_json({"type": _TYPE, **fields}))
         if self._answers():
             done.addCallback(lambda answer: self._client.publish(message.reply, answer))
         done.addErrback(lambda failure: self._log.failure("Purging an account failed", failure))
+
+    def _purge(self, name: str) -> Deferred[Any]:
+        account = self._accounts.get(name)
+        if account is not None:
+            return self._delete_streams(account)
+        self._log.info("The system account deletes all streams of account {account}", account=name)
+        return gatherResults(self._purge_waiting(name), consumeErrors=True)
 
     def _delete_streams(self, account: JetStreamAccount) -> Deferred[Any]:
         self._log.info(
@@ -72,6 +75,9 @@ class AccountPurge:
         deletions = [
             hosted.stream.context.work.run_request(account.delete_stream, name).addErrback(_is_gone)
             for name, hosted in list(account.streams.items())
+        ]
+        deletions += [
+            account.slices.begin(account.delete_stream(stream.name)) for stream in account.unserved
         ]
         return gatherResults(deletions, consumeErrors=True)
 

@@ -141,11 +141,11 @@ class Dispatcher:
             self._account.client.unsubscribe(sid)
         self._sids.clear()
 
-    def refuse_rest(self) -> None:
+    def refuse_rest(self, problem: errors.Problem = errors.CLUSTER_NOT_AVAIL) -> None:
         """Refuse the requests that have no answer yet, as their work has ended with all streams."""
         for request, message in self._open.items():
             if message.reply:
-                refusal = _refusal(request.row, ApiError(errors.CLUSTER_NOT_AVAIL))
+                refusal = _refusal(request.row, ApiError(problem))
                 self._account.client.publish(message.reply, refusal)
         self._open.clear()
 
@@ -229,7 +229,7 @@ class Dispatcher:
             answer = fields.text
         else:
             answer = go_json({"type": request.row.full_type, **fields})
-        headers = b"" if "error" in fields else request.answer_headers
+        headers = request.error_headers if "error" in fields else request.answer_headers
         send = partial(self._send_answer, message, request, answer, headers)
         if request.hosted is None:
             send()

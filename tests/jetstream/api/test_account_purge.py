@@ -41,8 +41,8 @@ def test_only_the_system_account_may_do_this(world: World) -> None:
     assert world.request("STREAM.NAMES")["streams"] == ["S"]
 
 
-def test_accounts_without_jetstream_are_refused(world: World) -> None:
-    assert world.refused(f"{_PURGE}nope", account="SYS") == 10039
+def test_an_account_without_streams_can_be_purged(world: World) -> None:
+    assert world.request(f"{_PURGE}nope", account="SYS")["initiated"]
 
 
 def test_a_failure_of_the_store_is_reported(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

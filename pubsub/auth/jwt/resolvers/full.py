@@ -17,7 +17,7 @@ from pubsub.auth.jwt.remote_lookups import Lookups
 from pubsub.auth.jwt.requests import FULL, Dialect, DirectoryRequests
 from pubsub.auth.jwt.resolvers.directory import AccountDirectory
 from pubsub.auth.jwt.resolvers.packs import PackExchange
-from pubsub.errors import CredentialsError
+from pubsub.errors import AccountEnded, CredentialsError
 from pubsub.interfaces import IAccountBook, IAccountResolver, InternalMessage, IServerAccess
 
 __all__ = ["DirectoryResolver", "FullResolver"]
@@ -124,7 +124,21 @@ class DirectoryResolver:
         if token:
             return token
         assert self._lookups is not None
-        return self._lookups.find(account).addCallback(self._found, account)
+        found = self._lookups.find(account)
+        return found.addCallbacks(self._found, self._not_found, (account,), None, (account,))
+
+    def _not_found(self, failure: Failure, account: str) -> Deferred[str]:
+        """Say if the account was deleted: then the server does not miss its streams."""
+        assert self._server is not None
+
+        def refuse(request: object) -> str:
+            if isinstance(request, str) and request:
+                raise AccountEnded(f"account {account} was deleted")
+            failure.raiseException()
+
+        return self._server.defer_to_thread(self.directory.deletion_request, account).addBoth(
+            refuse
+        )
 
     def _found(self, token: str, account: str) -> Deferred[str]:
         """Store the JWT that another server has sent. The account does not exist if it was deleted

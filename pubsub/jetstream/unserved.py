@@ -1,0 +1,133 @@
+"""The streams of an account that are stored, but do not run.
+
+Theory of operation. A stored stream is never treated as absent: a client would create an empty one
+of the same name. So each stream of a store either runs in its account, or is here, as one of::
+
+    waiting    its account is unknown, or has no JetStream; it runs as soon as that changes
+    stopping   its last commits are under way; then it is waiting or offline
+    offline    it cannot be opened; requests about it are answered with the reason
+
+An offline stream has an open store if its configuration was the obstacle. Only then can it be
+deleted through the API.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from twisted.internet.defer import succeed
+
+from pubsub.dataclass import dataclass
+from pubsub.jetstream import errors
+from pubsub.jetstream.errors import ApiError
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
+    from pubsub.jetstream.streams.stream import Stream
+    from pubsub.jetstream.usage import Usage
+    from pubsub.store_interfaces import IStreamStore
+
+__all__ = ["UnservedStream", "UnservedStreams"]
+
+
+@dataclass
+class UnservedStream:
+    """A stream that does not run."""
+
+    name: str
+    #: the value of ``storage`` whose store has it
+    storage: str
+    #: ``None`` if the store could not open it; the store reports that itself
+    store: IStreamStore | None
+    #: why it is offline; ``""`` if it only waits for its account
+    reason: str = ""
+    #: the subjects that it keeps from other streams while it is offline
+    subjects: Sequence[str] = ()
+    #: uses ``store`` until its last commit has ended, and counts its bytes until then
+    stopping: Stream | None = None
+    #: the bytes that count for the server's limit
+    size: int = 0
+
+
+class UnservedStreams:
+    """The streams of one account that do not run. Their bytes count for the limits of the server.
+
+    :param server: the storage that all accounts use together.
+    """
+
+    def __init__(self, server: Usage) -> None:
+        self._server = server
+        self._streams: dict[str, UnservedStream] = {}
+
+    def __len__(self) -> int:
+        return len(self._streams)
+
+    def __iter__(self) -> Iterator[UnservedStream]:
+        return iter([*self._streams.values()])
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._streams
+
+    def add(self, stream: UnservedStream) -> None:
+        """Add a stream whose store is not in use."""
+        self._streams[stream.name] = stream
+        self._count(stream)
+
+    def _count(self, stream: UnservedStream) -> None:
+        stream.size = stream.store.size if stream.store is not None else 0
+        self._server.stored[stream.storage] += stream.size
+
+    def stop(self, stream: Stream, reason: str = "") -> Deferred[None]:
+        """Add a running stream. The Deferred fires when it has stopped.
+
+        :param reason: why it is offline.
+        """
+        config = stream.config
+        subjects = config.subjects if reason else ()
+        added = UnservedStream(config.name, config.storage, stream.store, reason, subjects, stream)
+        self._streams[added.name] = added
+
+        def stopped(_: None) -> None:
+            added.stopping = None
+            if self._streams.get(added.name) is added:
+                self._count(added)
+
+        return stream.suspend().addCallback(stopped)
+
+    def pop(self, name: str) -> UnservedStream:
+        """Remove a stream, whose store belongs to the caller then."""
+        stream = self._streams.pop(name)
+        self._server.stored[stream.storage] -= stream.size
+        return stream
+
+    def check(self, name: str) -> None:
+        """Check that none of these streams has the name.
+
+        :raises ApiError: one has; the error says why it does not run.
+        """
+        if name in self._streams:
+            raise ApiError(errors.STREAM_OFFLINE_REASON, self.reasons([name])[name])
+
+    def reasons(self, names: Iterable[str]) -> dict[str, str]:
+        """Return why streams do not run, for those of the names that are here."""
+        found = (self._streams[name] for name in names if name in self._streams)
+        return {stream.name: stream.reason or "it is being restarted" for stream in found}
+
+    def pop_deletable(self, name: str) -> UnservedStream:
+        """Remove a stream whose store the caller will destroy.
+
+        :raises ApiError: it has no open store, or still uses it.
+        """
+        stream = self._streams[name]
+        if stream.store is None or stream.stopping is not None:
+            self.check(name)
+        return self.pop(name)
+
+    def close(self, name: str) -> Deferred[None]:
+        """Remove a stream, and close its store."""
+        stream = self.pop(name)
+        if stream.stopping is not None:
+            return stream.stopping.close()
+        return succeed(None) if stream.store is None else stream.store.close()
