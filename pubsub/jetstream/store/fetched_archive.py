@@ -7,7 +7,8 @@ segments in a thread, waits for it.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from threading import Condition, Lock
 from typing import TYPE_CHECKING, TypeAlias, cast
 
@@ -29,6 +30,17 @@ PART = 1024 * 1024
 MOST = 64
 
 _Part: TypeAlias = tuple[str, int]
+
+
+@contextmanager
+def _as_os_error() -> Iterator[None]:
+    """Convert what the library of an archive lets through: its readers would wait for ever."""
+    try:
+        yield
+    except OSError:
+        raise
+    except Exception as error:
+        raise OSError(None, f"{type(error).__name__}: {error}") from error
 
 
 @implementer(ISegmentArchive)
@@ -58,19 +70,29 @@ class FetchedArchive:
         """Copy a file. Called in a thread."""
         with self._removed:
             self._removed.wait_for(lambda: name not in self._removing)
-        self._archive.add(name, path)
+        try:
+            with _as_os_error():
+                self._archive.add(name, path)
+        finally:
+            self.forget(name)
+
+    def forget(self, name: str) -> None:
+        """Drop the parts of a copy from memory, so that the next read asks the archive."""
+        with self._lock:
+            for part in [part for part in self._parts if part[0] == name]:
+                del self._parts[part]
 
     def remove(self, name: str) -> None:
         """Remove a copy later, as the deletion of a stream must not wait for the network."""
         with self._removed:
             self._removing.add(name)
-            for part in [part for part in self._parts if part[0] == name]:
-                del self._parts[part]
+        self.forget(name)
         self._in_thread(self._remove, name)
 
     def _remove(self, name: str) -> None:
         try:
-            self._archive.remove(name)
+            with _as_os_error():
+                self._archive.remove(name)
         except OSError as error:
             self._log.warn(
                 "{name} is not needed any more, but stays in the archive: {error}",
@@ -95,7 +117,8 @@ class FetchedArchive:
                 self._parts.move_to_end(part)
                 return found
         name, number = part
-        data = self._archive.read(name, PART, number * PART)
+        with _as_os_error():
+            data = self._archive.read(name, PART, number * PART)
         with self._lock:
             self._parts[part] = data
             while len(self._parts) > MOST:

@@ -9,7 +9,13 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
+import random
+import re
+import time
 from collections.abc import Callable, Mapping
+from contextlib import closing
+from queue import Empty, SimpleQueue
+from threading import Thread
 from typing import Any, TypeVar
 
 from twisted.logger import Logger
@@ -21,7 +27,13 @@ from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
 
 try:
     from botocore.config import Config
-    from botocore.exceptions import BotoCoreError, ClientError
+    from botocore.exceptions import (
+        BotoCoreError,
+        ClientError,
+        NoCredentialsError,
+        ParamValidationError,
+        PartialCredentialsError,
+    )
     from botocore.session import Session
 except ImportError:  # pragma: no cover  (the tests install it)
     Session = None
@@ -32,8 +44,17 @@ _Result = TypeVar("_Result")
 
 #: Seconds until a connection or an answer counts as failed. Such requests are repeated.
 _CONNECT, _ANSWER = 5, 20
-#: How often a request is sent, and how often an answer is read that ends too early.
+#: How often a request is sent.
 _ATTEMPTS = 4
+#: Seconds between attempts are up to two, four and eight times this.
+_PAUSE = 0.25
+#: Seconds that the start of the server waits for the service. No client can connect meanwhile.
+_CHECK = 8.0
+#: Answers below 500 that are no refusals: time-outs, conflicts, throttling, damage on the way.
+_PASSING = (408, 409, 425, 429)
+_PASSING_CODES = ("BadDigest", "IncompleteBody", "RequestTimeout", "SlowDown", "Throttling")
+_BEHIND_THE_END = 416
+_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 #: The options, and whether they are required.
 _OPTIONS = {
     "bucket": True,
@@ -65,20 +86,27 @@ class S3Archive:
         return {"Bucket": self._bucket, "Key": self._prefix + name}
 
     def _send(self, name: str, request: Callable[[], _Result]) -> _Result:
-        """Call ``request``, and convert its errors."""
-        try:
-            return request()
-        except (BotoCoreError, ClientError) as error:
-            place = f"{self._bucket}/{self._prefix}{name}"
-            raise OSError(None, f"{place}: {error}") from error
+        """Call ``request``, again if that may help, and convert its errors.
+
+        botocore's own retries cover neither the body of an answer nor every kind of throttling, and
+        it lets exceptions of other libraries through.
+        """
+        attempt = 1
+        while True:
+            try:
+                return request()
+            except Exception as error:
+                if attempt >= _ATTEMPTS or _is_refusal(error):
+                    place = f"{self._bucket}/{self._prefix}{name}"
+                    raise OSError(None, f"{place}: {error}") from error
+            time.sleep(random.uniform(0.5, 1) * _PAUSE * 2**attempt)
+            attempt += 1
 
     def check(self) -> None:
-        """Write a small object.
-
-        :raises ClientError: the service has refused that.
-        :raises BotoCoreError: it could not be reached.
-        """
+        """Write a small object and read it, with one attempt. Raises what botocore does."""
         self._client.put_object(**self._place(_MARK), Body=_MARK_TEXT)
+        if self._read(_MARK, 4, 5) != _MARK_TEXT[5:9]:
+            raise OSError(None, "the service has returned other bytes than it got")
 
     def add(self, name: str, path: str) -> None:
         """Upload a file; the service checks that it has received all bytes."""
@@ -86,38 +114,72 @@ class S3Archive:
             digest = hashlib.md5(usedforsecurity=False)
             while data := file.read(1024 * 1024):
                 digest.update(data)
-            file.seek(0)
             check = base64.b64encode(digest.digest()).decode()
-            self._send(
-                name,
-                lambda: self._client.put_object(**self._place(name), Body=file, ContentMD5=check),
-            )
+
+            def upload() -> None:
+                file.seek(0)
+                self._client.put_object(**self._place(name), Body=file, ContentMD5=check)
+
+            self._send(name, upload)
 
     def read(self, name: str, size: int, offset: int) -> bytes:
         """Read a part of an object."""
-        return self._send(name, lambda: self._read(name, f"bytes={offset}-{offset + size - 1}"))
+        return self._send(name, lambda: self._read(name, size, offset)) if size > 0 else b""
 
-    def _read(self, name: str, part: str) -> bytes:
-        for attempt in range(1, _ATTEMPTS + 1):
-            try:
-                answer = self._client.get_object(**self._place(name), Range=part)
-                data: bytes = answer["Body"].read()
-            except ClientError as error:
-                if error.response.get("Error", {}).get("Code") == "InvalidRange":
-                    # nothing is behind the end
-                    return b""
+    def _read(self, name: str, size: int, offset: int) -> bytes:
+        """Return exactly the requested bytes, as far as the object has them. Any other answer is an
+        error, since the store would take it for damage."""
+        place = self._place(name)
+        try:
+            answer = self._client.get_object(**place, Range=f"bytes={offset}-{offset + size - 1}")
+        except ClientError as error:
+            if _status(error) != _BEHIND_THE_END:
                 raise
-            except BotoCoreError:
-                # botocore itself repeats requests, but not if a connection ends within an answer
-                if attempt == _ATTEMPTS:
-                    raise
-            else:
-                break
+            if self._client.head_object(**place)["ContentLength"] > offset:
+                raise OSError(None, "the service has denied a part that the object has") from None
+            return b""
+        with closing(answer["Body"]) as body:
+            expected = _length(answer, size, offset)
+            data: bytes = body.read()
+        if len(data) != expected:
+            raise OSError(None, f"the answer has {len(data)} bytes instead of {expected}")
         return data
 
     def remove(self, name: str) -> None:
         """Remove an object."""
         self._send(name, lambda: self._client.delete_object(**self._place(name)))
+
+
+def _length(answer: Mapping[str, Any], size: int, offset: int) -> int:
+    """Return the number of bytes that the body of an answer must have.
+
+    :raises OSError: the answer is not the requested range.
+    """
+    given, length = answer.get("ContentRange", ""), answer.get("ContentLength")
+    if found := _RANGE.fullmatch(given):
+        first, last, total = map(int, found.groups())
+        expected = min(size, total - offset)
+        if (first, last) == (offset, offset + expected - 1) and length in (None, expected):
+            return expected
+    elif not given and not offset and "ETag" in answer and length is not None and length <= size:
+        # the whole object, which the range covers; the page of a proxy has no ETag
+        return int(length)
+    raise OSError(
+        None,
+        f"the answer is not the {size} bytes from {offset} on, but {given or 'without a range'}",
+    )
+
+
+def _status(error: ClientError) -> int:
+    return int(error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0))
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Whether the request is wrong or not allowed, so that repeating it cannot help."""
+    if isinstance(error, ClientError):
+        passing = error.response.get("Error", {}).get("Code") in _PASSING_CODES
+        return _status(error) < 500 and _status(error) not in _PASSING and not passing
+    return isinstance(error, NoCredentialsError | ParamValidationError | PartialCredentialsError)
 
 
 @implementer(IPlugin, ISegmentArchivePlugin)
@@ -132,21 +194,39 @@ class S3ArchivePlugin:
 
         The server also starts if the service cannot be reached, as newer messages are elsewhere.
 
-        :raises ConfigError: the options are invalid, or the service refuses to store anything.
+        :raises ConfigError: the options are invalid, or the service refuses to store anything, or
+            to give it back.
         """
         if Session is None:
             raise ConfigError("the archive s3 needs botocore: pip install 'txpubsub[s3]'")
         _check(options)
         archive = S3Archive(connect(options), options["bucket"], options.get("prefix", ""))
+        error = _try_out(archive)
+        if error is not None and _is_refusal(error):
+            raise ConfigError(f"the archive s3 is not usable: {' '.join(str(error).split())}")
+        if error is not None:
+            self._log.warn("The archive is currently unavailable: {error}", error=str(error))
+        return archive
+
+
+def _try_out(archive: S3Archive) -> Exception | None:
+    """Return why the archive does not work. The time limits of botocore apply to single steps, so
+    the check has a thread, which may be left behind."""
+    results: SimpleQueue[Exception | None] = SimpleQueue()
+
+    def check() -> None:
         try:
             archive.check()
-        except ClientError as error:
-            if error.response["ResponseMetadata"]["HTTPStatusCode"] < 500:
-                raise ConfigError(f"the archive s3 is not usable: {error}") from None
-            self._log.warn("The archive is currently unavailable: {error}", error=error)
-        except BotoCoreError as error:
-            self._log.warn("The archive is currently unavailable: {error}", error=error)
-        return archive
+        except Exception as error:  # noqa: BLE001  it is passed on
+            results.put(error)
+        else:
+            results.put(None)
+
+    Thread(target=check, name="pubsub archive", daemon=True).start()
+    try:
+        return results.get(timeout=_CHECK)
+    except Empty:
+        return TimeoutError(f"no answer within {_CHECK:g} seconds")
 
 
 def _check(options: Mapping[str, Any]) -> None:
@@ -165,7 +245,7 @@ def connect(options: Mapping[str, Any]) -> Any:
     config = Config(
         connect_timeout=_CONNECT,
         read_timeout=_ANSWER,
-        retries={"mode": "standard", "total_max_attempts": _ATTEMPTS},
+        retries={"mode": "standard", "total_max_attempts": 1},
         # other services than Amazon's do not know the newer checksums; uploads have an older one
         request_checksum_calculation="when_required",
         response_checksum_validation="when_required",

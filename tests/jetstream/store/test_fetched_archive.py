@@ -126,3 +126,21 @@ def test_copy_that_cannot_be_removed_stays(fetched: Fetched, tmp_path: Path) -> 
     (tmp_path / "new").write_bytes(b"new")
     fetched.archive.add("name", str(tmp_path / "new"))
     assert fetched.distant.copies == {"name": b"new"}
+
+
+def test_any_exception_is_a_failed_read_that_can_be_repeated(fetched: Fetched) -> None:
+    fetched.distant.error = ValueError("a fault of the library")
+    failed = fetched.fetch(1, 0)
+    fetched.clock.advance(0)
+    assert "ValueError: a fault of the library" in str(failed[0])
+    fetched.distant.error = None
+    again = fetched.fetch(1, 0)
+    fetched.clock.advance(0)
+    assert again == [None]
+
+
+def test_replaced_copy_is_read_again(fetched: Fetched, tmp_path: Path) -> None:
+    fetched.archive.read("name", 1, 0)
+    (tmp_path / "new").write_bytes(b"new")
+    fetched.archive.add("name", str(tmp_path / "new"))
+    assert fetched.archive.read("name", 5, 0) == b"new"

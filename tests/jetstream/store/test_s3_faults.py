@@ -1,0 +1,136 @@
+"""A service with the API of S3 that throttles, is silent, or gives wrong answers."""
+
+from __future__ import annotations
+
+import os
+import socket
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+import pytest
+from twisted.logger import capturedLogs, formatEvent
+
+from pubsub.errors import ConfigError
+from pubsub.jetstream.store import s3_archive
+from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin, connect
+from tests.jetstream.store.s3 import KEYS
+
+RIGHT = 206, {"Content-Range": "bytes 2-5/10"}, b"2345"
+THROTTLED = 429, {}, b"<Error><Code>TooManyRequests</Code></Error>"
+DENIED = 403, {}, b"<Error><Code>AccessDenied</Code></Error>"
+STORED = 200, {}, b""
+
+
+class Scripted(BaseHTTPRequestHandler):
+    """Gives the answers of its server in turn, and repeats the last one."""
+
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self) -> None:
+        self.server.bodies.append(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+        answers = self.server.answers
+        status, headers, body = answers.pop(0) if len(answers) > 1 else answers[0]
+        self.send_response(status)
+        for name, value in {"Content-Length": len(body), "Connection": "close", **headers}.items():
+            self.send_header(name, str(value))
+        self.end_headers()
+        self.wfile.write(body if self.command != "HEAD" else b"")
+
+    do_PUT = do_HEAD = do_GET
+
+    def log_message(self, *arguments) -> None:
+        """Write nothing to standard error."""
+
+
+@pytest.fixture
+def service(monkeypatch):
+    monkeypatch.setattr(s3_archive, "_PAUSE", 0)
+    with ThreadingHTTPServer(("127.0.0.1", 0), Scripted) as server:
+        server.bodies = []
+        endpoint = f"http://127.0.0.1:{server.server_port}"
+        server.options = {"bucket": "streams", "endpoint": endpoint, **KEYS}
+        server.archive = S3Archive(connect(server.options), "streams")
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+WRONG = {
+    "throttled": THROTTLED,
+    "unavailable": (503, {}, b""),
+    "whole object": (200, {"ETag": '"a"'}, b"0123456789"),
+    "page of a proxy": (200, {}, b"<p/>"),
+    "another range": (206, {"Content-Range": "bytes 0-3/10"}, b"0123"),
+    "shorter range": (206, {"Content-Range": "bytes 2-3/10"}, b"23"),
+    "longer body": (206, {"Content-Range": "bytes 2-5/10"}, b"23456"),
+    "body ends early": (206, {"Content-Range": "bytes 2-5/10", "Content-Length": 4}, b"23"),
+}
+
+
+@pytest.mark.parametrize("wrong", WRONG)
+def test_wrong_answer_is_an_error_and_the_request_is_repeated(service, wrong) -> None:
+    service.answers = [WRONG[wrong]]
+    with pytest.raises(OSError, match="streams/name: "):
+        service.archive.read("name", 4, 2)
+    assert len(service.bodies) == 4
+    service.answers = [WRONG[wrong], RIGHT]
+    assert service.archive.read("name", 4, 2) == b"2345"
+
+
+def test_object_does_not_end_where_one_answer_claims(service) -> None:
+    service.answers = [(416, {}, b""), (200, {}, b"0123456789"), RIGHT]
+    assert service.archive.read("name", 4, 2) == b"2345"
+
+
+def test_refusal_is_not_repeated(service) -> None:
+    service.answers = [DENIED]
+    with pytest.raises(OSError, match="AccessDenied"):
+        service.archive.read("name", 4, 2)
+    assert len(service.bodies) == 1
+
+
+def test_repeated_upload_has_the_whole_file(service, tmp_path) -> None:
+    (tmp_path / "segment").write_bytes(b"text")
+    service.answers = [THROTTLED, STORED]
+    service.archive.add("name", str(tmp_path / "segment"))
+    assert service.bodies == [b"text", b"text"]
+
+
+def warning_at_start(options) -> str:
+    with capturedLogs() as events:
+        S3ArchivePlugin().open(options)
+    (event,) = events
+    return formatEvent(event)
+
+
+def test_throttling_does_not_stop_the_start(service) -> None:
+    service.answers = [THROTTLED]
+    assert "TooManyRequests" in warning_at_start(service.options)
+
+
+def test_silence_does_not_stop_the_start(service, monkeypatch) -> None:
+    monkeypatch.setattr(s3_archive, "_CHECK", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        assert "no answer within" in warning_at_start(service.options | {"endpoint": endpoint})
+
+
+def test_credentials_that_may_only_write_stop_the_start(service) -> None:
+    service.answers = [STORED, DENIED]
+    with pytest.raises(ConfigError, match="AccessDenied"):
+        S3ArchivePlugin().open(service.options)
+
+
+def test_invalid_name_of_a_bucket_stops_the_start(service) -> None:
+    with pytest.raises(ConfigError, match="Invalid bucket name"):
+        S3ArchivePlugin().open(service.options | {"bucket": "s3://streams"})
+
+
+def test_missing_credentials_stop_the_start(service, monkeypatch) -> None:
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        monkeypatch.delenv(name)
+    for name in ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "BOTO_CONFIG"):
+        monkeypatch.setenv(name, os.devnull)
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    with pytest.raises(ConfigError, match="Unable to locate credentials"):
+        S3ArchivePlugin().open(service.options | {"access_key": "", "secret_key": ""})
