@@ -224,7 +224,8 @@ class AcceptedLeaf(LeafProtocol):
         authenticate(self, self._decided)
 
     def info_received(self, argument: bytes) -> None:
-        """Ignore INFO: only the accepting end sends it."""
+        """Check a later INFO, of which nothing is used."""
+        self.checked_info(argument)
 
     def _start_over(self) -> None:
         """Remove the interest and the registration of the leaf node at a second CONNECT."""

@@ -40,9 +40,10 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, ILink, ServerPeer
 from pubsub.router.long_lines import LINE_FACTOR
+from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import OFF, CompressionOptions
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
-from pubsub.wire.server_lines import LeafConnect
+from pubsub.wire.server_lines import LeafConnect, LeafInfo
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -235,6 +236,18 @@ class LeafProtocol(CompressibleConnection):
     def refuse(self, text: str, state: ClosedState = ClosedState.PROTOCOL_VIOLATION) -> None:
         """Send the reason to the other end, and close."""
         self.fault(LinkRefused(text, state))
+
+    def checked_info(self, argument: bytes) -> LeafInfo | None:
+        """Parse an INFO after the handshake; ``None`` if it is invalid, which closes the link."""
+        try:
+            info = LeafInfo.parse(argument)
+        except MalformedArguments as fault:
+            self.fault(fault)
+            return None
+        if text := cluster_name_fault(info.cluster):
+            self.refuse(text)
+            return None
+        return info
 
     def error_received(self, argument: bytes) -> None:
         """Process -ERR, which does not close the link, but can determine the delay of the next

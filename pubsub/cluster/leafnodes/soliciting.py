@@ -292,10 +292,8 @@ class SolicitedLeaf(LeafProtocol):
 
     def info_received(self, argument: bytes) -> None:
         """Process a later INFO: the answer to CONNECT, or new addresses of servers."""
-        try:
-            info = LeafInfo.parse(argument)
-        except MalformedArguments as fault:
-            self.fault(fault)
+        info = self.checked_info(argument)
+        if info is None:
             return
         if info.leafnode_urls:
             self.discovered(info)

@@ -273,3 +273,16 @@ def test_sent_permissions_are_those_of_the_user() -> None:
     assert permission_lists(None) == (None, None)
     permissions = Permissions(publish_allow=(), subscribe_deny=("x",))
     assert permission_lists(permissions) == ((None, ("x",)), ((), ()))
+
+
+@pytest.mark.parametrize(
+    ("name", "error"), [("my cluster", b"cannot contain spaces"), ("_", b"is reserved")]
+)
+def test_later_info_with_an_invalid_cluster_closes_the_link(world: World, name, error) -> None:
+    server = a_hub(world)
+    wire = Wire(server)
+    wire.send(connect())
+    assert wire.send(b'INFO {"cluster":"mine"}\r\nPING\r\n') == b"PONG\r\n"
+    answer = wire.send(b'INFO {"cluster":"%b"}\r\nPING\r\n' % name.encode())
+    assert error in answer
+    assert b"PONG" not in answer
