@@ -38,6 +38,8 @@ NATIVE = "pubsub/router/native"
 COMPILED = (NATIVE, "pubsub/jetstream/native", "pubsub/wire/native")
 #: Beside the compiled modules, if they could not be built: the reason, for the log of the server.
 FAILURE = f"{NATIVE}/build-failure.txt"
+#: They use epoll and accept4. No other compiled module depends on them.
+LINUX_ONLY = (f"{NATIVE}/accepting.pyx", f"{NATIVE}/poller.pyx")
 
 
 def compiler_options() -> list[str]:
@@ -75,6 +77,7 @@ def extensions() -> list[Extension]:
         )
         for folder in COMPILED
         for source in sorted(Path(folder).glob("*.pyx"))
+        if sys.platform == "linux" or source.as_posix() not in LINUX_ONLY
     ]
 
 

@@ -347,6 +347,11 @@ class PubSubServer:
     async def _open(self, before_clients: Callable[[], object]) -> None:
         self.start = self.config_time = time.time()
         startup.log_lines(self._log, *self._opening_lines())
+        if type(self._reactor).__name__ == "SelectReactor":
+            self._log.warn(
+                "The reactor 'select' fails with more than about 1,000 connections; "
+                "choose another one, for example with twistd --reactor kqueue"
+            )
         try:
             await self._parts.open(before_clients)
         except Exception as error:

@@ -30,6 +30,7 @@ LAYERS = (
         "_version",
         "closed",
         "dataclass",
+        "durable",
         "early",
         "extensions",
         "gojson",

@@ -351,3 +351,22 @@ def test_tools_require_no_older_versions_than_the_package(name: str) -> None:
     others = {(package, version) for package, version in _lower_bounds(name) if package in ours}
     assert others
     assert others - set(ours.items()) == set()
+
+
+def test_modules_for_linux_are_left_out_on_other_systems() -> None:
+    program = (
+        "import runpy, setuptools, sys\n"
+        "setuptools.setup = lambda **given: print(*(e.name for e in given['ext_modules']))\n"
+        "import multiprocessing, setuptools.command.build_ext, setuptools.command.build_py\n"
+        "sys.platform = sys.argv[1]; runpy.run_path('setup.py')"
+    )
+    environment = {**os.environ, "PUBSUB_EXTENSIONS": "yes"}
+    linux, darwin = (
+        {
+            *subprocess.check_output(
+                [sys.executable, "-c", program, system], cwd=ROOT, env=environment, text=True
+            ).split()
+        }
+        for system in ("linux", "darwin")
+    )
+    assert linux - darwin == {"pubsub.router.native.accepting", "pubsub.router.native.poller"}

@@ -22,10 +22,12 @@ def raise_descriptor_limit() -> int:
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     number = _ENOUGH if hard == resource.RLIM_INFINITY else hard
-    if soft == resource.RLIM_INFINITY or soft >= number:
-        return soft
-    try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (number, hard))
-    except (OSError, ValueError):
-        return soft
-    return number
+    while soft != resource.RLIM_INFINITY and soft < number:
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (number, hard))
+        except (OSError, ValueError):
+            # macOS has a lower limit than the hard one that it reports
+            number //= 2
+        else:
+            return number
+    return soft

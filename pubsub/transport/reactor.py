@@ -4,11 +4,13 @@ Both are Twisted's ``epollreactor`` with another ``doPoll``. In :func:`batching_
 compiled: the native router reads the descriptors of its links, and parses, matches and frames their
 messages without leaving C; all output is written once at the end of the turn. ``pubsub-server``
 installs it if possible, and ``twistd --reactor pubsub-epoll pubsub`` selects it. Otherwise,
-``pubsub-server`` installs :func:`python_reactor`. The server also runs on other reactors.
+``pubsub-server`` installs :func:`python_reactor`, and without epoll one of Twisted's that has no
+limit of 1,024 descriptors. The server also runs on other reactors.
 """
 
 from __future__ import annotations
 
+import select
 import sys
 from typing import Any
 
@@ -80,6 +82,19 @@ def install() -> None:
     installReactor(reactor)
 
 
+def _install_without_epoll() -> bool:
+    """Install kqueue or poll. On macOS, Twisted would choose ``select``."""
+    if hasattr(select, "kqueue"):
+        from twisted.internet import kqreactor
+
+        kqreactor.install()
+    elif hasattr(select, "poll"):
+        from twisted.internet import pollreactor
+
+        pollreactor.install()
+    return "twisted.internet.reactor" in sys.modules
+
+
 def install_if_possible(*, compiled: bool = True) -> bool:
     """Install one of the reactors if no other one is installed; return whether this was possible.
 
@@ -95,8 +110,8 @@ def install_if_possible(*, compiled: bool = True) -> bool:
     if not compiled:
         try:
             reactor = python_reactor()()
-        except ImportError:  # no epoll: Twisted has a reactor for this system
-            return False
+        except ImportError:
+            return _install_without_epoll()
         from twisted.internet.main import installReactor
 
         installReactor(reactor)

@@ -49,3 +49,16 @@ def test_soft_limit_is_raised_to_the_hard_limit(
     hard = kernel.limits[1]
     assert raise_descriptor_limit() == result
     assert kernel.limits == (result, hard)
+
+
+def test_limit_is_raised_as_far_as_the_system_allows(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As on macOS, which reports no hard limit, but has one."""
+    kernel = Kernel(256, INFINITE)
+
+    def setrlimit(which, limits):
+        kernel.refuses = limits[0] > 24576
+        kernel.setrlimit(which, limits)
+
+    monkeypatch.setattr(resource, "getrlimit", kernel.getrlimit)
+    monkeypatch.setattr(resource, "setrlimit", setrlimit)
+    assert raise_descriptor_limit() == kernel.limits[0] == 16384

@@ -11,6 +11,7 @@ from typing import Any
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
+from pubsub.durable import sync_file
 from pubsub.errors import ConfigError
 from pubsub.store_interfaces import ISegmentArchive, ISegmentArchivePlugin
 
@@ -23,7 +24,7 @@ _STEP = 1024 * 1024
 def _sync(path: str, flags: int = os.O_RDONLY) -> None:
     descriptor = os.open(path, flags)
     try:
-        os.fsync(descriptor)
+        sync_file(descriptor)
     finally:
         os.close(descriptor)
 
@@ -47,7 +48,7 @@ class DirectoryArchive:
             while data := source.read(_STEP):
                 file.write(data)
             file.flush()
-            os.fsync(copy)
+            sync_file(copy)
         os.rename(f"{target}.new", target)
         _sync(self._directory)
 

@@ -65,7 +65,9 @@ cdef pthread_cond_t filled
 # The process that the thread belongs to: a forked child has no threads.
 cdef int process = 0
 # With only one processor, a thread would save nothing.
-cdef bint has_processors = len(os.sched_getaffinity(0)) > 1
+cdef bint has_processors = (
+    len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+) > 1
 
 
 def hang_up(int descriptor):

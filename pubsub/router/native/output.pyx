@@ -20,6 +20,12 @@ cdef extern from "sys/uio.h" nogil:
         size_t iov_len
 
 cdef extern from "sys/socket.h" nogil:
+    """
+    /* Older versions of macOS lack it. Python ignores SIGPIPE anyway. */
+    #ifndef MSG_NOSIGNAL
+    #define MSG_NOSIGNAL 0
+    #endif
+    """
     cdef struct msghdr:
         iovec* msg_iov
         size_t msg_iovlen

@@ -27,6 +27,7 @@ from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.jwt import MAX_TOKEN_SIZE, decode_account, written_claims
 from pubsub.credentials.nkeys import KeyKind, is_key_id
 from pubsub.dataclass import dataclass
+from pubsub.durable import sync_file
 from pubsub.errors import CredentialsError, OutdatedJwt
 from pubsub.gojson import InvalidJson
 from pubsub.planted import refuse_planted
@@ -320,7 +321,7 @@ class AccountDirectory:
             with os.fdopen(handle, "wb") as file:
                 file.write(token.encode("utf-8"))
                 file.flush()
-                os.fsync(file.fileno())
+                sync_file(file.fileno())
             os.chmod(temporary, _FILE_MODE)
             os.replace(temporary, path)
         except BaseException:
