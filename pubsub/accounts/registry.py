@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -91,6 +91,7 @@ class Accounts:
     :ivar missing: called for an unknown account that an import names. The function calls
         :meth:`update` with the account, now or later.
     :ivar appeared: called with the name of each new account.
+    :ivar settling: implements :meth:`settled` if other servers or workers may have JetStream.
     """
 
     _log = Logger()
@@ -112,6 +113,7 @@ class Accounts:
         self.check_activation: ActivationCheck | None = None
         self.missing: Callable[[str], Deferred[AccountOptions] | None] | None = None
         self.appeared: Callable[[str], None] | None = None
+        self.settling: Callable[[str], Deferred[None]] | None = None
         self.refused_by_list = 0
         self.global_jetstream = True
         self._router = router
@@ -164,6 +166,15 @@ class Accounts:
         if options.jetstream is None and name == GLOBAL_ACCOUNT and self.global_jetstream:
             return NO_LIMITS
         return options.jetstream
+
+    def imported_services(self, name: str) -> Sequence[bytes]:
+        """Return the subjects in the account on which it imports services of other accounts."""
+        services = self._plans.get(name, Plan()).services
+        return [spec.local for spec in services if spec.account != self.system_account]
+
+    def settled(self, name: str) -> Deferred[None]:
+        """Fires when the server with JetStream has a new account, too, or after a short time."""
+        return succeed(None) if self.settling is None else self.settling(name)
 
     def connections(self, name: str) -> int:
         """Return the number of the account's clients on this server."""

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from pubsub.parts.access import ServerAccess
     from pubsub.parts.shared_shards import SharedShards
     from pubsub.parts.shared_streams import SharedStreams
+    from pubsub.server_interfaces import IServerState
     from pubsub.store_interfaces import IShard, IStore, StoreProblem
 
     #: JetStream, or what turns it on while this server has streams of a database
@@ -47,7 +48,11 @@ class Streams(ServerPart):
     _log = Logger()
 
     def __init__(
-        self, options: Options, access: ServerAccess, hook: Callable[[], IStreamHook | None]
+        self,
+        options: Options,
+        access: ServerAccess,
+        hook: Callable[[], IStreamHook | None],
+        state: IServerState | None = None,
     ) -> None:
         self.service: JetStream | None = None
         self._options = options
@@ -242,7 +247,11 @@ class NoStreams(ServerPart):
     service = None
 
     def __init__(
-        self, options: Options, access: ServerAccess, hook: Callable[[], IStreamHook | None]
+        self,
+        options: Options,
+        access: ServerAccess,
+        hook: Callable[[], IStreamHook | None],
+        state: IServerState | None = None,
     ) -> None:
         pass
 
