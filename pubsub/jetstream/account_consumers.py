@@ -8,19 +8,20 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream import errors
-from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.progress import Progress
+from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.rules import check_consumer, check_consumer_update
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, is_record, random_name
+from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.consumers.config import ConsumerConfig
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.host import HostedStream
     from pubsub.steps import Steps
@@ -31,6 +32,8 @@ __all__ = ["AccountConsumers"]
 _SECOND = 1_000_000_000
 #: How long an ephemeral consumer is kept after its client has disconnected.
 _EPHEMERAL = 5 * _SECOND
+#: The fewest seconds until an inactive consumer is deleted again. A full disk may need time.
+_RETRY = 10.0
 
 
 class AccountConsumers:
@@ -46,21 +49,69 @@ class AccountConsumers:
 
         :raises ApiError: the configuration of a consumer cannot be read.
         """
+        for name, (record, kept) in hosted.stream.store.consumers().items():
+            if not is_record(name):
+                yield from self._resume(hosted, name, ConsumerRecord.decode(record), kept)
+
+    def _resume(
+        self, hosted: HostedStream, name: str, record: ConsumerRecord, kept: IConsumerStore
+    ) -> Steps[Consumer]:
+        stream, config = hosted.stream.context, record.config
+        if not config.is_stored:
+            # It comes from a backup, or from a release that stored all consumers.
+            stored, kept = kept, self._in_memory()
+            kept.replace(stored.progress())
+            stored.destroy()
+            stream.commits.changed()
+        progress = Progress(kept)
+        yield from progress.recall(stream.clock.seconds, config.wait_after, stream.now)
+        cursor = yield from Cursor.resume(config, stream, progress.next_seq, record.snapshot)
+        return self._host(hosted, name, record, kept, cursor, progress)
+
+    def _in_memory(self) -> MemoryConsumer:
+        """The store of a consumer that ends with the server."""
+        kept: MemoryConsumer = MemoryConsumer(lambda: kept.free(), b"")
+        kept.empty, kept.keeps_lost_changes = self._account.slices.empty, True
+        return kept
+
+    def _host(
+        self,
+        hosted: HostedStream,
+        name: str,
+        record: ConsumerRecord,
+        kept: IConsumerStore,
+        cursor: Cursor,
+        progress: Progress,
+    ) -> Consumer:
+        config, ended = record.config, partial(self._ended, hosted)
+        consumer = hosted.add_consumer(name, config, record.created, kept, ended, cursor, progress)
+        if consumer.push is not None:
+            self._account.interest.add(config.deliver_subject, consumer)
+        return consumer
+
+    def _revert_if_lost(self, hosted: HostedStream, consumer: Consumer) -> None:
+        """Undo the last update or the deletion of a consumer if the store loses it. Otherwise the
+        client would get an error for a change that lasts, but only until the next restart."""
         stream = hosted.stream.context
-        for name, (record, kept) in stream.store.consumers().items():
-            if is_record(name):
-                continue
-            fields = decode_object(record)
-            config = ConsumerConfig.from_json(fields["config"], unknown=lambda name: None)
-            ended = partial(self._ended, hosted)
-            progress = Progress(kept)
-            yield from progress.recall(stream.clock.seconds, config.wait_after)
-            cursor = yield from Cursor.at(config, stream, progress.next_seq)
-            added = hosted.add_consumer(
-                name, config, fields["created"], kept, ended, cursor, progress
-            )
-            if added.push is not None:
-                self._account.interest.add(config.deliver_subject, added)
+        if consumer.config.is_stored:
+            stream.commits.if_lost(lambda _: stream.work.run(self._revert, hosted, consumer.name))
+
+    def _revert(self, hosted: HostedStream, name: str) -> Steps[None]:
+        # the stream and its other consumers return to the stored state first
+        yield
+        stored, known = hosted.stream.store.consumers().get(name), hosted.consumers.get(name)
+        if stored is None or hosted.stream.context.closed:
+            return
+        record = ConsumerRecord.decode(stored[0])
+        if known is not None and known.store is stored[1]:
+            if known.config != record.config:
+                yield from self._update(known, record.config, is_stored=True)
+            return
+        if known is not None:
+            # its successor, whose creation was lost, too
+            self._remove(hosted, known, with_stream=True)
+        back = yield from self._resume(hosted, name, record, stored[1])
+        (back.push or back.pulls).last_active += _RETRY
 
     def delete_all(self, hosted: HostedStream) -> Steps[None]:
         """Delete the consumers of a stream that will be deleted, in steps."""
@@ -108,33 +159,41 @@ class AccountConsumers:
             name = random_name()
         if not config.durable_name and not config.inactive_threshold:
             config = replace(config, inactive_threshold=_EPHEMERAL)
-        config = replace(config, name=name)
+        if config.durable_name:
+            # A generated name stays out: clients send the configuration back for a new consumer.
+            config = replace(config, name=name)
         consumer = yield from self._start(hosted, name, config)
         # the caller will describe it, which takes milliseconds if it has many filters
         yield
         return consumer
 
     def _start(self, hosted: HostedStream, name: str, config: ConsumerConfig) -> Steps[Consumer]:
+        stream = hosted.stream.context
         created = self._account.now()
-        fields = {"created": created, "config": config.to_json()}
-        record = b"".join((yield from go_json_pieces(fields)))
-        cursor = yield from Cursor.begin(config, hosted.stream.context)
-        kept: IConsumerStore = hosted.stream.store.add_consumer(name, record)
-        progress, ended = Progress(kept, cursor.first), partial(self._ended, hosted)
-        consumer = hosted.add_consumer(name, config, created, kept, ended, cursor, progress)
-        if consumer.push is not None:
-            self._account.interest.add(config.deliver_subject, consumer)
-        hosted.stream.context.commits.changed()
+        cursor = yield from Cursor.begin(config, stream)
+        record = ConsumerRecord(created, config, cursor.snapshot)
+        kept: IConsumerStore
+        if config.is_stored:
+            encoded = b"".join((yield from go_json_pieces(record.to_json())))
+            kept = stream.store.add_consumer(name, encoded)
+            stream.commits.changed()
+        else:
+            kept = self._in_memory()
+        consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
+        consumer.wait_for_answer()
         self._advise("CREATED", "create", hosted, name)
+        if consumer.is_paused:
+            consumer.announce_pause()
         return consumer
 
     def _change(
         self, hosted: HostedStream, known: Consumer, config: ConsumerConfig, action: str
     ) -> Steps[None]:
         before = known.config
-        config = replace(config, name=before.name)
         # nats-server would delete a durable consumer soon if an update does not repeat the name
-        if not (config.durable_name or before.durable_name or config.inactive_threshold):
+        durable_name = config.durable_name or before.durable_name
+        config = replace(config, name=config.name or before.name, durable_name=durable_name)
+        if not (durable_name or config.inactive_threshold):
             config = replace(config, inactive_threshold=_EPHEMERAL)
         if config == before:
             return
@@ -145,10 +204,25 @@ class AccountConsumers:
         check_consumer_update(
             before, config, lambda subject: self._account.client.has_interest(subject.encode())
         )
-        yield from known.update(config)
-        if known.push is not None and config.deliver_subject != before.deliver_subject:
-            self._account.interest.remove(before.deliver_subject, known)
-            self._account.interest.add(config.deliver_subject, known)
+        yield from self.update(hosted, known, config)
+
+    def update(self, hosted: HostedStream, known: Consumer, config: ConsumerConfig) -> Steps[None]:
+        """Give a consumer another configuration, which is complete and allowed, in steps."""
+        begun = hosted.stream.context.commits.begun
+        yield from self._update(known, config)
+        if hosted.stream.context.commits.failure_since(begun) and config.is_stored:
+            yield from self._revert(hosted, known.name)
+        else:
+            self._revert_if_lost(hosted, known)
+
+    def _update(
+        self, known: Consumer, config: ConsumerConfig, *, is_stored: bool = False
+    ) -> Steps[None]:
+        before, interest = known.config.deliver_subject, self._account.interest
+        if before != config.deliver_subject:
+            interest.remove(before, known)
+            interest.add(config.deliver_subject, known)
+        yield from known.update(config, is_stored=is_stored)
 
     def delete(self, hosted: HostedStream, name: str, *, with_stream: bool = False) -> None:
         """Delete a consumer.
@@ -159,15 +233,20 @@ class AccountConsumers:
         if name not in hosted.consumers:
             raise ApiError(errors.CONSUMER_NOT_FOUND)
         consumer = hosted.consumers[name]
-        if consumer.push is not None:
-            self._account.interest.remove(consumer.config.deliver_subject, consumer)
-        hosted.remove_consumer(name, with_stream=with_stream)
+        self._remove(hosted, consumer, with_stream=with_stream)
+        if not with_stream:
+            self._revert_if_lost(hosted, consumer)
         self._advise("DELETED", "delete", hosted, name)
 
+    def _remove(self, hosted: HostedStream, consumer: Consumer, *, with_stream: bool) -> None:
+        if consumer.push is not None:
+            self._account.interest.remove(consumer.config.deliver_subject, consumer)
+        hosted.remove_consumer(consumer.name, with_stream=with_stream)
+
     def _ended(self, hosted: HostedStream, consumer: Consumer) -> None:
-        """Delete a consumer that has been inactive for its ``inactive_threshold``."""
+        """Delete a consumer that has been inactive, or whose creation the store has lost."""
         self._log.debug(
-            "Consumer {stream} > {name} was deleted because it was inactive",
+            "Consumer {stream} > {name} was deleted because it was inactive, or not stored",
             stream=hosted.stream.name,
             name=consumer.name,
         )

@@ -11,10 +11,16 @@ from pubsub.jetstream.compiled import compiled_acks
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ACK_FLOW_CONTROL, ACK_NONE, ALL
 from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.patterns import PatternTree
+from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.limits import API_LEVEL
+from pubsub.jetstream.patterns import PatternTree, in_parts
+from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.jetstream.streams.direct import DirectGet
+from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL
+from pubsub.router.subjects import is_subset, overlaps
 from pubsub.steps import for_each
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, InternalMessage
@@ -202,7 +208,7 @@ class HostedStream:
     def _subscribe(self, consumer: Consumer) -> None:
         place = f"{self.stream.name}.{consumer.name}"
         subscriptions: list[tuple[bytes, Callable[[InternalMessage], object]]] = [
-            (f"$JS.API.CONSUMER.MSG.NEXT.{place}".encode(), partial(_pull, consumer)),
+            (f"$JS.API.CONSUMER.MSG.NEXT.{place}".encode(), partial(self._pull, consumer)),
         ]
         policy = consumer.config.ack_policy
         if policy not in (ACK_NONE, ACK_FLOW_CONTROL):
@@ -218,6 +224,41 @@ class HostedStream:
             self._inbox.subscribe(subject, callback) for subject, callback in subscriptions
         ]
 
+    def _pull(self, consumer: Consumer, message: InternalMessage) -> None:
+        level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None
+        if not level or (level.isdigit() and len(level) < 10 and int(level) <= API_LEVEL):
+            consumer.pull_requested(message.reply, message.payload)
+        elif message.reply:
+            self._client.publish(message.reply, b"", headers=status(412, "Required Api Level"))
+
+    def follow_purge(self, subject: str) -> Steps[None]:
+        """Move the consumers past the messages that a purge has removed, in steps.
+
+        :param subject: the filter of the purge, ``""`` for none.
+        """
+        stream, purged = self.stream.context, subject.encode()
+        store, begun = stream.store, stream.commits.begun
+        # the first message that the filter selects, if the purge has kept some
+        kept = store.first_seq
+        while purged and self.consumers:
+            found, after = store.search(SubjectFilter([purged]), kept, 1)
+            kept = found[0] if found else after or store.last_seq + 1
+            if found or not after:
+                break
+            yield
+        for consumer in list(self.consumers.values()):
+            is_affected, is_within = not purged, bool(purged)
+            for own, pause in in_parts(consumer.config.filters or (">",)) if purged else ():
+                is_affected = is_affected or overlaps(own.encode(), purged)
+                is_within = is_within and is_subset(own.encode(), purged)
+                if pause:
+                    yield
+            if stream.commits.failure_since(begun):
+                return
+            if is_affected:
+                consumer.skip_to(kept if is_within else store.first_seq)
+            yield
+
     @property
     def listed_consumers(self) -> list[str]:
         """The sorted names of the consumers without those of mirrors and sources."""
@@ -232,8 +273,9 @@ class HostedStream:
         """Delete consumers that the store failed to keep; their clients got an error answer."""
         self.origins.restart()
         kept = self.stream.store.consumers()
-        for name in [name for name in self.consumers if name not in kept]:
-            self.remove_consumer(name)
+        for consumer in list(self.consumers.values()):
+            if consumer.config.is_stored and consumer.name not in kept:
+                consumer.end()
 
     # shutdown
 
@@ -266,10 +308,6 @@ def _leave(client: IInternalClient, sids: list[bytes]) -> None:
     for sid in sids:
         client.unsubscribe(sid)
     sids.clear()
-
-
-def _pull(consumer: Consumer, message: InternalMessage) -> None:
-    consumer.pull_requested(message.reply, message.payload)
 
 
 def _acknowledge(consumer: Consumer, message: InternalMessage) -> Steps[None] | None:

@@ -51,10 +51,13 @@ _SECRET = 8
 _SOME = 16
 
 
-def has_interest(router: IRouter, account: str, subject: bytes) -> bool:
-    """Whether a subject has subscriptions; also True if finding out would take long."""
+def has_interest(router: IRouter, account: str, subject: bytes, queue: bytes = b"") -> bool:
+    """Whether a subject has subscriptions; also True if finding out would take long.
+
+    :param queue: count only the members of this queue group.
+    """
     found = router.few_matching(account, subject, _SOME)
-    return found is None or bool(found)
+    return found is None or (any(each.queue == queue for each in found) if queue else bool(found))
 
 
 class BacklogPace:
@@ -140,9 +143,9 @@ class InternalClient:
         if self._flushing is None:
             self._flushing = self._clock.callLater(0, self._flush)
 
-    def has_interest(self, subject: bytes) -> bool:
+    def has_interest(self, subject: bytes, queue: bytes = b"") -> bool:
         """Whether a subject has subscriptions; also True if finding out would take long."""
-        return has_interest(self._router, self._account, subject)
+        return has_interest(self._router, self._account, subject, queue)
 
     def waiting_messages(self) -> range:
         """The numbers of the server's messages that later turns deliver in this account."""

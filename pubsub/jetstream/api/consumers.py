@@ -104,15 +104,16 @@ def _make(
             opt_start_seq=before.opt_start_seq,
             opt_start_time=before.opt_start_time,
         )
-    consumer = yield from request.account.create_consumer(
+    consumer = yield from request.account.consumers.create(
         hosted, _with_level(config), action=body.action, pedantic=body.pedantic
     )
     if is_continued:
         # the mirror may have lost messages that it has not acknowledged
         yield from consumer.reset(0)
-    # An older mirror begins after the last delivered message of the answer. So this must be from
-    # before the first delivery.
-    return {**_shown(consumer), **(consumer.first_state if known is None else {})}
+    # An older mirror begins after the last delivered message of the answer. So a new consumer
+    # delivers nothing before it.
+    yield from _count(consumer)
+    return _shown(consumer)
 
 
 def _for_sources(config: ConsumerConfig, hosted: HostedStream) -> ConsumerConfig:
@@ -221,7 +222,7 @@ def _info(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 
 def _delete(request: ApiRequest) -> Answer:
-    request.account.delete_consumer(request.stream(), request.names[1])
+    request.account.consumers.delete(request.stream(), request.names[1])
     return {"success": True}
 
 
@@ -229,8 +230,8 @@ def _pause(request: ApiRequest) -> Steps[dict[str, Any]]:
     until = request.read(_PauseRequest).pause_until
     consumer = _consumer(request)
     now = request.account.now()
-    config = replace(consumer.config, pause_until=until if until > now else 0)
-    yield from consumer.update(_with_level(config))
+    config = _with_level(replace(consumer.config, pause_until=until))
+    yield from request.account.consumers.update(request.stream(), consumer, config)
     answer: dict[str, Any] = {"paused": until > now, "pause_until": render_moment(until)}
     if until > now:
         answer["pause_remaining"] = until - now
@@ -252,7 +253,9 @@ def _unpin(request: ApiRequest) -> Answer:
 
 def _reset(request: ApiRequest) -> Steps[dict[str, Any]]:
     consumer = _consumer(request)
+    request.add_identity(request.stream())
     seq = yield from consumer.reset(request.read(_ResetRequest).seq)
+    yield from _count(consumer)
     return {**_shown(consumer), "reset_seq": seq}
 
 

@@ -39,12 +39,14 @@ class ConsumerConfig(JsonFields):
     description: str = f.text("description")
     #: first message: ``all``, ``last``, ``new``, ``last_per_subject``, or as in the next two fields
     deliver_policy: str = f.choice(
-        "deliver_policy", (ALL, LAST, NEW, BY_START_SEQUENCE, BY_START_TIME, LAST_PER_SUBJECT)
+        "deliver_policy",
+        (ALL, LAST, NEW, BY_START_SEQUENCE, BY_START_TIME, LAST_PER_SUBJECT),
+        aliases={"undefined": ALL},
     )
     #: for ``by_start_sequence``
     opt_start_seq: int = f.integer("opt_start_seq", kind="uint64")
     #: for ``by_start_time``
-    opt_start_time: int = f.moment("opt_start_time")
+    opt_start_time: int = f.moment("opt_start_time", zero_is_set=True)
     #: ``none``, ``all`` (includes all earlier messages), ``explicit``, ``flow_control``
     ack_policy: str = f.choice("ack_policy", (ACK_NONE, ACK_ALL, ACK_EXPLICIT, ACK_FLOW_CONTROL))
     #: a message is delivered again if it is not acknowledged within this time
@@ -79,19 +81,19 @@ class ConsumerConfig(JsonFields):
     max_bytes: int = f.integer("max_bytes")
     #: push messages to this subject instead of waiting for pull requests
     deliver_subject: str = f.subject("deliver_subject")
-    #: the queue group that shares the pushed messages
+    #: push messages only while this queue group subscribes to the subject
     deliver_group: str = f.text("deliver_group")
     #: send a heartbeat after this time without messages; at least 100 ms
     idle_heartbeat: int = f.duration("idle_heartbeat")
-    #: delete the consumer after this time without use
+    #: delete the consumer after this time without subscribers, pull requests or awaited messages
     inactive_threshold: int = f.duration("inactive_threshold")
     #: the number of replicas: 1, or 0 for as many as the stream has
     num_replicas: int = f.integer("num_replicas", always=True)
-    #: keep the consumer's state in memory; cannot be changed
+    #: keep the consumer only in memory, so that it ends with the server; cannot be changed
     mem_storage: bool = f.flag("mem_storage")
-    #: set by mirrors and sources
+    #: set by mirrors and sources; the consumer is not stored, listed or counted
     direct: bool = f.flag("direct")
-    #: set by mirrors and sources
+    #: set by mirrors and sources; limits of consumers do not apply
     sourcing: bool = f.flag("sourcing")
     #: names and values of your own, as for streams
     metadata: Mapping[str, str] = f.mapping("metadata")
@@ -120,6 +122,11 @@ class ConsumerConfig(JsonFields):
         return self.direct or self.sourcing
 
     @property
+    def is_stored(self) -> bool:
+        """Whether the store of the stream keeps the consumer."""
+        return not (self.mem_storage or self.direct)
+
+    @property
     def is_push(self) -> bool:
         """Whether the consumer delivers to a subject instead of answering pull requests."""
         return bool(self.deliver_subject)
@@ -128,4 +135,5 @@ class ConsumerConfig(JsonFields):
         """Seconds to wait for an acknowledgement after the ``count``-th delivery of a message."""
         backoff = self.backoff
         wait = backoff[min(count, len(backoff)) - 1] if backoff else self.ack_wait
-        return wait / 1_000_000_000 if wait else float("inf")
+        # as in nats-server, only a first wait of 0 means that nothing is redelivered
+        return wait / 1_000_000_000 if wait or self.ack_wait else float("inf")

@@ -6,6 +6,10 @@
                               ▲ │                                        │
                               │ ▼                                        │
                            Progress ◀────────── acknowledgements ◀───────┘
+
+The parts do not call each other. This file is long because it is the one place that orders them:
+what may be delivered, what a timer, an acknowledgement or an update changes, and when that is
+committed.
 """
 
 from __future__ import annotations
@@ -35,14 +39,17 @@ from pubsub.jetstream.consumers.config import (
 )
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.dead_letters import DeadLetters
-from pubsub.jetstream.consumers.distant import DistantMessages
+from pubsub.jetstream.consumers.distant import DistantMessages, is_unavailable
 from pubsub.jetstream.consumers.earlier import EarlierMessages
 from pubsub.jetstream.consumers.events import ConsumerEvents
+from pubsub.jetstream.consumers.inactivity import Inactivity
 from pubsub.jetstream.consumers.pace import OriginalPace
 from pubsub.jetstream.consumers.priority import PinnedClient
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject, read_last
+from pubsub.jetstream.consumers.read_ahead import ReadAhead
+from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.removed import RemovedMessages
 from pubsub.jetstream.consumers.rules import check_reset
 from pubsub.jetstream.consumers.run import UNLIMITED, Runs
@@ -51,6 +58,7 @@ from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.headers import add_headers
+from pubsub.steps import current_items, for_each
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 
@@ -72,6 +80,10 @@ _SECOND = 1_000_000_000
 _AT_ONCE = 256
 #: Seconds until a subscriber with much pending output is checked again.
 _HELD = 0.002
+#: The fields that decide when, and whether, pending messages are delivered again.
+_FOR_PENDING = ("ack_wait", "backoff", "max_deliver", "deliver_subject")
+#: The most seconds of a timer. Reactors cannot wait for years, which a client can ask for.
+_FARTHEST = 86400.0
 
 
 @implementer(IStreamReader)
@@ -126,11 +138,15 @@ class Consumer:
         self._pace = OriginalPace(config, stream.store, self._seconds)
         self._runs = Runs(config, stream, self.answers)
         self._distant = DistantMessages(stream, name, self.wake)
+        self._ahead = ReadAhead(stream, self._deliver_read)
+        self._inactivity = Inactivity(config, stream, progress, self.pulls, self.push, self.wake)
         self._busy = self._closed = False
+        #: the number of requests whose answers the deliveries wait for
+        self._unanswered = 0
+        #: whether the end of the pause has to be announced
+        self._was_paused = self.is_paused
         self._timer: IDelayedCall | None = None
         stream.add_reader(name, self, listed=not config.direct)
-        #: the state for the answer to the request that creates the consumer
-        self.first_state = self.state()
         # clients subscribe to the deliver subject before they create the consumer
         self._plan(soon=self.push is not None)
 
@@ -148,6 +164,18 @@ class Consumer:
         """Whether delivery is paused."""
         return self.config.pause_until > self._stream.now()
 
+    def wait_for_answer(self) -> None:
+        """Deliver nothing until the current request about the stream has its answer. So the client
+        gets the answer before the effects of its request, which are durable by then."""
+
+        def answered(failure: StoreFailed | None = None) -> None:
+            self._unanswered -= 1
+            self.wake()
+
+        self._unanswered += 1
+        # this work follows the request, whose answer waits for the commit by then
+        self._stream.work.run(self._stream.commits.after, answered, answered)
+
     def wake(self) -> None:
         """Deliver all messages that can be delivered."""
         if self._busy:
@@ -155,9 +183,13 @@ class Consumer:
         self._busy = True
         try:
             self._removed.update(self, self._cursor)
-            more = not self.is_paused and (self._runs.must_wait() or self._deliver())
+            more = not self._cursor.advance(self._stream.visible)
+            if self.is_paused:
+                self.pulls.at_end()
+            elif not self._unanswered:
+                more = self._runs.must_wait() or self._deliver() or more
         finally:
-            self._busy = False
+            self._busy = self._closed
         self._plan(soon=more)
 
     def _deliver(self) -> bool:
@@ -168,8 +200,8 @@ class Consumer:
                 return False
             seq, again = self._next()
             if not seq:
-                if not self._cursor.is_searching and self.push is None and not self._is_full():
-                    self.pulls.at_end()
+                if not self._cursor.is_searching and not self._is_full():
+                    self._at_end()
                 return self._cursor.is_searching
             done = 0 if again else self._run(seq)
             left -= done or 1
@@ -181,6 +213,32 @@ class Consumer:
             if message is not None and not self._send(message, again):
                 return False
         return True
+
+    def _at_end(self) -> None:
+        """No durable message can be delivered now."""
+        if not self._delay():
+            self._ahead.begin(self._cursor)
+        if self.push is None and not self._ahead.is_waiting:
+            self.pulls.at_end()
+
+    def _deliver_read(self, messages: Sequence[StoredMessage], left: int) -> None:
+        """Deliver messages that were read before their commit, see :class:`ReadAhead`."""
+        if self._busy:
+            return
+        self._busy = True
+        try:
+            self._removed.update(self, self._cursor)
+            for message in () if self._unanswered or self.is_paused else messages:
+                if self._is_full() or self._delay() or not self._send(message, False, left - 1):
+                    break
+                left -= 1
+                if not self._stream.store.subject_of(message.seq):
+                    self._removed.drop([message.seq])
+                if not left:
+                    self.pulls.at_end()
+        finally:
+            self._busy = self._closed
+        self.wake()
 
     def _run(self, seq: int) -> int:
         """Deliver a batch of new messages; return their number."""
@@ -212,16 +270,21 @@ class Consumer:
         seq = self._progress.next_again()
         if seq:
             return seq, True
-        if self._is_full() or self._delay():
+        if self._is_full() or self._delay() or self._ahead.is_waiting:
             self._cursor.is_searching = False
             return 0, False
         return self._cursor.peek(self._stream.visible), False
 
     def _load(self, seq: int) -> StoredMessage | None:
-        """Load a message. If it is deleted or damaged, return ``None`` and skip it."""
+        """Load a message, or return ``None``. A deleted or damaged one is skipped; after another
+        failure, delivery waits for the next attempt."""
+        store = self._stream.store
         try:
-            message = self._stream.store.load(seq)
+            message = store.load(seq)
         except StoreFailed as error:
+            if is_unavailable(store, seq):
+                self._distant.try_later(seq, error)
+                return None
             self._events.skipped(seq, error)
             message = None
         if message is None:
@@ -230,14 +293,19 @@ class Consumer:
             self._progress.drop([seq])
         return message
 
-    def _send(self, message: StoredMessage, again: bool) -> bool:
-        """Deliver a message; return whether delivery can go on."""
+    def _send(self, message: StoredMessage, again: bool, left: int | None = None) -> bool:
+        """Deliver a message; return whether delivery can go on.
+
+        :param left: for a message that was read ahead, the number of those that followed it.
+        """
         headers, payload = message.headers, message.payload
         if self.config.headers_only:
             size_field = (b"Nats-Msg-Size", b"%d" % len(payload))
             headers, payload = add_headers(headers, [size_field]), b""
         count = self._progress.count(message.seq) + 1
-        left = self._cursor.left - (0 if again else 1)
+        is_read_ahead = left is not None
+        if left is None:
+            left = self._cursor.left - (0 if again else 1)
         delivery = Delivery(message.seq, self._progress.consumer_seq + 1, count)
         reply = self.answers.ack + write_delivery(delivery, message.time, max(left, 0))
         size = len(message.subject) + len(reply) + len(headers) + len(payload)
@@ -252,7 +320,11 @@ class Consumer:
         shown = b"%b@%b" % (reply, message.subject)
         if not self._outlet.publish(target, payload, shown, headers):
             (self.push or self.pulls).undelivered()
-            return self.push is None
+            return self.push is None and not is_read_ahead
+        if is_read_ahead and not self._stream.store.subject_of(message.seq):
+            self._cursor.skip_to(message.seq + 1)
+        elif not again:
+            self._cursor.take(message.seq)
         self._delivered(message, again, count)
         (self.push or self.pulls).sent(size)
         return True
@@ -260,9 +332,7 @@ class Consumer:
     def _delivered(self, message: StoredMessage, again: bool, count: int) -> None:
         self._last_delivered = now = self._stream.now()
         if not again:
-            self._cursor.take(message.seq)
-            passed = max(message.seq, self._cursor.first_ahead - 1)
-            self._progress.next_seq = max(self._progress.next_seq, passed + 1)
+            self._progress.next_seq = max(self._progress.next_seq, message.seq + 1)
             self._pace.delivered(message.time)
         if self.config.ack_policy == ACK_NONE:
             self._progress.passed(message.seq)
@@ -284,18 +354,21 @@ class Consumer:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None
+        if self._closed:
+            return
         now = self._seconds()
-        times = [self._progress.next_deadline(), self._pinned.deadline(), self._inactive_at()]
+        times = [self._progress.next_deadline(), self._pinned.deadline()]
+        times.append(None if self._unanswered else self._inactivity.deadline())
         times.append(self.push.next_tick() if self.push is not None else self.pulls.next_tick())
         delay = self._delay()
         times.append(now + delay if soon or delay else None)
         times.append(now + _HELD if self._runs.is_held else None)
-        if self.is_paused:
+        if self._was_paused or self.is_paused:
             times.append(now + (self.config.pause_until - self._stream.now()) / _SECOND)
         due = min((time for time in times if time is not None), default=float("inf"))
         if due != float("inf"):
-            call = self._stream.account.slices.call
-            self._timer = self._stream.clock.callLater(max(0.0, due - now), call, self._tick)
+            call, seconds = self._stream.account.slices.call, min(max(0.0, due - now), _FARTHEST)
+            self._timer = self._stream.clock.callLater(seconds, call, self._tick)
 
     def _tick(self) -> None:
         if self._closed:
@@ -309,22 +382,21 @@ class Consumer:
                 self.push.request_flow_control()
         else:
             self.pulls.tick()
-        inactive = self._inactive_at()
-        if inactive is not None and inactive <= self._seconds():
-            self._ended(self)
-            return
-        self.wake()
+        if self._was_paused and not self.is_paused:
+            self.announce_pause()
+        if not self._unanswered and self._inactivity.check():
+            self.end()
+        else:
+            self.wake()
 
-    def _inactive_at(self) -> float | None:
-        """When the consumer will count as inactive; ``None`` for never."""
-        threshold = self.config.inactive_threshold / _SECOND
-        if not threshold:
-            return None
-        if self._progress.pending:
-            threshold += self.config.ack_wait / _SECOND
-        if self.push is not None:
-            return None if self.push.active else self.push.last_active + threshold
-        return None if self.pulls else self.pulls.last_active + threshold
+    def end(self) -> None:
+        """Let the account delete the consumer."""
+        self._ended(self)
+
+    def announce_pause(self) -> None:
+        """Publish whether the consumer is paused now."""
+        self._was_paused = self.is_paused
+        self._events.paused(self._was_paused, self.config.pause_until)
 
     def _again(self, seq: int) -> None:
         """Deliver a message again, unless it has reached ``max_deliver``."""
@@ -333,6 +405,15 @@ class Consumer:
             self._dead_letters.move(seq, b"max_deliver", count, partial(self._abandon, seq, count))
         else:
             self._progress.repeat(seq)
+
+    def _postpone(self, seq: int, delay: float | None = None) -> None:
+        """Let a pending message be due in ``delay`` seconds; by default after a whole wait."""
+        wait = self.config.wait_after(self._progress.count(seq))
+        delay = wait if delay is None else delay
+        self._progress.postpone(seq, delay, wait, self._seconds(), self._stream.now())
+        self._stream.commits.touched()
+        if not delay:
+            self._again(seq)
 
     def _abandon(self, seq: int, count: int) -> None:
         """Stop delivering a message, but keep it in the stream."""
@@ -353,7 +434,7 @@ class Consumer:
         if delivery is None or (self._cursor.is_ahead(delivery.stream_seq) and not flow_control):
             # the message has not been delivered
             return None
-        self.pulls.last_active = self._seconds()
+        self._inactivity.used()
         apply = partial(self._apply, delivery, ack, reply)
         check = partial(self._dead_letters.check, delivery, ack, apply)
         if self.config.ack_policy == ACK_ALL and ack.is_final:
@@ -368,7 +449,7 @@ class Consumer:
             self.pull_requested(reply, ack.text)
             return
         if reply:
-            if ack.kind in (AckKind.ACK, AckKind.TERM):
+            if ack.kind != AckKind.UNKNOWN:
                 self._stream.commits.changed()
             self._stream.commits.after(partial(self._outlet.publish, reply, b""))
         self.wake()
@@ -378,7 +459,8 @@ class Consumer:
         if ack.kind in (AckKind.ACK, AckKind.NEXT):
             known = self._progress.pending.get(seq)
             if known is not None:
-                self._events.acknowledged(delivery, self.config, self._stream.now() - known.time)
+                took = max(self._stream.now() - known.time, 0)
+                self._events.acknowledged(delivery, self.config, took)
             self._done(seq, delivery.consumer_seq)
         elif ack.kind == AckKind.TERM:
             self._done(seq, delivery.consumer_seq)
@@ -386,15 +468,12 @@ class Consumer:
         elif seq not in self._progress.pending:
             return
         elif ack.kind == AckKind.PROGRESS:
-            self._progress.wait(seq, self._deadline(self._progress.count(seq)))
+            self._postpone(seq)
         elif ack.kind == AckKind.NAK:
             if not self._progress.floor[0] < delivery.consumer_seq <= self._progress.consumer_seq:
                 return
             self._events.refused(delivery)
-            if ack.delay:
-                self._progress.wait(seq, self._seconds() + ack.delay / _SECOND)
-            else:
-                self._again(seq)
+            self._postpone(seq, ack.delay / _SECOND)
 
     def _done(self, seq: int, consumer_seq: int) -> None:
         """Mark a message as acknowledged, and with some ack policies all earlier ones."""
@@ -428,7 +507,7 @@ class Consumer:
         :param confirmations: the answers to clients that requested a confirmation.
         """
         self._finish(self._removed.finished(seqs, self._progress.acknowledge_all(seqs)))
-        self.pulls.last_active = self._seconds()
+        self._inactivity.used()
         if confirmations:
             self._stream.commits.changed()
             self._stream.commits.after(partial(confirmations.send_all, b""))
@@ -438,8 +517,12 @@ class Consumer:
 
     def pull_requested(self, reply: bytes, text: bytes) -> None:
         """Handle a pull request."""
+        if not reply:
+            self.wake()
+            return
         if self.push is not None:
             self._outlet.publish(reply, b"", headers=status(409, "Consumer is push based"))
+            self.wake()
             return
         self._cursor.advance(self._stream.visible)
         self.pulls.add(reply, text, self._cursor.left + self._progress.waiting_again)
@@ -451,8 +534,8 @@ class Consumer:
 
     def unpin(self) -> None:
         """Unpin the pinned client, so that another one can be pinned."""
+        self.wait_for_answer()
         self._pinned.unpin("admin")
-        self.wake()
 
     def reset(self, seq: int) -> Steps[int]:
         """Restart the consumer at a stream sequence, and return that sequence.
@@ -463,12 +546,21 @@ class Consumer:
         start = seq or self._progress.floor[1] + 1
         if seq:
             check_reset(self.config, seq, self._stream.store.seq_at)
+        self.wait_for_answer()
+        snapshot = self._cursor.snapshot
         yield from self._move(Cursor.begin(self.config, self._stream, start))
+        if self._closed:
+            return start
+        if start > self._progress.floor[1] + 1 or self._progress.counts:
+            # the consumer does not need the messages before its new start any more
+            self._retention.release()
         self._progress.free(self._stream.account.slices)
         self._progress.start(start)
+        self._pace.restart()
         self._last_delivered = self._last_acked = 0
+        if snapshot != self._cursor.snapshot:
+            self.store.update(go_json(self.record.to_json()))
         self._stream.commits.changed()
-        self.wake()
         return start
 
     # notifications from the stream (IStreamReader)
@@ -491,8 +583,18 @@ class Consumer:
         yield from self._removed.drop_missing()
         self.wake()
 
+    def skip_to(self, seq: int) -> None:
+        """Move past purged messages: the stream has none for this consumer below a sequence."""
+        if self._closed:
+            return
+        self._removed.update(self, self._cursor)
+        self._cursor.skip_to(seq)
+        if self._progress.skip_to(min(seq, self._cursor.first)):
+            self._stream.commits.changed()
+
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again."""
+        self._ahead.discard()
         self._removed.reverted(self._cursor.seq)
         self._stream.account.slices.call(self.wake)
 
@@ -515,6 +617,7 @@ class Consumer:
     def _move(self, begin: Steps[Cursor]) -> Steps[None]:
         """Replace the cursor in steps. Nothing is delivered in the meantime."""
         self._busy = True
+        self._ahead.discard()
         try:
             self._cursor = yield from self._cursor.replace(begin)
         finally:
@@ -522,25 +625,60 @@ class Consumer:
             if self._closed:
                 self._cursor.close()
 
-    def update(self, config: ConsumerConfig) -> Steps[None]:
-        """Apply a new configuration, which is complete and valid."""
-        if self.config.filters != config.filters:
-            yield from self._move(self._cursor.with_filters(config, self._progress.next_seq))
-        before, self.config = self.config, config
+    @property
+    def record(self) -> ConsumerRecord:
+        """What the store keeps besides the progress."""
+        return ConsumerRecord(self.created, self.config, self._cursor.snapshot)
+
+    def update(self, config: ConsumerConfig, *, is_stored: bool = False) -> Steps[None]:
+        """Apply a new configuration, which is complete and valid.
+
+        :param is_stored: whether the store has it already.
+        """
+        self.wait_for_answer()
+        before = self.config
         if before.filters != config.filters:
+            yield from self._move(self._cursor.with_filters(config, self._progress.next_seq))
+            if self._closed:
+                return
             self._retention.release()
-        self.pulls.config = self._pinned.config = config
-        if self.push is not None:
-            self.push.configure(config)
-        self._runs.configure(config)
-        self._dead_letters.config = config
-        if not set(before.priority_groups) <= set(config.priority_groups):
-            self._pinned.unpin("update")
+            if not self._cursor.snapshot and self._cursor.seq > self._progress.next_seq:
+                # after a restart, the new filters must not apply to what the old ones have passed
+                self._progress.skip_to(self._cursor.seq)
+        self.config = self.pulls.config = self._dead_letters.config = config
+        for part in (self.push, self._pinned, self._runs, self._inactivity):
+            if part is not None:
+                part.configure(config)
         if before.pause_until != config.pause_until:
-            self._events.paused(self.is_paused, config.pause_until)
-        self.store.update(go_json({"created": self.created, "config": config.to_json()}))
-        self._stream.commits.changed()
-        self.wake()
+            self.announce_pause()
+        if not is_stored:
+            self.store.update(go_json(self.record.to_json()))
+            self._stream.commits.changed()
+        if any(getattr(before, name) != getattr(config, name) for name in _FOR_PENDING):
+            yield from self._update_pending(before.deliver_subject != config.deliver_subject)
+
+    def _update_pending(self, has_moved: bool) -> Steps[None]:
+        """Apply the configuration to the pending messages, in steps.
+
+        :param has_moved: whether the deliver subject is another one. The subscribers of the old one
+            have left, so their messages are due at once.
+        """
+        progress = self._progress
+
+        def update(item: tuple[int, object]) -> None:
+            seq = item[0]
+            if self._closed or seq not in progress.pending:
+                return
+            if has_moved or progress.is_repeated(seq):
+                self._postpone(seq, 0.0)
+            else:
+                wait = self.config.wait_after(progress.count(seq))
+                progress.set_wait(seq, wait, self._seconds(), self._stream.now())
+
+        progress.forget_deadlines(self._stream.account.slices)
+        yield from for_each(current_items(progress.pending), update)
+        if has_moved or progress.waiting_again:
+            self._stream.commits.changed()
 
     def state(self) -> dict[str, Any]:
         """The part of ``ConsumerInfo`` that changes with the messages."""
@@ -592,6 +730,7 @@ class Consumer:
     def _close(self) -> None:
         self._stream.remove_reader(self.name)
         self._cursor.close()
+        self._ahead.discard()
         self._busy = self._closed = True
         for part in (self._dead_letters, self._earlier, self._removed, self._distant):
             part.close()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from itertools import chain
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from zope.interface import implementer
@@ -69,6 +69,11 @@ class Cursor:
     :ivar left: how many of the counted messages are still to be delivered.
     :ivar is_searching: whether the last :meth:`peek` found nothing because its search was too long;
         the next one continues it.
+    :ivar horizon: the messages up to this sequence are counted even before they are durable. They
+        may have replaced ones that the cursor does not count any more, and a client must not see
+        the removal without its cause: a key that is being overwritten would look absent.
+    :ivar snapshot: with ``last_per_subject``, the sequence up to which only the last message of
+        each subject is delivered; otherwise 0.
     """
 
     def __init__(self, config: ConsumerConfig, stream: StreamContext, start: int) -> None:
@@ -88,7 +93,8 @@ class Cursor:
         self.selected: SubjectFilter | None = make_filter(config.filters)
         self.needs_subjects = self.selected is not None
         self.seq = start
-        self.left = 0
+        self.left = self.snapshot = 0
+        self.horizon = 0
         self.is_searching = False
         #: there are no matching messages from ``seq`` up to here
         self._searched = 0
@@ -112,12 +118,32 @@ class Cursor:
         return (yield from cls.at(config, stream, start))
 
     @classmethod
-    def _with_last(cls, config: ConsumerConfig, stream: StreamContext, start: int) -> Steps[Cursor]:
-        """Create a cursor that begins with the last message of each subject."""
-        cursor = cls(config, stream, stream.store.last_seq + 1)
+    def resume(
+        cls, config: ConsumerConfig, stream: StreamContext, start: int, snapshot: int
+    ) -> Steps[Cursor]:
+        """Create the cursor of a stored consumer in steps.
+
+        :param start: the first sequence that has not been delivered.
+        :param snapshot: that of the consumer's last cursor.
+        """
+        if start <= min(snapshot, stream.store.last_seq):
+            return cls._with_last(config, stream, start, min(snapshot, stream.store.last_seq))
+        return cls.at(config, stream, start)
+
+    @classmethod
+    def _with_last(
+        cls, config: ConsumerConfig, stream: StreamContext, start: int, snapshot: int = 0
+    ) -> Steps[Cursor]:
+        """Create a cursor that begins with the last message of each subject.
+
+        :param snapshot: the sequence up to which to look for them; 0 for the end of the stream.
+        """
+        cursor = cls(config, stream, (snapshot or stream.store.last_seq) + 1)
+        cursor.snapshot = cursor.seq - 1
         yield from cursor._prepare()
         with stream.notices.promptly(cursor):
             yield from cursor._begin_with_last(start)
+        cursor.horizon = stream.store.last_seq
         while not cursor.advance(stream.visible):
             yield
         return cursor
@@ -131,6 +157,7 @@ class Cursor:
         cursor = cls(config, stream, start)
         yield from cursor._prepare()
         yield from cursor._count()
+        cursor.horizon = stream.store.last_seq
         while not cursor.advance(stream.visible):
             yield
         while not cursor.peek(stream.store.last_seq) and cursor.is_searching:
@@ -231,9 +258,10 @@ class Cursor:
             self._notices.update_observer(self)
 
     def advance(self, visible: int) -> bool:
-        """Count a part of the new messages up to ``visible``; return whether all are counted."""
+        """Count a part of the new messages up to ``visible``, or up to :attr:`horizon`; return
+        whether all are counted."""
         self.update()
-        store, first = self._store, self.counted + 1
+        store, first, visible = self._store, self.counted + 1, max(visible, self.horizon)
         if first > visible:
             return True
         if self.selected is None:
@@ -262,12 +290,14 @@ class Cursor:
             self._remove(seq)
         elif seq >= self.seq and self.matches(subject):
             self._gaps.add(seq)
+            self.horizon = self._store.last_seq
             if self._has_counted(seq, subject):
                 self.left -= 1
 
     def _remove(self, seq: int) -> None:
         del self._only[seq]
         self._removed.append(seq)
+        self.horizon = self._store.last_seq
         self.left -= 1
 
     def removing(
@@ -280,6 +310,7 @@ class Cursor:
         if seqs[-1] < self.seq:
             return
         self._gaps.add(seqs[bisect_left(seqs, self.seq)])
+        self.horizon = self._store.last_seq
         if self.selected is None:
             self.left -= max(bisect_right(seqs, self.counted) - bisect_left(seqs, self.seq), 0)
         elif seqs[0] <= self.counted:
@@ -298,6 +329,7 @@ class Cursor:
             self._keep_remaining()
         if self.seq < self._store.first_seq:
             self._gaps.add(self.seq)
+        self.horizon = self._store.last_seq
         self._purged = self._counting
         self.recount()
 
@@ -326,8 +358,10 @@ class Cursor:
         """The store has lost changes: removed messages may exist again. The cursor returns to the
         first one that it has skipped."""
         if skipped := self._gaps.take_lost():
-            self.seq = min(self.seq, self._store.next_seq(None, skipped) or self.seq)
-        self._searched = 0
+            # a purge may have moved the cursor past sequences that new messages get again
+            end = max(skipped, self._store.last_seq + 1)
+            self.seq = min(self.seq, self._store.next_seq(None, skipped) or end)
+        self._searched = self.horizon = 0
         self._remove_missing()
         if back := [*filter(self._store.subject_of, chain(self._removed, *self._dropped))]:
             self._removed, self._dropped = array("Q"), []
@@ -355,7 +389,8 @@ class Cursor:
     @property
     def first(self) -> int:
         """The first sequence that has not been delivered or skipped."""
-        return self.peek(self.counted) if self._only else self.seq
+        self.update()
+        return self._only.first() or self.seq
 
     def is_ahead(self, seq: int) -> bool:
         """Whether a message has not been delivered yet."""
@@ -365,7 +400,8 @@ class Cursor:
         """The next message to deliver; 0 if there is none up to the sequence ``visible``."""
         self.update()
         if self._only:
-            return self._only.first()
+            self.is_searching = False
+            return first if (first := self._only.first()) <= visible else 0
         seq, store = max(self.seq, self._searched), self._store
         visible = min(visible, self.counted)
         self.is_searching = False
@@ -389,6 +425,18 @@ class Cursor:
                 return 0
         self.is_searching = True
         return 0
+
+    def upcoming(self, most: int) -> Sequence[int]:
+        """Some of the next messages in their order, durable or not, without leaving one out."""
+        later, _ = self._store.search(self.selected, max(self.seq, self._searched), most)
+        return [*islice(chain(self._only, later[: bisect_right(later, self.counted)]), most)]
+
+    def skip_to(self, seq: int) -> None:
+        """Move to a sequence. The stream has no message below it that is left to deliver."""
+        if seq > self.seq:
+            if not self._stream.commits.idle:
+                self._gaps.add(self.seq)
+            self.seq, self.counted = seq, max(self.counted, seq - 1)
 
     def take(self, seq: int) -> None:
         """Move past a message that :meth:`peek` returned and that was delivered."""

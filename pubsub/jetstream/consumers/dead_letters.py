@@ -12,7 +12,6 @@ its message id.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import CancelledError
@@ -21,6 +20,7 @@ from twisted.logger import Logger
 from pubsub.errors import RequestTimeout
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.consumers.acks import AckKind
+from pubsub.jetstream.consumers.distant import is_unavailable
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import fetch
 from pubsub.long_json import LONG
@@ -115,14 +115,19 @@ class DeadLetters:
                 self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
                 ready.addCallback(self._fetched, seq, reason, deliveries, done)
                 return
-            with suppress(StoreFailed):
+            try:
                 message = self._stream.store.load(seq)
+            except StoreFailed:
+                if is_unavailable(self._stream.store, seq):
+                    self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
+                    return
         if message is None:
             done()
-        elif seq in self._sending:
+            return
+        self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
+        if seq in self._sending:
             self._sending[seq][1].append(done)
         else:
-            self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
             self._send(message, reason, deliveries, [done])
 
     def _fetched(

@@ -1,4 +1,4 @@
-"""Delays deliveries of messages that are in a distant archive until they were fetched."""
+"""Delays deliveries of messages that are in a distant archive, or cannot be read at present."""
 
 from __future__ import annotations
 
@@ -13,12 +13,17 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.jetstream.streams.context import StreamContext
-    from pubsub.store_interfaces import StoreFailed
+    from pubsub.store_interfaces import IStreamStore, StoreFailed
 
-__all__ = ["DistantMessages"]
+__all__ = ["DistantMessages", "is_unavailable"]
 
-#: Seconds until the next attempt if the archive cannot be read.
+#: Seconds until the next attempt if a message cannot be read.
 _AGAIN = 1.0
+
+
+def is_unavailable(store: IStreamStore, seq: int) -> bool:
+    """Whether a message that the store has failed to load still exists, instead of being lost."""
+    return bool(store.subject_of(seq)) and seq not in store.lost
 
 
 class DistantMessages:
@@ -54,7 +59,12 @@ class DistantMessages:
         self._fetching.discard(seq)
         if failure is None:
             self._wake()
-        elif self._timer is None:
+        else:
+            self.try_later(seq, failure)
+
+    def try_later(self, seq: int, failure: StoreFailed) -> None:
+        """Let all messages wait for a while, as one cannot be read."""
+        if self._timer is None:
             if self._stream.may_log():
                 self._log.warn(
                     "Consumer {stream} > {consumer} waits for message {seq}: {error}",

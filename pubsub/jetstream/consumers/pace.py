@@ -40,6 +40,10 @@ class OriginalPace:
         if self.until:
             self._last = (time, self._seconds())
 
+    def restart(self) -> None:
+        """Deliver the next message at once, as it does not follow the last one."""
+        self._last = None
+
     def delay(self, seq: int) -> float:
         """Seconds until the message ``seq`` may be delivered; 0 stands for no message."""
         if self._last is None or not seq or seq > self.until:

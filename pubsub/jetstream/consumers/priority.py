@@ -49,6 +49,13 @@ class PinnedClient:
         group["pinned_ts"] = render_moment(self.since)
         return group
 
+    def configure(self, config: ConsumerConfig) -> None:
+        """Apply a new configuration."""
+        is_kept = set(self.config.priority_groups) <= set(config.priority_groups)
+        if not is_kept or config.priority_policy != PINNED_CLIENT:
+            self.unpin("update")
+        self.config = config
+
     @property
     def _on(self) -> bool:
         return self.config.priority_policy == PINNED_CLIENT

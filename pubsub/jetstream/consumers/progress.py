@@ -2,6 +2,10 @@
 
 There are two kinds of sequences. *Stream sequences* identify messages; *consumer sequences* count
 deliveries, including redeliveries. All messages up to the *floor* are acknowledged.
+
+A store keeps one time for each pending message, as nats-server does: the message is due again when
+``ack_wait``, or its step of ``backoff``, has passed since then. That is the time of the delivery,
+until a client asks for an earlier or later redelivery, which moves the time as far.
 """
 
 from __future__ import annotations
@@ -22,6 +26,11 @@ if TYPE_CHECKING:
 
 __all__ = ["Dropped", "Progress"]
 
+_SECOND = 1_000_000_000
+#: The most seconds that a stored time is away from its deadline, or a deadline from now: 25 years.
+#: So every stored time is after 1970, and fits into 63 bits.
+_LONGEST = 25 * 365 * 86400.0
+
 
 class _Pending:
     """A delivered message that is not acknowledged yet."""
@@ -31,7 +40,7 @@ class _Pending:
     def __init__(self, consumer_seq: int, time: int, deadline: float) -> None:
         #: the consumer sequence of the first delivery
         self.consumer_seq = consumer_seq
-        #: the time of the last delivery, nanoseconds since 1970
+        #: when the wait for the acknowledgement began, nanoseconds since 1970
         self.time = time
         #: when to deliver the message again, in seconds of the reactor's clock
         self.deadline = deadline
@@ -155,13 +164,17 @@ class Progress:
         self._clear()
 
     def recall(
-        self, seconds: Callable[[], float], wait_after: Callable[[int], float]
+        self,
+        seconds: Callable[[], float],
+        wait_after: Callable[[int], float],
+        now: Callable[[], int] | None = None,
     ) -> Steps[None]:
         """Load the progress from the store, in steps.
 
         :param seconds: the reactor's clock.
         :param wait_after: returns how long to wait for the acknowledgement of a message with this
             number of deliveries.
+        :param now: returns the time in nanoseconds since 1970. Without it, all waits begin anew.
         """
         kept = self._store.progress()
         self._clear()
@@ -177,7 +190,8 @@ class Progress:
             known = kept.pending.get(seq)
             if known is not None:
                 self.pending[seq] = _Pending(known.consumer_seq, known.time, 0.0)
-                self.wait(seq, seconds() + wait_after(self.counts.get(seq, 1)))
+                wait = wait_after(self.counts.get(seq, 1))
+                self.set_wait(seq, wait, seconds(), now() if now is not None else known.time)
 
         ordered = yield from sort_sequences(seq for seq, _ in current_items(kept.pending))
         yield from for_each(ordered, recall_one)
@@ -190,20 +204,42 @@ class Progress:
 
     def delivered(self, seq: int, now: int, deadline: float) -> None:
         """Record a delivery, whose acknowledgement is due at the deadline."""
-        if not self.pending:
-            # everything before the only pending message is acknowledged
-            self.floor = max(self.floor, (self.consumer_seq, seq - 1))
         self.consumer_seq += 1
         known = self.pending.get(seq)
         if known is None:
             self.pending[seq] = _Pending(self.consumer_seq, now, deadline)
-            times = 1
+            self._store.delivered(self.consumer_seq, seq, now, 1)
         else:
             known.time = now
-            times = self.counts[seq] = self.counts.get(seq, 1) + 1
-        self._again.discard(seq)
+            self.counts[seq] = self.counts.get(seq, 1) + 1
+            self._store_pending(seq)
         self.wait(seq, deadline)
-        self._store.delivered(self.consumer_seq, seq, now, times)
+
+    def _store_pending(self, seq: int) -> None:
+        """Write a message that was pending already. It keeps the consumer sequence of its first
+        delivery, which the floor depends on."""
+        known = self.pending[seq]
+        self._store.delivered(known.consumer_seq, seq, known.time, self.count(seq))
+        self._store_position()
+
+    def _store_position(self) -> None:
+        # stores have no method for this alone: the first call also sets the floor
+        self._store.passed(self.consumer_seq, self.next_seq - 1)
+        self._store.acknowledged((), self.floor)
+
+    def skip_to(self, seq: int) -> bool:
+        """Pass the messages below a sequence, none of which is left to deliver; return whether the
+        progress has changed."""
+        before = self.next_seq, self.floor
+        self.next_seq = max(self.next_seq, seq)
+        if not self.pending:
+            self.floor = (self.consumer_seq, self.next_seq - 1)
+        else:
+            self.floor = (self.floor[0], max(self.floor[1], min(seq, self.pending.first()) - 1))
+        if before == (self.next_seq, self.floor):
+            return False
+        self._store_position()
+        return True
 
     def delivered_all(self, seqs: Sequence[int], now: int, deadline: float) -> None:
         """Record the deliveries of new messages, whose acknowledgements are due at the deadline."""
@@ -220,26 +256,64 @@ class Progress:
         self._store.passed(self.consumer_seq, seq)
 
     def wait(self, seq: int, deadline: float) -> None:
-        """Set another deadline for a pending message."""
+        """Set another deadline for a pending message, until the next restart."""
         self.pending[seq].deadline = deadline
         self._again.discard(seq)
         heapq.heappush(self._deadlines, (deadline, seq, [seq]))
+
+    def set_wait(self, seq: int, wait: float, seconds: float, now: int) -> None:
+        """Set the deadline of a pending message from its time.
+
+        :param wait: the seconds that the configuration allows for its acknowledgement.
+        :param seconds: the time of the reactor's clock, and ``now`` in nanoseconds since 1970.
+        """
+        self.wait(seq, seconds + (self.pending[seq].time - now) / _SECOND + min(wait, _LONGEST))
+
+    def postpone(self, seq: int, delay: float, wait: float, seconds: float, now: int) -> None:
+        """Let a pending message be due in ``delay`` seconds, also after a restart. The other
+        arguments are those of :meth:`set_wait`."""
+        delay = min(delay, _LONGEST)
+        self.pending[seq].time = max(now + round((delay - min(wait, _LONGEST)) * _SECOND), 0)
+        self._store_pending(seq)
+        if delay:
+            self.wait(seq, seconds + delay)
+        else:
+            self.pending[seq].deadline = seconds
+            self.repeat(seq)
+
+    def forget_deadlines(self, slices: Slices) -> None:
+        """Let no message become overdue until it has a new deadline."""
+        slices.empty(self._deadlines)
+        self._deadlines = []
+
+    def last_deadline(self) -> Steps[float]:
+        """Find the latest deadline of a pending message, in steps."""
+        last = float("-inf")
+
+        def compare(item: tuple[int, _Pending]) -> None:
+            nonlocal last
+            last = max(last, item[1].deadline)
+
+        yield from for_each(current_items(self.pending), compare)
+        return last
 
     def needs(self, seq: int, explicit: bool) -> bool:
         """Whether a delivered message has to stay in the stream.
 
         :param explicit: whether each message is acknowledged by itself.
         """
-        if explicit:
-            # a message that reached ``max_deliver`` stays until a limit of the stream removes it
-            return seq in self.pending or seq in self.counts
-        return seq in self.pending or seq > self.floor[1]
+        # a message that reached ``max_deliver`` stays until a limit of the stream removes it
+        return seq in self.pending or seq in self.counts or (not explicit and seq > self.floor[1])
 
     # redelivery
 
     def repeat(self, seq: int) -> None:
         """Mark a pending message for redelivery."""
         self._again.add(seq)
+
+    def is_repeated(self, seq: int) -> bool:
+        """Whether a message is marked for redelivery."""
+        return seq in self._again
 
     def next_again(self) -> int:
         """The next message to deliver again; 0 if there is none."""
@@ -273,17 +347,19 @@ class Progress:
     # acknowledgements
 
     def acknowledge(self, seq: int) -> bool:
-        """Acknowledge one message; return whether it was pending."""
+        """Acknowledge one message; return whether it was pending, or had reached
+        ``max_deliver``."""
         known = self.pending.pop(seq, None)
-        self._forget(seq)
-        if known is None:
+        if known is None and seq not in self.counts:
             return False
-        self._move_floor(known.consumer_seq, seq)
+        self._forget(seq)
+        if known is not None:
+            self._move_floor(known.consumer_seq, seq)
         self._store.acknowledged([seq], self.floor)
         return True
 
     def acknowledge_all(self, seqs: list[int]) -> list[int]:
-        """Acknowledge these messages; return those that were pending."""
+        """Acknowledge these messages; return those for which :meth:`acknowledge` is true."""
         if COMPILED:
             done: list[int] = acknowledge_all(self, seqs)
             return done
@@ -364,6 +440,8 @@ class Progress:
         self.next_seq = seq
         if self.floor[1] >= seq:
             self.floor = (self.consumer_seq, seq - 1)
+        elif not self.pending:
+            self.floor = (self.consumer_seq, self.floor[1])
 
     def remember(self, dropped: Iterable[Dropped]) -> None:
         """Reverse :meth:`drop`, as the messages exist again, and write the complete progress, since

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from functools import lru_cache
 from typing import TYPE_CHECKING, ClassVar
@@ -39,6 +40,7 @@ _MOST_TARGETS = 64
 _AT_ONCE = 64
 #: The number of requests whose subscriptions are checked at once: the default of ``max_waiting``.
 _MOST_CHECKED = 512
+_NUMBER = re.compile(rb"\+?[0-9]{1,19}")
 
 
 class Refused(Exception):
@@ -82,7 +84,7 @@ class PullBody(JsonFields):
             raise Refused(400, f"Bad Request - longer than {LONG} bytes")
         text = body.strip()
         if not text.startswith(b"{"):
-            batch = int(text) if text.isdigit() and len(text) < 10 else 1
+            batch = int(text) if _NUMBER.fullmatch(text) and int(text) < 2**63 else 1
             return cls(batch=max(batch, 1)), False
         try:
             request = cls.from_json(decode_object(text), unknown=lambda name: None)
@@ -146,7 +148,8 @@ class PullRequests:
         except Refused as refused:
             self._send_status(reply, refused.headers)
             return
-        waiting = WaitingPull(reply, body, self._seconds())
+        self.last_active = self._seconds()
+        waiting = WaitingPull(reply, body, self.last_active)
         self._waiting.add(waiting, self._rank(waiting))
         self._search = None
 
@@ -331,7 +334,7 @@ class PullRequests:
             self.at_end()
         for waiting in self._waiting.overdue(now, _AT_ONCE) if is_due else ():
             if waiting.expires and waiting.expires <= now:
-                self.last_active = waiting.expires
+                self.last_active = max(self.last_active, waiting.expires)
                 self._end(waiting, 408, "Request Timeout")
             elif waiting.heartbeat and waiting.heartbeat <= now:
                 consumer_seq, stream_seq = self._last()

@@ -45,7 +45,7 @@ class PushSubject:
     :param seconds: returns the time of the reactor's clock.
     :param last: returns the consumer sequence and stream sequence of the last delivery.
     :param answers: the subjects for the answers to flow control requests.
-    :ivar active: whether the subject has subscriptions.
+    :ivar active: whether the subject has subscriptions: those of ``deliver_group``, if it is set.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class PushSubject:
         self._answers = answers
         self.config = config
         self._subject = config.deliver_subject.encode()
-        self.active = outlet.has_interest(self._subject)
+        self.active = outlet.has_interest(self._subject, config.deliver_group.encode())
         #: unconfirmed bytes, and how many of them the last flow control request covers
         self._unanswered = 0
         self._covered = 0
@@ -75,13 +75,16 @@ class PushSubject:
 
     def configure(self, config: ConsumerConfig) -> None:
         """Apply a new configuration."""
+        if config.deliver_subject != self.config.deliver_subject:
+            # the subscribers of the new subject did not get the last flow control request
+            self.active, self.last_active = False, self._seconds()
         self.config = config
         self._subject = config.deliver_subject.encode()
         self.check_interest()
 
     def check_interest(self) -> bool:
         """Check whether the subject has subscriptions now."""
-        active = self._outlet.has_interest(self._subject)
+        active = self._outlet.has_interest(self._subject, self.config.deliver_group.encode())
         if active and not self.active:
             # a new subscriber did not get the last flow control request
             self._unanswered = self._covered = 0
@@ -136,8 +139,7 @@ class PushSubject:
 
     def undelivered(self) -> None:
         """Record that the message reached no subscriber."""
-        self.check_interest()
-        self.active = False
+        self.active, self.last_active = False, self._seconds()
 
     # flow control
 

@@ -2,7 +2,8 @@
 """Updates the progress of a consumer for many messages at once.
 
 These are compiled versions of methods in ``consumers/progress.py`` and
-``store/files/consumers.py``, and use the same objects. Other stores are called for each message.
+``store/files/consumers.py``, and use the same objects. Stores other than files and memory are
+called for each message.
 """
 
 from heapq import heappush
@@ -11,6 +12,7 @@ from libc.stdint cimport uint64_t
 
 from pubsub.jetstream.store.files.consumers import MOST_ACKNOWLEDGED, FileConsumer
 from pubsub.jetstream.store.files.runs import add_delivered
+from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.store_interfaces import PendingAck
 
 from pubsub.jetstream.native.named_pairs cimport named_pair
@@ -36,11 +38,12 @@ def delivered_all(progress, list seqs not None, now, double deadline):
     store = progress._store
     # A message that was delivered before may have an acknowledgement in the same entry.
     cdef bint in_files = type(store) is FileConsumer and seqs[0] > store._delivered[1]
-    cdef RangeParts kept = store._pending if in_files else None
+    cdef bint in_memory = type(store) is MemoryConsumer and seqs[0] > store._delivered[1]
+    cdef RangeParts kept = store._pending if in_files or in_memory else None
     if in_files:
         keep_delivered(store, seqs, consumer_seq, now)
-    if pending.size == 0:
-        progress.floor = max(progress.floor, (consumer_seq, seqs[0] - 1))
+    elif in_memory:
+        store._delivered = (consumer_seq + len(seqs), seqs[len(seqs) - 1])
     for key in seqs:
         seq = key
         consumer_seq += 1
@@ -49,7 +52,7 @@ def delivered_all(progress, list seqs not None, now, double deadline):
         each.time = time
         each.deadline = deadline
         put_seq(pending, seq, key, each)
-        if in_files:
+        if kept is not None:
             number = consumer_seq
             put_seq(kept, seq, key, named_pair(PendingAck, number, now))
         else:
@@ -84,7 +87,7 @@ cdef int keep_delivered(store, list seqs, uint64_t consumer_seq, now) except -1:
 
 
 def acknowledge_all(progress, list seqs not None):
-    """Acknowledge messages like ``Progress.acknowledge``; return those that were pending."""
+    """Acknowledge messages like ``Progress.acknowledge``; return those for which it is true."""
     cdef RangeParts pending = progress.pending
     cdef RangeParts counts = progress.counts
     again = progress._again
@@ -96,22 +99,25 @@ def acknowledge_all(progress, list seqs not None):
     cdef uint64_t floor_seq = progress.floor[1]
     # whether the floor stays just before the first pending message, and is computed at the end
     cdef bint follows = False
+    cdef bint any_pending = False
     for seq in seqs:
         known = take_seq(pending, low_bits(seq), seq)
-        if counts.size:
-            counts.take(seq, None)
+        if counts.size and counts.take(seq, None) is not None and known is None:
+            # it had reached ``max_deliver``
+            done.append(seq)
         if any_again:
             again.discard(seq)
         if known is None:
             continue
         done.append(seq)
+        any_pending = True
         if follows or known.consumer_seq != floor + 1 or pending.size == 0:
             continue
         follows = pending.first() > seq
         if not follows:
             floor = known.consumer_seq
             floor_seq = seq
-    if done:
+    if any_pending:
         if pending.size and follows:
             lowest = pending.first()
             first = <PendingDelivery?>pending[lowest]
@@ -120,6 +126,7 @@ def acknowledge_all(progress, list seqs not None):
             progress.floor = (floor, floor_seq)
         else:
             progress.floor = (progress.consumer_seq, progress.next_seq - 1)
+    if done:
         keep_acknowledged(progress._store, done, progress.floor)
     return done
 

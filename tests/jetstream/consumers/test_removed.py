@@ -219,9 +219,10 @@ def test_messages_are_delivered_again_if_the_record_of_their_delivery_is_damaged
     for data in (log.data, log.durable):
         data[damaged] ^= 1
     full.disk.crash(Random(1))
-    for _ in range(2):
+    for start in (1, 2):
         world = full.start()
-        world.advance(1.1)
+        # the clock of each world begins at the same time
+        world.advance(20 * start)
         again = numbers(world.pull({"batch": 8, "no_wait": True}))
         # the acknowledged message may come again, too
         assert set(again) | {selected[2]} == set(selected)
@@ -313,7 +314,9 @@ def test_consumer_does_not_return_if_a_later_write_fails(slow: Slow, removal: st
 def test_consumer_returns_to_a_message_that_was_missing_when_it_was_reset(slow: Slow) -> None:
     _skip_second_message(slow, "delete")
     begin(slow.world, "CONSUMER.RESET.S.c", seq=2)
-    assert numbers(slow.world.pull()) == [3]
+    waiting = slow.world.pull({"expires": SECOND})
+    slow.world.advance(1)
+    assert numbers(waiting) == []
     slow.recover(fails=True)
     assert numbers(slow.world.pull({"batch": 5, "no_wait": True})) == [2, 3]
 

@@ -24,6 +24,7 @@ from zope.interface import implementer
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.runs import (
+    LAST_IN_RUNS,
     acknowledged_runs,
     add_delivered,
     each_acknowledged,
@@ -244,7 +245,7 @@ class FileConsumer(KeptProgress):
 
     def write(self) -> None:
         """Add the changes to the log."""
-        if self._replaced:
+        if self._replaced or (self._acknowledged and self._delivered[1] > LAST_IN_RUNS):
             self._add(records.PROGRESS, self.name.encode(), self.encode())
             self._unwritten, self._joinable = (b"", b""), False
         else:

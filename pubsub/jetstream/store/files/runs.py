@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import PendingAck
 
 __all__ = [
+    "LAST_IN_RUNS",
     "acknowledged_runs",
     "add_delivered",
     "each_acknowledged",
@@ -31,6 +32,9 @@ __all__ = [
 #: sequence of an acknowledged message.
 _MORE_DELIVERED = 32
 _MORE_ACKNOWLEDGED = 48
+#: The highest sequence of an acknowledged message that a run can contain. A stream with a huge
+#: ``first_seq`` has higher ones; its consumers write their complete progress instead.
+LAST_IN_RUNS = (1 << _MORE_ACKNOWLEDGED) - 1
 #: The maximum number of further acknowledged messages.
 _LONGEST = 0xFFFF
 

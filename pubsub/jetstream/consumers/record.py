@@ -1,0 +1,39 @@
+"""What a store keeps about a consumer besides its progress."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from pubsub.gojson import decode_object
+from pubsub.jetstream.consumers.config import ConsumerConfig
+
+__all__ = ["SNAPSHOT", "ConsumerRecord"]
+
+#: The name of :attr:`ConsumerRecord.snapshot` in stores and backups.
+SNAPSHOT = "last_per_subject_seq"
+
+
+class ConsumerRecord(NamedTuple):
+    """The ``config`` of :meth:`pubsub.store_interfaces.IStreamStore.add_consumer`."""
+
+    #: nanoseconds since 1970
+    created: int
+    config: ConsumerConfig
+    #: Up to this stream sequence, the consumer delivers only the last message of each subject.
+    #: It is optional in a store: without it, the consumer also delivers the older ones.
+    snapshot: int = 0
+
+    @classmethod
+    def decode(cls, record: bytes) -> ConsumerRecord:
+        """Read a stored record.
+
+        :raises InvalidField: the configuration is not valid.
+        """
+        fields = decode_object(record)
+        config = ConsumerConfig.from_json(fields["config"], unknown=lambda name: None)
+        return cls(fields["created"], config, fields.get(SNAPSHOT, 0))
+
+    def to_json(self) -> dict[str, Any]:
+        """The fields that are stored."""
+        fields = {"created": self.created, "config": self.config.to_json()}
+        return {**fields, SNAPSHOT: self.snapshot} if self.snapshot else fields
