@@ -15,8 +15,17 @@ from twisted.internet.defer import Deferred
 
 cdef extern from *:
     """
+    #include <errno.h>
+    #include <fcntl.h>
     #include <unistd.h>
-    #ifdef __linux__
+    #if defined(F_FULLFSYNC)
+    /* On macOS, fsync leaves the data in the cache of the drive. Some file systems have nothing
+       better. */
+    static int sync_data(int descriptor) {
+        if (fcntl(descriptor, F_FULLFSYNC) == 0) return 0;
+        return errno == ENOTSUP || errno == EINVAL || errno == ENOTTY ? fsync(descriptor) : -1;
+    }
+    #elif defined(__linux__)
     #define sync_data fdatasync
     #else
     #define sync_data fsync

@@ -2,6 +2,7 @@
 
 ``records`` defines the format, ``disk`` accesses the files, ``log`` writes entries, ``commit``
 makes them durable, and ``recovery`` reads them after a restart. ``checkpoint`` repeats the state of
-consumers in each segment, so that ``reclaim`` can delete older ones. ``stream`` implements
+consumers in each segment, so that ``reclaim`` can delete older ones. ``upkeep`` runs that and all
+other work on segments, one job at a time. ``stream`` implements
 :class:`~pubsub.store_interfaces.IStreamStore` with these, and ``store`` manages all streams.
 """

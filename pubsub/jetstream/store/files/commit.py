@@ -8,7 +8,7 @@ messages acknowledged per second hardly depends on the duration of a sync.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succeed
@@ -26,7 +26,7 @@ from pubsub.jetstream.store.files.journal import FULL, remove_journal
 from pubsub.jetstream.store.files.syncing import compiled_syncer
 from pubsub.slow_operations import report_operation
 from pubsub.steps import Slices
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -102,6 +102,7 @@ class GroupCommit:
     :param interval: seconds between two syncs; 0.0 to sync for each commit.
     :param journal: used when many streams are synced together.
     :ivar syncs: how long the syncs took, until the reactor noticed their end.
+    :ivar note_ends: called at most once a second with the streams that were synced lately.
     """
 
     def __init__(
@@ -140,6 +141,13 @@ class GroupCommit:
         self._ending: list[Deferred[None]] = []
         #: the last journal that has to stay until the next start, if any
         self._kept = ""
+        self.note_ends: Callable[[Iterable[Committed]], object] = lambda streams: None
+        #: what goes wrong outside commits, by whatever reports and withdraws it
+        self.troubles: dict[object, StoreProblem] = {}
+
+    def problems(self) -> list[StoreProblem]:
+        """What keeps the store from writing or tidying its files at present."""
+        return [*self.troubles.values()]
 
     def commit(self, stream: Committed) -> Deferred[None]:
         """Fires when the stream's writes are on disk, or at once with a sync interval."""
@@ -170,6 +178,7 @@ class GroupCommit:
         for stream in streams:
             if stream not in self._quiet:
                 stream.settle()
+        self.note_ends({**streams, **self._quiet})
         if self._quiet:
             self._settling = self.clock.callLater(SETTLED, self._settle, self._quiet)
             self._quiet = {}

@@ -14,6 +14,7 @@ from collections import OrderedDict
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
+from pubsub import durable
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -154,13 +155,13 @@ class Disk:
 
     def sync(self, descriptor: int) -> None:
         """Return when all data of the file is on the storage device."""
-        getattr(os, "fdatasync", os.fsync)(descriptor)
+        durable.sync_data(descriptor)
 
     def sync_directory(self, path: str) -> None:
         """Return when the names in a directory are on the storage device."""
         descriptor = os.open(path, os.O_RDONLY)
         try:
-            os.fsync(descriptor)
+            durable.sync_file(descriptor)
         finally:
             os.close(descriptor)
 

@@ -3,38 +3,51 @@
 First, an entry in the log marks the messages as deleted. When that entry is on disk, each message
 is overwritten by an entry of the same length that only skips its sequence. After a crash in
 between, the next start overwrites them.
+
+A power failure can tear an entry while it is overwritten. So a file ``*.erase`` beside the segment
+lists these entries meanwhile (frames have their own protection, see ``framed``)::
+
+    48  the header of the segment
+    8   its size if it is a joined one, else 0
+    36  for each message: its offset, and the first 32 bytes of its entry
+    4   the CRC-32 of all this
+
+The other copies of a message go, too: the journals are overwritten, a segment in the archive is
+brought back, and the hint of the segment, which may have the subject, is written again.
 """
 
 from __future__ import annotations
 
+import contextlib
+import struct
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
+from zlib import crc32
 
-from twisted.internet.defer import CancelledError, inlineCallbacks
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
+from twisted.internet.defer import inlineCallbacks
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import SyncFailed, sync_file
-from pubsub.jetstream.store.files.pack import copy_back, replace_segment, uses_archive
 from pubsub.jetstream.store.files.placed import offset_of, segment_of
-from pubsub.store_interfaces import StoreFailed
+from pubsub.jetstream.store.files.upkeep import Job
 
 if TYPE_CHECKING:
     from collections.abc import Generator
     from typing import Any
 
     from twisted.internet.defer import Deferred
-    from twisted.python.failure import Failure
 
     from pubsub.jetstream.store.files.commit import GroupCommit
     from pubsub.jetstream.store.files.disk import Disk
-    from pubsub.jetstream.store.files.log import StreamLog
+    from pubsub.jetstream.store.files.framed import FramedDisk
+    from pubsub.jetstream.store.files.log import Segment, StreamLog
+    from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 
-__all__ = ["Erased", "Eraser", "overwrite"]
+__all__ = ["Erased", "Eraser", "finish_erasing", "overwrite"]
 
-#: Seconds until the next attempt if there are uncommitted changes.
-_AGAIN = 0.01
+_LIST = ".erase"
+_listed = struct.Struct(f"<I{records.FIXED}s")
 
 
 class Erased(NamedTuple):
@@ -44,100 +57,179 @@ class Erased(NamedTuple):
     place: int
 
 
-def overwrite(disk: Disk, files: Iterable[tuple[str, int]], salt: int) -> None:
-    """Overwrite messages, each given as path and offset. Runs in a thread."""
-    opened: dict[str, int] = {}
+def _read_start(disk: Disk, descriptor: int, message: Erased, salt: int) -> bytes:
+    """The first bytes of a message; ``b""`` if it was overwritten already.
+
+    The length in a damaged entry cannot be trusted: it could cover other messages.
+
+    :raises ValueError: the message is not at its place, or is damaged.
+    """
+    offset = offset_of(message.place)
+    start = disk.read(descriptor, records.FIXED, offset)
+    if len(start) == records.FIXED:
+        length, _, kind, _, _, _, seq, _ = records.unpack_record(start, 0)
+        fits = seq == message.seq and offset + length <= disk.size(descriptor)
+        if fits and records.read_record(disk.read(descriptor, length, offset), 0, salt):
+            return start if kind == records.MESSAGE else b""
+    raise ValueError(f"message {message.seq} is damaged")
+
+
+def _identity(disk: Disk, descriptor: int) -> bytes:
+    """Bytes that differ for a file with the same name, but with entries at other offsets."""
+    start = disk.read(descriptor, records.HEADER_SIZE, 0)
+    header = records.parse_header(start)
+    size = disk.size(descriptor) if header is not None and header.end_entry else 0
+    return start + size.to_bytes(8, "little")
+
+
+def _blank(disk: Disk, descriptor: int, path: str, listed: bytes, salt: int) -> None:
+    for offset, start in _listed.iter_unpack(listed):
+        blank = records.blank_record(start, records.record_size(start, 0), salt)
+        disk.write(descriptor, blank, offset)
+    sync_file(disk, descriptor, path)
+
+
+def _write_list(disk: Disk, path: str, data: bytes) -> None:
+    descriptor = disk.open(path, create=True)
     try:
-        for path, offset in files:
-            if path not in opened:
-                opened[path] = disk.open(path)
-            start = disk.read(opened[path], records.FIXED, offset)
-            size = records.record_size(start, 0)
-            disk.write(opened[path], records.blank_record(start, size, salt), offset)
-        for path, descriptor in opened.items():
-            sync_file(disk, descriptor, path)
+        disk.write(descriptor, data + crc32(data).to_bytes(4, "little"), 0)
+        disk.sync(descriptor)
     finally:
-        for descriptor in opened.values():
-            disk.close(descriptor)
+        disk.close(descriptor)
+    disk.sync_directory(path.rpartition("/")[0])
+
+
+def _apply_list(disk: Disk, path: str, salt: int) -> None:
+    """Overwrite the messages in a list if it is complete and its segment is the same; remove it."""
+    data, segment = bytes(disk.map(path)), f"{path.removesuffix(_LIST)}.log"
+    if data[-4:] == crc32(data[:-4]).to_bytes(4, "little"):
+        with contextlib.suppress(FileNotFoundError):
+            descriptor = disk.open(segment)
+            try:
+                identity = _identity(disk, descriptor)
+                if data.startswith(identity):
+                    _blank(disk, descriptor, segment, data[len(identity) : -4], salt)
+            finally:
+                disk.close(descriptor)
+    disk.remove(path)
+
+
+def finish_erasing(disk: Disk, directory: str, salt: int) -> None:
+    """Complete the overwriting that a crash or an error has interrupted in a log.
+
+    :param disk: the disk below any frames.
+    """
+    for name in disk.list(directory):
+        if name.endswith(_LIST):
+            _apply_list(disk, f"{directory}/{name}", salt)
+
+
+def overwrite(disk: FramedDisk, path: str, messages: Iterable[Erased], salt: int) -> list[str]:
+    """Overwrite messages of one segment; return why some were left out. Runs in a thread."""
+    list_path = f"{path.removesuffix('.log')}{_LIST}"
+    with contextlib.suppress(FileNotFoundError):
+        _apply_list(disk.inner, list_path, salt)
+    reasons, listed = [], b""
+    descriptor = disk.open(path)
+    try:
+        for each in messages:
+            try:
+                if start := _read_start(disk, descriptor, each, salt):
+                    listed += _listed.pack(offset_of(each.place), start)
+            except ValueError as error:
+                reasons.append(str(error))
+        is_listed = bool(listed) and disk.is_plain(path)
+        if is_listed:
+            _write_list(disk.inner, list_path, _identity(disk, descriptor) + listed)
+        _blank(disk, descriptor, path, listed, salt)
+    finally:
+        disk.close(descriptor)
+    if is_listed:
+        disk.inner.remove(list_path)
+    return reasons
 
 
 class Eraser:
     """Erases messages of one stream.
 
-    :param sync: makes the stream's writes durable.
-    :param write_mark: writes how much of the log is on disk; returns whether that succeeded.
+    :param mark: makes the log say durably how much of it is on disk.
+    :param make_local: brings a segment back if it is in the archive.
+    :param erased: called with a segment whose messages were overwritten.
+    :ivar stuck: the keys of segments in which the last attempt has failed.
     """
-
-    _log = Logger()
 
     def __init__(
         self,
         log: StreamLog,
         group: GroupCommit,
-        sync: Callable[[], Deferred[None]],
-        write_mark: Callable[[], bool],
+        upkeep: SegmentUpkeep,
+        mark: Callable[[], Deferred[None]],
+        make_local: Callable[[Segment], Deferred[None]],
+        erased: Callable[[Segment], object],
     ) -> None:
-        self._log_of_stream = log
+        self._log = log
         self._group = group
-        self._sync = sync
-        self._write_mark = write_mark
-        #: all sequences that were erased since the start
-        self._seqs: set[int] = set()
-        self._works: set[Deferred[None]] = set()
+        self._upkeep = upkeep
+        self._mark = mark
+        self._make_local = make_local
+        self._erased = erased
+        #: The places of the messages that still have to be overwritten, by sequence. A place in a
+        #: segment that does not exist any more means that only a journal can have the message.
+        self._places: dict[int, int] = {}
+        self.stuck: set[int] = set()
 
-    def erase(self, messages: Sequence[Erased]) -> None:
+    def erase(self, messages: Iterable[Erased]) -> None:
         """Overwrite messages that the log already marks as deleted."""
-        self._seqs.update(each.seq for each in messages)
-        work = self._erase(messages)
-        self._works.add(work)
-        work.addErrback(self._failed).addBoth(lambda _: self._works.discard(work))
+        self._places.update(messages)
 
     def copied(self, messages: Iterable[Erased]) -> None:
-        """Overwrite the copies of erased messages in a joined segment."""
-        found = [each for each in messages if each.seq in self._seqs]
-        if found:
-            self.erase(found)
+        """Note the places of removed messages in a segment that replaces their own."""
+        self._places.update(each for each in messages if each.seq in self._places)
+
+    def segments(self) -> set[int]:
+        """The keys of the segments with messages that still have to be overwritten."""
+        return {segment_of(place) for place in self._places.values()}
+
+    def choose(self) -> Job | None:
+        """The job that overwrites all waiting messages."""
+        if not self._places:
+            return None
+        found: dict[int, list[Erased]] = {}
+        for seq, place in self._places.items():
+            found.setdefault(segment_of(place), []).append(Erased(seq, place))
+        segments = [self._log.segments[key] for key in found if key in self._log.segments]
+        return Job("overwrite erased messages", segments, partial(self._erase, found))
 
     @inlineCallbacks
-    def _erase(self, messages: Sequence[Erased]) -> Generator[Any, Any, None]:
-        log = self._log_of_stream
-        yield self._sync()
+    def _erase(self, found: dict[int, list[Erased]]) -> Generator[Any, Any, None]:
         # if a crash tears an overwritten entry, recovery must not treat it as the end of the log
-        while not self._write_mark():
-            yield deferLater(self._group.clock, _AGAIN)
-        yield self._sync()
-        files = []
-        for each in messages:
-            segment = log.segments.get(segment_of(each.place))
-            if segment is not None:
-                log.files.changed(segment.path)
-                files.append((segment.path, offset_of(each.place)))
-        yield self._group.forget_journal(erase=True)
-        try:
-            yield log.rewriting.run(self._overwrite, files)
-        except SyncFailed:
-            self._group.distrust(log.directory)
-            raise
+        yield self._mark()
+        yield self._upkeep.wait_for(self._group.forget_journal(erase=True))
+        self.stuck.clear()
+        failure = None
+        for key, messages in found.items():
+            try:
+                if key in self._log.segments:
+                    yield self._overwrite(self._log.segments[key], messages)
+            except SyncFailed:
+                self._group.distrust(self._log.directory)
+                raise
+            except OSError as error:
+                self.stuck.add(key)
+                failure = error
+            else:
+                for each in messages:
+                    del self._places[each.seq]
+        if failure is not None:
+            raise failure
 
     @inlineCallbacks
-    def _overwrite(self, files: Sequence[tuple[str, int]]) -> Generator[Any, Any, None]:
-        log, in_thread = self._log_of_stream, self._group.in_patient_thread
-        if uses_archive(log):
-            # an archive contains nothing that is modified
-            for path in {path for path, _ in files}:
-                yield replace_segment(log, in_thread, copy_back, path)
-        yield in_thread(overwrite, log.files.disk, files, log.salt)
-
-    def stop(self) -> None:
-        """Stop; the next start overwrites the remaining messages."""
-        for work in list(self._works):
-            work.cancel()
-
-    def _failed(self, failure: Failure) -> None:
-        if not failure.check(CancelledError):
-            failure.trap(OSError, StoreFailed)
-            self._log.error(
-                "cannot overwrite messages in {path}: {error}",
-                path=self._log_of_stream.directory,
-                error=failure.getErrorMessage(),
-            )
+    def _overwrite(self, segment: Segment, messages: Sequence[Erased]) -> Generator[Any, Any, None]:
+        log = self._log
+        yield self._make_local(segment)
+        path = log.owned_path(segment)
+        reasons = yield self._upkeep.change(overwrite, log.files.disk, path, messages, log.salt)
+        log.files.changed(path)
+        self._erased(segment)
+        if reasons:
+            raise OSError(None, reasons[0])

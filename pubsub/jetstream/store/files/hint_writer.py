@@ -2,103 +2,125 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import contextlib
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.task import deferLater
+from twisted.internet.defer import inlineCallbacks
 
 from pubsub.jetstream.store.blocks import BLOCK
-from pubsub.jetstream.store.files.hints import Hint, Slice, write_hint
-from pubsub.store_interfaces import StoreFailed
+from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.hints import Hint, Slice, hint_path, write_hint
+from pubsub.jetstream.store.files.upkeep import Job
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
+    from collections.abc import Generator
 
-    from pubsub.jetstream.store.files.commit import GroupCommit
+    from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.log import Segment, StreamLog
     from pubsub.jetstream.store.files.placed import PlacedIndex
+    from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 
 __all__ = ["HintWriter"]
 
 #: The number of sequences whose index data is copied in one turn: 3 MB.
 AT_ONCE = 160 * 1024
-#: Seconds until the next attempt, or the next part.
-_AGAIN = 0.01
+#: The number of entries to read before other threads may run.
+_REST_AFTER = 256
+
+
+def _find_removals(disk: Disk, path: str, salt: int) -> list[int]:
+    """The offsets of the entries of a segment that remove messages. Runs in a thread."""
+    descriptor = disk.open(path)
+    try:
+        data = disk.read(descriptor, disk.size(descriptor), 0)
+    finally:
+        disk.close(descriptor)
+    found = []
+    for count, (at, record) in enumerate(records.undamaged(data, records.HEADER_SIZE, salt)):
+        if record.kind in (records.REMOVED, records.ERASED):
+            found.append(at)
+        if not count % _REST_AFTER:
+            disk.rest()
+    return found
+
+
+def _write_or_remove(disk: Disk, path: str, *arguments: Any) -> Hint | None:
+    """Write a hint, and leave no part of it if that fails. Runs in a thread."""
+    try:
+        return write_hint(disk, path, *arguments)
+    except OSError:
+        with contextlib.suppress(OSError):
+            disk.remove(hint_path(path))
+        raise
 
 
 class HintWriter:
     """Writes the hints of one stream.
 
-    :param sync: makes the stream's writes durable.
     :param index: returns the current index.
     :param lost: returns the sequences of damaged messages.
+    :param erasing: returns the keys of segments with messages that still have to be overwritten.
     """
 
     def __init__(
         self,
         log: StreamLog,
-        group: GroupCommit,
-        sync: Callable[[], Deferred[None]],
+        upkeep: SegmentUpkeep,
         index: Callable[[], PlacedIndex],
         lost: Callable[[], Iterable[int]],
+        erasing: Callable[[], Collection[int]],
     ) -> None:
         self._log = log
-        self._group = group
-        self._sync = sync
+        self._upkeep = upkeep
         self._index = index
         self._lost = lost
-        self._stopped = False
+        self._erasing = erasing
+        #: the keys of segments that the start has not read, so that their ``removals`` are unknown
+        self._unread = {key for key, each in log.segments.items() if each.hinted}
 
-    def stop(self) -> None:
-        """Begin no further hints; the next start writes the missing ones."""
-        self._stopped = True
+    def renew(self, segment: Segment) -> None:
+        """Write the hint of a segment again, with only the subjects of its remaining messages."""
+        segment.hinted, segment.subjects = False, None
 
-    def write_missing(self, _: object = None) -> None:
-        """Write the missing hints of closed segments, one after the other."""
-        for segment in self._log.in_order():
-            if not segment.hinted and segment is not self._log.active and not self._stopped:
-                written = self.write(segment)
-                segment.hinted = True
-                if written is not None:
-                    written.addCallback(self.write_missing)
-                    return
+    def choose(self) -> Job | None:
+        """The job that writes the oldest missing hint."""
+        # a start that finds a hint does not read the state of the consumers in the segment
+        erasing = self._erasing()
+        for each in self._log.closed():
+            if not each.hinted and each.key not in erasing:
+                return Job("write the index of a segment", [each], partial(self._write, each))
+        return None
 
-    def write(self, segment: Segment) -> Deferred[None] | None:
-        """Write the hint of a segment; ``None`` if the segment needs none any more."""
-        return self._copy(segment, segment.base, [])
-
-    def _copy(self, segment: Segment, after: int, slices: list[Slice]) -> Deferred[None] | None:
-        """Add the index data after a sequence to ``slices``, then write the hint."""
-        log, index = self._log, self._index()
-        if self._stopped or not log.is_current(segment):
-            return None
-        # Uncommitted removals may still be reverted. And a start that finds a hint does not read
-        # the state of the consumers in the segment.
-        if not index.can_revert and segment.number < log.checkpoint:
+    @inlineCallbacks
+    def _write(self, segment: Segment) -> Generator[Any, Any, None]:
+        log, upkeep, index = self._log, self._upkeep, self._index()
+        disk, path = log.files.disk, log.owned_path(segment)
+        if segment.key in self._unread:
+            segment.removals = yield upkeep.read(_find_removals, disk, path, log.salt)
+            self._unread.remove(segment.key)
+        slices: list[Slice] = []
+        after = segment.base
+        while True:
+            while index.can_revert:
+                yield upkeep.next_write()
+            if segment.key in self._erasing():
+                # after a crash, only the hint would know the place of the erased message
+                return
             end = min((after + AT_ONCE) // BLOCK * BLOCK + BLOCK - 1, segment.last_seq)
             slices += index.cut_out(after, end)
             if end == segment.last_seq:
-                return self._write(segment, slices)
+                break
             after = end
-        later: Deferred[None] = deferLater(self._group.clock, _AGAIN)
-        return later.addCallback(lambda _: self._copy(segment, after, slices))
-
-    def _write(self, segment: Segment, slices: list[Slice]) -> Deferred[None]:
-        log, index = self._log, self._index()
+            yield upkeep.turn()
         entries = segment.last_number, segment.first_entry, log.end_entry(segment)
         lost = [seq for seq in self._lost() if segment.base < seq <= segment.last_seq]
         hint = Hint(*entries, segment.last_seq, b"", lost, {}, slices)
-        place = segment.path, segment.size
-        arguments = *place, hint, segment.subjects, index.text_of, [*segment.removals]
-
-        def write(_: object) -> Deferred[Any]:
-            return self._group.in_thread(write_hint, log.files.disk, *arguments)
-
-        def use(written: Hint | None) -> None:
-            if written is not None:
-                index.adopt(written.slices, [each.version for each in slices], segment.key)
-
+        arguments = segment.size, hint, segment.subjects, index.text_of, segment.removals
         # removals in the hint must be durable before the hint itself
-        done = self._sync().addCallback(write).addCallback(use)
-        # without a hint, the next start reads the segment
-        return done.addErrback(lambda failure: failure.trap(OSError, StoreFailed) and None)
+        yield upkeep.sync()
+        written = yield upkeep.change(_write_or_remove, disk, path, *arguments)
+        segment.hinted = True
+        if written is not None:
+            index.adopt(written.slices, [each.version for each in slices], segment.key)

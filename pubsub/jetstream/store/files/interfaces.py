@@ -1,4 +1,4 @@
-"""The interface between a stream in files and the group commit."""
+"""The interfaces of a stream in files to the group commit, and to the work on its segments."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.log import StreamLog
     from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["Committed"]
+__all__ = ["Committed", "Maintained"]
 
 
 class Committed(Protocol):
@@ -24,3 +24,14 @@ class Committed(Protocol):
 
     def sync_failed(self, failure: StoreFailed) -> None:
         """A sync failed: everything written since the last one may be lost."""
+
+
+class Maintained(Committed, Protocol):
+    """What the work on its segments needs to know about a stream."""
+
+    account: str
+    name: str
+
+    @property
+    def is_written(self) -> bool:
+        """Whether the log has all removals, and the beginning of the active segment."""

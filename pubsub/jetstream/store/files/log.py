@@ -15,11 +15,9 @@ segments are needed only for their messages, and can be removed when they have n
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
-
-from twisted.internet.defer import DeferredLock
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.hints import hint_path
@@ -31,7 +29,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk, OpenFiles
     from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["Segment", "StreamLog", "SyncWork", "remove_segments", "segment_name"]
+__all__ = ["Segment", "SegmentDamaged", "StreamLog", "SyncWork", "remove_segments", "segment_name"]
 
 #: The number of synced bytes after which the log records that they are on disk: recovery treats
 #: damage in that part differently (see ``recovery``).
@@ -96,6 +94,14 @@ class Segment:
         self.hinted = False
 
 
+class SegmentDamaged(ValueError):
+    """A segment cannot be copied, as it is damaged."""
+
+    def __init__(self, path: str, offset: int) -> None:
+        super().__init__(f"{path} is damaged at {offset}")
+        self.path, self.offset = path, offset
+
+
 class Write(NamedTuple):
     """Data that was written to a segment."""
 
@@ -124,6 +130,8 @@ class StreamLog:
     :ivar entry: the number of the next entry.
     :ivar synced: the place up to which the log is on disk.
     :ivar checkpoint: the number of the last segment with a complete checkpoint; 0 if unknown.
+    :ivar least_number: the lowest number for a new segment; those before may have been in use.
+    :ivar segment_synced: called when the name of a new segment is on disk.
     """
 
     def __init__(self, files: OpenFiles, directory: str, stream_id: bytes) -> None:
@@ -133,15 +141,19 @@ class StreamLog:
         self.salt = crc32(stream_id)
         self.segments: dict[int, Segment] = {}
         self.entry = self._written_entry = 0
-        self.synced = self._marked = self.checkpoint = 0
+        self.synced = self._marked = self._written_mark = self.checkpoint = 0
+        self.least_number = 1
+        self.segment_synced: Callable[[], object] = lambda: None
+        self._named = False
         self._buffer = bytearray()
         self._unsynced: dict[str, int | None] = {}
         self._writes: list[Write] = []
         self._write_size = 0
         self._small_writes = 0
         self._new_names: list[str] = []
-        #: held while existing segments are modified or replaced by copies
-        self.rewriting = DeferredLock()
+        #: The segments of the job that is under way (see ``upkeep``). Only that job replaces,
+        #: deletes or overwrites them. Entries may still be appended to the active one.
+        self._owned: set[Segment] | None = None
         self._syncing: dict[str, int | None] = {}
         self._sync_end = 0
         #: the last key that was given to a joined segment; other segments use their numbers as keys
@@ -152,6 +164,7 @@ class StreamLog:
     def begin_segment(self) -> None:
         """Start a new segment; the next write creates its file."""
         number = max((each.last_number for each in self.segments.values()), default=0) + 1
+        number = max(number, self.least_number)
         path = f"{self.directory}/{segment_name(number)}"
         if self.segments:
             self.shorten()
@@ -165,15 +178,6 @@ class StreamLog:
     def closed(self) -> list[Segment]:
         """The segments that are needed only for their messages, the oldest first."""
         return [each for each in self.in_order() if each.number < self.checkpoint]
-
-    def is_current(self, segment: Segment) -> bool:
-        """Whether a segment exists, and its messages are not being moved to a joined one."""
-        covering = [
-            each
-            for each in self.segments.values()
-            if each.number <= segment.number <= each.last_number
-        ]
-        return covering == [segment]
 
     def synced_segments(self) -> list[Segment]:
         """Copies of the segments, limited to the part that is on disk."""
@@ -198,7 +202,10 @@ class StreamLog:
 
     def add_joined(self, run: list[Segment], path: str, size: int) -> Segment:
         """Add a joined segment; the segments that it will replace still exist."""
+        assert self._owned is not None
+        assert self._owned.issuperset(run)
         segment = Segment(run[0].number, path, size, run[0].first_entry)
+        self._owned.add(segment)
         segment.last_number = run[-1].last_number
         segment.base = run[0].base
         segment.last_seq = run[-1].last_seq
@@ -222,7 +229,7 @@ class StreamLog:
         """
         end = place_at(self.active.number, self.active.size)
         self.synced = marked if end == after else end
-        self._marked = marked
+        self._marked = self._written_mark = marked
 
     def add(
         self,
@@ -275,7 +282,7 @@ class StreamLog:
         active.size += len(self._buffer)
         self._write_ahead(descriptor, len(self._buffer))
         self._buffer = bytearray()
-        self._written_entry = self.entry
+        self._written_entry, self._written_mark = self.entry, self._marked
         if active.path not in self._unsynced:
             self._unsynced[active.path] = self.files.hold(active.path)
         return True
@@ -328,7 +335,7 @@ class StreamLog:
     def revert(self) -> None:
         """Discard the entries that were not written."""
         self._buffer = bytearray()
-        self.entry = self._written_entry
+        self.entry, self._marked = self._written_entry, self._written_mark
 
     def cut(self) -> bool:
         """Remove the remains of a failed write; return whether a new segment is needed.
@@ -348,6 +355,31 @@ class StreamLog:
         del self.segments[active.number]
         return True
 
+    # ownership
+
+    def own(self, segments: Sequence[Segment]) -> None:
+        """Give existing segments to a job; no other job is under way."""
+        assert self._owned is None
+        assert all(self.segments[each.key] is each for each in segments)
+        self._owned = set(segments)
+
+    def disown(self) -> None:
+        """End the job that owns segments."""
+        self._owned = None
+
+    def owned_path(self, segment: Segment) -> str:
+        """The path of a segment, which has the same entries until the job that owns it ends."""
+        assert self._owned is not None
+        assert segment in self._owned
+        assert self.segments[segment.key] is segment
+        return segment.path
+
+    def drop(self, segment: Segment) -> None:
+        """Forget a closed segment that the job owns; its file stays."""
+        assert segment is not self.active
+        self.files.forget(self.owned_path(segment))
+        del self.segments[segment.key]
+
     # syncing
 
     @property
@@ -365,6 +397,7 @@ class StreamLog:
         """Start a sync: return the files that have unsynced data."""
         self._syncing, self._unsynced = self._unsynced, {}
         names, self._new_names = self._new_names, []
+        self._named = bool(names)
         self._sync_end = place_at(self.active.number, self.active.size)
         writes, self._writes, self._write_size = self._writes, [], 0
         return SyncWork(self._syncing, names, writes)
@@ -377,8 +410,14 @@ class StreamLog:
         self._syncing = {}
         if succeeded:
             self.synced = self._sync_end
+            if self._named:
+                self.segment_synced()
 
     # reading
+
+    def path_of(self, place: int) -> str:
+        """The file that has an entry at present."""
+        return self.segments[segment_of(place)].path
 
     def read(self, place: int, size: int) -> bytes:
         """Read the bytes of an entry.
@@ -427,5 +466,7 @@ def remove_segments(disk: Disk, directory: str, paths: Sequence[str]) -> None:
     for path in paths:
         with contextlib.suppress(FileNotFoundError):
             disk.remove(hint_path(path))
-        disk.remove(path)
+        # an earlier attempt may have failed after this
+        with contextlib.suppress(FileNotFoundError):
+            disk.remove(path)
         disk.sync_directory(directory)

@@ -7,7 +7,7 @@ The contents stay the same, and so do the places of messages. Segments need this
   Segments from before the encryption are not encrypted yet.
 
 With an archive, the oldest segments are moved there when they are packed. A small file that refers
-to the copy takes their place.
+to the copy takes their place, but only after the whole copy was read back and compared.
 
 One segment of a stream is written at a time, in a thread that pauses after each frame.
 """
@@ -16,43 +16,39 @@ from __future__ import annotations
 
 import contextlib
 from array import array
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
-from twisted.internet.defer import CancelledError, inlineCallbacks
-from twisted.logger import Logger
+from twisted.internet.defer import inlineCallbacks
 
+from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import frames
-from pubsub.jetstream.store.files.disk import store_failed
 from pubsub.jetstream.store.files.framed import FramedDisk, file_id
 from pubsub.jetstream.store.files.hints import hint_path
+from pubsub.jetstream.store.files.log import SegmentDamaged
 from pubsub.jetstream.store.files.references import (
     ENDS,
     make_reference,
     parse_reference,
     read_times,
 )
-from pubsub.store_interfaces import StoreFailed
+from pubsub.jetstream.store.files.upkeep import Job
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from twisted.internet.defer import Deferred
-    from twisted.python.failure import Failure
-
-    from pubsub.jetstream.store.files.commit import GroupCommit
     from pubsub.jetstream.store.files.log import Segment, StreamLog
+    from pubsub.jetstream.store.files.losses import Losses
+    from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 
-__all__ = ["Packer", "archive_file", "copy_back", "pack_file", "replace_segment", "uses_archive"]
+__all__ = ["Packer", "archive_file", "copy_back", "pack_file"]
 
 #: The number of bytes at the end of a packed segment that identify it: most of its index.
 _TAIL = 4096
 #: The number of bytes to copy at once.
-_STEP = 256 * 1024
-#: Seconds without further attempts after an error of the archive.
-_PAUSE = 30.0
+_STEP = 1024 * 1024
 
 
 def pack_file(disk: FramedDisk, path: str, *, compress: bool) -> str:
@@ -82,7 +78,10 @@ def _pack(disk: FramedDisk, source: int, path: str, *, compress: bool) -> Iterat
     size, places = disk.size(source), array("I", (0,))
     kind = frames.COMPRESSED if compress else frames.COMPLETE
     for offset in range(0, size, frames.PART):
-        data = disk.read_undamaged(source, min(frames.PART, size - offset), offset)
+        try:
+            data = disk.read_undamaged(source, min(frames.PART, size - offset), offset)
+        except ValueError:
+            raise SegmentDamaged(path, offset) from None
         frame = framing.encode(data, offset, kind, compress=compress)
         places.append(places[-1] + len(frame))
         yield frame
@@ -90,16 +89,17 @@ def _pack(disk: FramedDisk, source: int, path: str, *, compress: bool) -> Iterat
     yield index + places[-1].to_bytes(4, "little")
 
 
-def archive_file(disk: FramedDisk, path: str, salt: int) -> str:
-    """Copy a packed segment into the archive; return the path of a file that refers to the copy, or
-    ``""`` if there is nothing to do. Runs in a thread.
+def archive_file(disk: FramedDisk, path: str, salt: int) -> tuple[str, list[bytes]]:
+    """Copy a packed segment into the archive; return the name of the copy and the parts of a file
+    that refers to it, or ``""`` if there is nothing to do. Runs in a thread.
 
     :param salt: the initial value for the checksums of the segment's entries.
+    :raises OSError: the archive does not return what it was given.
     """
     source = disk.open(path)
     try:
         if disk.archived_name(source) or not disk.is_packed(source, compressed=False):
-            return ""
+            return "", []
         size = disk.inner.size(source)
         # the same after a crash, but different for segments that replace this one
         version = crc32(disk.inner.read(source, _TAIL, max(size - _TAIL, 0)))
@@ -109,110 +109,126 @@ def archive_file(disk: FramedDisk, path: str, salt: int) -> str:
         contents = disk.size(source)
         ends = disk.read(source, ENDS, 0), disk.read(source, ENDS, max(contents - ENDS, 0))
         times = read_times(disk, source, salt)
+        assert disk.archive is not None
+        disk.archive.add(name, path)
+        try:
+            for offset, part in _read_copy(disk, name, size):
+                if part != disk.inner.read(source, len(part), offset):
+                    raise OSError(None, f"the archive returns other bytes of {name} than it got")
+        except OSError:
+            _remove_copy(disk, name)
+            raise
     finally:
         disk.close(source)
+    return name, [*make_reference(name, size, index, ends, times, disk.framing_of(path))]
+
+
+def _remove_copy(disk: FramedDisk, name: str) -> None:
+    """Remove a copy to which no file refers; if that fails, the next upload replaces it."""
     assert disk.archive is not None
-    disk.archive.add(name, path)
-    parts = make_reference(name, size, index, ends, times, disk.framing_of(path))
-    try:
-        copy = _write_beside(disk, path, parts)
-        # this fails if the stream was deleted in the meantime, with what was written until then
-        disk.inner.close(disk.inner.open(copy))
-    except OSError:
+    with contextlib.suppress(OSError):
         disk.archive.remove(name)
-        raise
-    return copy
 
 
-def uses_archive(log: StreamLog) -> bool:
-    """Whether segments of this log can be in an archive."""
-    disk = log.files.disk
-    return isinstance(disk, FramedDisk) and disk.archive is not None
+def _read_copy(disk: FramedDisk, name: str, size: int) -> Iterator[tuple[int, bytes]]:
+    """All parts of a copy in the archive, with their offsets."""
+    assert disk.archive is not None
+    for offset in range(0, size, _STEP):
+        wanted = min(_STEP, size - offset)
+        part = disk.archive.read(name, wanted, offset)
+        if len(part) != wanted:
+            raise OSError(None, f"the archive returns {len(part)} of {wanted} bytes of {name}")
+        yield offset, part
 
 
-def copy_back(disk: FramedDisk, path: str) -> str:
-    """Write a copy of an archived segment beside the file that refers to it; return its path, or
-    ``""`` if the segment is not in the archive. Runs in a thread."""
+def copy_back(disk: FramedDisk, path: str) -> list[bytes]:
+    """Read an archived segment in parts; none if it is not in the archive. Runs in a thread."""
     source = disk.open(path)
     try:
         if not disk.archived_name(source):
-            return ""
+            return []
         name, size, *_ = parse_reference(disk.inner, source, path, disk.framing_of(path))
     finally:
         disk.close(source)
-    assert disk.archive is not None
-    archive = disk.archive
-    parts = (archive.read(name, _STEP, offset) for offset in range(0, size, _STEP))
-    return _write_beside(disk, path, parts)
+    if isinstance(disk.archive, FetchedArchive):
+        # parts in memory may be the wrong ones of an earlier attempt
+        disk.archive.forget(name)
+    return [part for _, part in _read_copy(disk, name, size)]
 
 
-def _write_beside(disk: FramedDisk, path: str, parts: Iterable[bytes]) -> str:
-    """Write a new version of a segment; return its path."""
-    copy = f"{path.removesuffix('.log')}.pack"
-    with contextlib.suppress(FileNotFoundError):
-        disk.inner.remove(copy)
-    target = disk.inner.open(copy, create=True)
+def _write_checked(disk: FramedDisk, path: str, parts: Iterable[bytes], size: int) -> str:
+    """Write a new version of a segment, and check its frames; return its path. Runs in a thread.
+
+    :param size: the size of its contents.
+    """
+    copy = _write_beside(disk, path, parts)
     try:
-        offset = 0
-        for part in parts:
-            disk.inner.write(target, part, offset)
-            offset += len(part)
-            disk.rest()
-        disk.inner.sync(target)
-    finally:
-        disk.inner.close(target)
+        descriptor = disk.open(copy)
+        try:
+            if disk.size(descriptor) != size:
+                raise ValueError("it has another size")
+            for offset in range(0, size, frames.PART):
+                disk.read_undamaged(descriptor, min(frames.PART, size - offset), offset)
+        finally:
+            disk.close(descriptor)
+    except (OSError, ValueError) as error:
+        with contextlib.suppress(OSError):
+            disk.remove(copy)
+        raise OSError(None, f"cannot use the copy of {path} in the archive: {error}") from error
     return copy
 
 
-@inlineCallbacks
-def replace_segment(
-    log: StreamLog,
-    in_thread: Callable[..., Deferred[Any]],
-    write_copy: Callable[[FramedDisk, str], str],
-    path: str,
-) -> Generator[Any, Any, None]:
-    """Replace a segment by another version of it. ``log.rewriting`` is held.
-
-    :param write_copy: writes the new version in a thread, and returns its path; ``""`` if the
-        segment can stay as it is.
-    """
-    disk = log.files.disk
-    copy = yield in_thread(write_copy, disk, path)
-    if copy:
-        log.files.forget(path)
-        disk.rename(copy, path)
-        yield in_thread(disk.sync_directory, log.directory)
+def _write_beside(disk: FramedDisk, path: str, parts: Iterable[bytes]) -> str:
+    """Write a new version of a segment, or leave no part of it; return its path."""
+    copy = f"{path.removesuffix('.log')}.pack"
+    with contextlib.suppress(FileNotFoundError):
+        disk.remove(copy)
+    target = disk.inner.open(copy, create=True)
+    try:
+        try:
+            offset = 0
+            for part in parts:
+                disk.inner.write(target, part, offset)
+                offset += len(part)
+                disk.rest()
+            disk.inner.sync(target)
+        finally:
+            disk.inner.close(target)
+    except (OSError, ValueError):
+        with contextlib.suppress(OSError):
+            disk.inner.remove(copy)
+        raise
+    return copy
 
 
 class Packer:
     """Packs the segments of one stream, and moves the oldest ones to the archive.
 
-    :param commit: makes all earlier writes durable.
+    :param erasing: returns the keys of segments with messages that still have to be overwritten.
     :param kept: the bytes of closed segments that are not moved to the archive.
     :ivar compressed: whether the stream is compressed.
+    :ivar deleted: whether the stream is being deleted.
     """
-
-    _logger = Logger()
 
     def __init__(
         self,
         log: StreamLog,
-        group: GroupCommit,
-        commit: Callable[[], Deferred[None]],
+        upkeep: SegmentUpkeep,
+        losses: Losses,
+        erasing: Callable[[], Collection[int]],
         kept: int,
     ) -> None:
-        self.compressed = False
+        self._losses = losses
+        self.compressed = self.deleted = False
         self._log = log
         assert isinstance(log.files.disk, FramedDisk)
         self._disk = log.files.disk
-        self._group = group
-        self._commit = commit
+        self._upkeep = upkeep
+        self._erasing = erasing
         self._kept = kept
-        #: the keys of segments that are packed, and of those that are in the archive
+        #: the keys of segments that are packed or damaged, and of those that are in the archive
         self._done: set[int] = set()
         self._archived: set[int] = set()
-        #: when to use the archive again after an error
-        self._pause_ends = 0.0
 
     def compress(self, enabled: bool) -> None:
         """Compress segments from now on, or no further ones."""
@@ -220,68 +236,86 @@ class Packer:
             self.compressed = enabled
             self._done.clear()
 
-    @property
-    def is_needed(self) -> bool:
-        """Whether the segments of this stream are packed."""
-        return self.compressed or self._disk.encrypted or self._disk.archive is not None
-
-    def choose(self) -> Callable[[], Deferred[None]] | None:
-        """The next thing to do with a closed segment, the oldest first."""
-        log = self._log
-        if not self.is_needed or not log.active.size:
+    def choose(self) -> Job | None:
+        """The job that packs the oldest segment that needs it."""
+        if not self.compressed and not self._disk.encrypted and self._disk.archive is None:
             return None
-        self._done.intersection_update(log.segments)
-        self._archived.intersection_update(log.segments)
-        closed = log.closed()
-        for each in closed:
-            if each.key not in self._done:
-                return partial(self._pack, each)
-        local = [each for each in closed if each.key not in self._archived]
-        if self._disk.archive is None or sum(each.size for each in local) <= self._kept:
+        self._done.intersection_update(self._log.segments)
+        erasing = self._erasing()
+        for each in self._log.closed():
+            if each.key not in self._done and each.key not in erasing:
+                return Job("encrypt or compress a segment", [each], partial(self._pack, each))
+        return None
+
+    def choose_archiving(self) -> Job | None:
+        """The job that moves the oldest segment to the archive, if too many are here."""
+        if self._disk.archive is None:
             return None
-        if self._group.clock.seconds() < self._pause_ends:
+        self._archived.intersection_update(self._log.segments)
+        local = [each for each in self._log.closed() if each.key not in self._archived]
+        if not local or sum(each.size for each in local) <= self._kept:
             return None
-        return partial(self._archive, local[0]) if local else None
-
-    def failed(self, failure: Failure) -> None:
-        """Log why a segment stays as it is."""
-        failure.trap(OSError, StoreFailed, ValueError, CancelledError)
-        if not failure.check(CancelledError):
-            self._logger.warn(
-                "cannot encrypt or compress a part of {path}: {error}",
-                path=self._log.directory,
-                error=failure.getErrorMessage(),
-            )
-
-    def _pack(self, segment: Segment) -> Deferred[None]:
-        # if this fails, do not try it again before the next start
-        self._done.add(segment.key)
-        return self._replace(segment, partial(pack_file, compress=self.compressed))
-
-    def _archive(self, segment: Segment) -> Deferred[None]:
-        self._archived.add(segment.key)
-        archived = self._replace(segment, partial(archive_file, salt=self._log.salt))
-        return archived.addErrback(self._not_archived, segment)
-
-    def _not_archived(self, failure: Failure, segment: Segment) -> None:
-        """Keep a segment here until another one is closed later."""
-        failure.trap(OSError)
-        self._archived.discard(segment.key)
-        self._pause_ends = self._group.clock.seconds() + _PAUSE
-        self._logger.warn(
-            "cannot move a part of {path} to the archive, will try again: {error}",
-            path=self._log.directory,
-            error=store_failed("write there", cast("OSError", failure.value)),
-        )
+        if local[0].key not in self._done or local[0].key in self._erasing():
+            return None
+        return Job("archive a segment", local[:1], partial(self._archive, local[0]))
 
     @inlineCallbacks
-    def _replace(
-        self, segment: Segment, write_copy: Callable[[FramedDisk, str], str]
-    ) -> Generator[Any, Any, None]:
+    def _pack(self, segment: Segment) -> Generator[Any, Any, None]:
         # a packed segment must never be the last one, to which the next start appends
-        yield self._commit()
-        log = self._log
-        replace = partial(
-            replace_segment, log, self._group.in_patient_thread, write_copy, segment.path
-        )
-        yield log.rewriting.run(replace)
+        yield self._upkeep.sync()
+        compress = self.compressed
+        pack = partial(pack_file, compress=compress)
+        try:
+            copy = yield self._upkeep.change(pack, self._disk, self._log.owned_path(segment))
+        except SegmentDamaged as error:
+            self._losses.segment_damaged(error.path, error.offset, segment.last_seq)
+        else:
+            yield self._replace(segment, copy)
+        if compress == self.compressed:
+            self._done.add(segment.key)
+
+    @inlineCallbacks
+    def _archive(self, segment: Segment) -> Generator[Any, Any, None]:
+        path = self._log.owned_path(segment)
+        name, parts = yield self._upkeep.read(self._upload, path)
+        if name:
+            copy = yield self._upkeep.change(self._write_reference, path, name, parts)
+            yield self._replace(segment, copy)
+        self._archived.add(segment.key)
+
+    def _upload(self, path: str) -> tuple[str, list[bytes]]:
+        """Copy a segment into the archive. Runs in a thread, which may outlast the stream."""
+        name, parts = archive_file(self._disk, path, self._log.salt)
+        if name and self.deleted:
+            _remove_copy(self._disk, name)
+            return "", []
+        return name, parts
+
+    def _write_reference(self, path: str, name: str, parts: list[bytes]) -> str:
+        """Write the file that refers to a copy; return its path. Runs in a thread."""
+        try:
+            return _write_beside(self._disk, path, parts)
+        except OSError:
+            _remove_copy(self._disk, name)
+            raise
+
+    @inlineCallbacks
+    def make_local(self, segment: Segment) -> Generator[Any, Any, None]:
+        """Bring a segment of the present job back from the archive, where nothing is modified."""
+        if self._disk.archive is None:
+            return
+        path = self._log.owned_path(segment)
+        parts = yield self._upkeep.read(copy_back, self._disk, path)
+        if parts:
+            copy = yield self._upkeep.change(_write_checked, self._disk, path, parts, segment.size)
+            self._archived.discard(segment.key)
+            yield self._replace(segment, copy)
+
+    @inlineCallbacks
+    def _replace(self, segment: Segment, copy: str) -> Generator[Any, Any, None]:
+        """Replace a segment by another version of it, unless the path of that is ``""``."""
+        if copy:
+            path = self._log.owned_path(segment)
+            self._log.files.forget(path)
+            self._disk.rename(copy, path)
+            yield self._upkeep.change(self._disk.sync_directory, self._log.directory)

@@ -7,35 +7,35 @@ messages are joined into a new one, which replaces them.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Sequence
-from itertools import takewhile
+from functools import partial
+from itertools import groupby, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
 from twisted.internet.defer import CancelledError, inlineCallbacks
-from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.erase import Erased
-from pubsub.jetstream.store.files.log import Segment, remove_segments
+from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_segments
 from pubsub.jetstream.store.files.placed import place_at
-from pubsub.store_interfaces import StoreFailed
+from pubsub.jetstream.store.files.upkeep import Job
+from pubsub.store_interfaces import StoreProblem
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
     from collections.abc import Generator
     from typing import Any
 
-    from twisted.internet.defer import Deferred
-    from twisted.internet.interfaces import IReactorTime
-    from twisted.python.failure import Failure
-
+    from pubsub.jetstream.store.files.commit import GroupCommit
     from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.erase import Eraser
     from pubsub.jetstream.store.files.log import StreamLog
-    from pubsub.jetstream.store.files.pack import Packer
+    from pubsub.jetstream.store.files.losses import Losses
     from pubsub.jetstream.store.files.placed import PlacedIndex
+    from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 
 __all__ = ["Reclaimer", "join_segments"]
 
@@ -55,7 +55,7 @@ _REST_AFTER = 256
 class _Joined(NamedTuple):
     """The result of joining segments."""
 
-    size: int
+    data: bytearray
     #: the sequence and offset of each message
     moved: list[tuple[int, int]]
     #: the offsets of entries that remove older messages
@@ -64,33 +64,40 @@ class _Joined(NamedTuple):
 
 def join_segments(
     disk: Disk,
-    paths: Sequence[str],
-    target: str,
+    run: Sequence[Segment],
     header: bytes,
     salt: int,
     is_live: Callable[[int], bool],
+    first_seq: int,
 ) -> _Joined:
-    """Copy the existing messages of adjacent segments into a new file. Runs in a thread.
+    """Collect the existing messages of adjacent segments for a new one. Runs in a thread.
 
+    :param first_seq: a later segment says durably that all messages before this one are removed.
     :raises ValueError: an entry is damaged. Damaged entries are never copied.
     """
     out = bytearray(header)
     moved: list[tuple[int, int]] = []
     removals: list[int] = []
     base = -1
-    for path in paths:
+    for segment in run:
+        path = segment.path
         descriptor = disk.open(path)
         try:
-            data = disk.read(descriptor, disk.size(descriptor), 0)
+            # zeros that were written ahead may follow
+            data = disk.read(descriptor, segment.size, 0)
         finally:
             disk.close(descriptor)
+        if len(data) < segment.size:
+            raise SegmentDamaged(path, len(data))
         at, count = records.HEADER_SIZE, 0
         while at < len(data):
+            if at + records.FIXED > len(data):
+                raise SegmentDamaged(path, at)
             record = records.unpack_record(data, at)
             length, kind, seq = record[0], record[2], record[6]
             entry = data[at : at + length]
             if len(entry) < records.FIXED or crc32(memoryview(entry)[8:], salt) != record[1]:
-                raise ValueError(f"{path} is damaged at {at}")
+                raise SegmentDamaged(path, at)
             if kind == records.MESSAGE:
                 if is_live(seq):
                     moved.append((seq, len(out)))
@@ -101,27 +108,52 @@ def join_segments(
                 out += entry
             elif kind in (records.REMOVED, records.ERASED):
                 removals.append(len(out))
-                _copy_removals(out, entry, base, salt)
+                _copy_removals(out, entry, first_seq, base, salt)
                 if removals[-1] == len(out):
                     removals.pop()
             at += length
             count += 1
             if not count % _REST_AFTER:
                 disk.rest()
-    descriptor = disk.open(target, create=True)
+    # without a last entry, a file that was cut at the end of another one would look complete
+    parsed = records.parse_header(header)
+    assert parsed is not None
+    last = parsed.end_entry - 1, run[-1].last_seq
+    records.add_record(out, records.SKIPPED, *last, 0, flags=records.CHECKPOINT_ENDS, salt=salt)
+    return _Joined(out, moved, removals)
+
+
+def _write_joined(disk: Disk, path: str, data: bytearray) -> None:
+    """Write a new file durably, or leave no part of it. Runs in a thread."""
+    with contextlib.suppress(FileNotFoundError):
+        disk.remove(path)
     try:
-        disk.write(descriptor, out, 0)
-        disk.sync(descriptor)
-    finally:
-        disk.close(descriptor)
-    return _Joined(len(out), moved, removals)
+        descriptor = disk.open(path, create=True)
+        try:
+            disk.write(descriptor, data, 0)
+            disk.sync(descriptor)
+        finally:
+            disk.close(descriptor)
+    except OSError:
+        with contextlib.suppress(OSError):
+            disk.remove(path)
+        raise
 
 
-def _copy_removals(out: bytearray, data: bytes, base: int, salt: int) -> None:
+def _remove_replaced(disk: Disk, directory: str, paths: Sequence[str]) -> None:
+    """Remove segments when the name of the one that replaces them is durable. Runs in a thread."""
+    disk.sync_directory(directory)
+    remove_segments(disk, directory, paths)
+
+
+def _copy_removals(out: bytearray, data: bytes, first_seq: int, base: int, salt: int) -> None:
     """Copy a removal entry, limited to messages in older segments."""
     record = records.read_record(data, 0, salt)
     assert record is not None
-    older = [seqs for seqs in records.unpack_ranges(record.payload) if seqs[0] < base]
+    # the next start has to find an erased message that is not overwritten yet
+    floor = first_seq if record.kind == records.REMOVED else 0
+    ranges = records.unpack_ranges(record.payload)
+    older = [(first, last) for first, last in ranges if first < base and last >= floor]
     if older:
         payload = records.pack_pairs(older)
         records.add_record(out, record.kind, record.entry, 0, 0, payload=payload, salt=salt)
@@ -131,66 +163,55 @@ class Reclaimer:
     """Reclaims the space of one stream.
 
     :param index: returns the current index.
-    :param commit: makes all earlier writes durable.
     :param eraser: notified of copies of removed messages.
-    :param write_hint: called with each new segment.
-    :param packer: packs segments when nothing else is to be done.
+    :ivar is_due: whether messages were removed since nothing was left to join. A stream that only
+        grows is never copied.
     """
 
-    _log = Logger()
+    _logger = Logger()
 
     def __init__(
         self,
         log: StreamLog,
-        clock: IReactorTime,
-        in_thread: Callable[..., Deferred[Any]],
+        group: GroupCommit,
+        upkeep: SegmentUpkeep,
         index: Callable[[], PlacedIndex],
-        commit: Callable[[], Deferred[None]],
         eraser: Eraser,
-        write_hint: Callable[[Segment], object],
-        packer: Packer,
+        losses: Losses,
     ) -> None:
-        self._log_of_stream = log
-        self._clock = clock
-        self._in_thread = in_thread
+        self.is_due = False
+        self._losses = losses
+        self._log = log
+        self._group = group
+        self._upkeep = upkeep
         self._index = index
-        self._commit = commit
         self._eraser = eraser
-        self._write_hint = write_hint
-        self._packer = packer
-        self._work: Deferred[None] | None = None
-        self._stopped = False
+        #: Files of segments that the log has dropped. They go before any other: otherwise, the next
+        #: start would find a gap.
+        self._dropped: list[str] = []
+        #: the keys of segments that cannot be copied
+        self._damaged: set[int] = set()
 
-    def stop(self) -> None:
-        """Stop; the next start finishes or discards a partly joined segment."""
-        self._stopped = True
-        if self._work is not None:
-            self._work.cancel()
-
-    def reclaim(self) -> None:
-        """Reclaim space if that is worth the effort. All changes have been written."""
-        if self._work is not None or self._stopped:
-            return
-        older = self._log_of_stream.closed()
+    def choose_removal(self) -> Job | None:
+        """The job that deletes the oldest segments, if they have no messages."""
         live = self._index().live
-        dead = [*takewhile(lambda each: not live[each.key], older)]
-        run = [] if dead else self._choose(older, live)
-        if dead or run:
-            self._work = self._remove(dead) if dead else self._join(run)
-            self._work.addErrback(self._failed, run).addBoth(self._ended)
+        dead = [*takewhile(lambda each: not live[each.key], self._log.closed())]
+        if not dead and not self._dropped:
+            return None
+        return Job("delete segments", dead, partial(self._remove, dead))
 
-    def resume(self) -> None:
-        """Reclaim or pack the segments that a checkpoint has released."""
-        self.reclaim()
-        self.pack()
-
-    def pack(self) -> None:
-        """Pack or archive the next segment, if nothing else is under way."""
-        if self._work is None and not self._stopped:
-            work = self._packer.choose()
-            if work is not None:
-                self._work = work()
-                self._work.addErrback(self._packer.failed).addBoth(self._ended)
+    def choose_join(self) -> Job | None:
+        """The job that joins segments, if that is worth the effort."""
+        older, live = self._log.closed(), self._index().live
+        if self._dropped or not older or not live[older[0].key]:
+            return None
+        if not self.is_due and not self._eraser.stuck:
+            return None
+        for damaged, adjacent in groupby(older, lambda each: each.key in self._damaged):
+            if not damaged and (run := self._choose([*adjacent], live)):
+                return Job("reclaim space", run, partial(self._join, run))
+        self.is_due = False
+        return None
 
     def _choose(self, older: list[Segment], live: dict[int, int]) -> list[Segment]:
         """Choose adjacent segments to join: the oldest with little live data and its neighbours."""
@@ -198,6 +219,9 @@ class Reclaimer:
         def is_thin(each: Segment) -> bool:
             return each.size - each.fixed > 2 * live[each.key] + _LITTLE
 
+        # a copy without an erased message is the other way to get rid of it
+        if stuck := [each for each in older if each.key in self._eraser.stuck]:
+            return stuck[:1]
         first = next((at for at, each in enumerate(older) if is_thin(each)), None)
         if first is None:
             return self._choose_small(older)
@@ -226,74 +250,82 @@ class Reclaimer:
 
     @inlineCallbacks
     def _remove(self, dead: list[Segment]) -> Generator[Any, Any, None]:
-        yield self._commit()
-        self._forget(dead)
-        log = self._log_of_stream
-        paths = [each.path for each in dead]
-        yield self._in_thread(remove_segments, log.files.disk, log.directory, paths)
+        yield self._upkeep.sync()
+        self._dropped += self._drop(dead)
+        yield self._remove_dropped()
 
-    def _forget(self, segments: list[Segment]) -> None:
-        log = self._log_of_stream
+    def _drop(self, segments: list[Segment]) -> list[str]:
+        """Forget segments without messages; return their paths."""
         for each in segments:
-            del log.segments[each.key]
-            self._index().live.pop(each.key, None)
-            log.files.forget(each.path)
+            self._log.drop(each)
+            self._losses.readable(each.path)
+            left = self._index().live.pop(each.key)
+            assert not left
+        return [each.path for each in segments]
+
+    @inlineCallbacks
+    def _remove_dropped(self) -> Generator[Any, Any, None]:
+        log = self._log
+        yield self._upkeep.change(_remove_replaced, log.files.disk, log.directory, self._dropped)
+        self._dropped = []
 
     @inlineCallbacks
     def _join(self, run: list[Segment]) -> Generator[Any, Any, None]:
-        log = self._log_of_stream
-        disk = log.files.disk
-        first = run[0]
-        is_live = self._index().liveness(first.base, run[-1].last_seq)
-        yield self._commit()
-        path = f"{log.directory}/{first.number:08x}.new"
+        log, upkeep, index = self._log, self._upkeep, self._index()
+        disk, first = log.files.disk, run[0]
+        selection = index.liveness(first.base, run[-1].last_seq), index.first_seq
+        yield upkeep.sync()
+        paths = [log.owned_path(each) for each in run]
         header = log.joined_header(run)
-        paths = [each.path for each in run]
-        joined = yield self._in_thread(join_segments, disk, paths, path, header, log.salt, is_live)
-        segment = log.add_joined(run, path, joined.size)
-        self._index().live[segment.key] = 0
-        while joined.moved:
-            while self._index().can_revert:
-                yield self._later(0.01)
-            self._move_some(joined.moved, segment.key)
-            yield self._later(0)
-        segment.fixed = segment.size - self._index().live[segment.key]
-        self._forget(run)
-        log.files.forget(path)
-        disk.rename(path, first.path)
-        segment.path = first.path
+        try:
+            joined = yield upkeep.read(join_segments, disk, run, header, log.salt, *selection)
+        except SegmentDamaged as error:
+            damaged = run[paths.index(error.path)]
+            self._damaged.add(damaged.key)
+            self._losses.segment_damaged(error.path, error.offset, damaged.last_seq)
+            return
+        path, size = f"{log.directory}/{first.number:08x}.new", len(joined.data)
+        yield upkeep.change(_write_joined, disk, path, joined.data)
+        joined.data.clear()
+        segment = log.add_joined(run, path, size)
         segment.removals = joined.removals
-        self._write_hint(segment)
-        yield self._in_thread(disk.sync_directory, log.directory)
-        yield self._in_thread(remove_segments, disk, log.directory, paths[1:])
+        # a revert restores the former dictionary of live bytes
+        while index.can_revert:
+            yield upkeep.next_write()
+        index.live[segment.key] = 0
+        while joined.moved:
+            self._move_some(joined.moved, segment.key)
+            yield upkeep.turn()
+            while index.can_revert:
+                yield upkeep.next_write()
+        segment.fixed = size - index.live[segment.key]
+        self._replace(run, segment)
+        yield self._remove_dropped()
+
+    def _replace(self, run: list[Segment], segment: Segment) -> None:
+        """Give a joined segment the name of the first one that it replaces."""
+        log = self._log
+        first, *others = self._drop(run)
+        log.files.forget(segment.path)
+        try:
+            log.files.disk.rename(segment.path, first)
+        except OSError as error:
+            # The next start discards the joined segment, and needs all others as they are.
+            text = f"cannot rename {segment.path}, restart to reclaim space again: {error.strerror}"
+            self._logger.error("{text}", text=text)
+            self._group.troubles[log] = StoreProblem(text)
+            raise CancelledError from error
+        segment.path = first
+        self._dropped += others
 
     def _move_some(self, moved: list[tuple[int, int]], segment: int) -> None:
         """Update the places of the last messages in the list for one turn, and remove them."""
-        end = self._clock.seconds() + TURN
+        seconds = self._group.clock.seconds
+        end = seconds() + TURN
         for _ in range(0, _SLICE, _TOGETHER):
             removed = self._index().move(moved[-_TOGETHER:], segment)
             # removed from the list now, since to free it later would take too long at once
             del moved[-_TOGETHER:]
             self._eraser.copied(Erased(seq, place_at(segment, at)) for seq, at in removed)
-            if not moved or self._clock.seconds() >= end:
+            if not moved or seconds() >= end:
                 return
-
-    def _later(self, seconds: float) -> Deferred[None]:
-        return deferLater(self._clock, seconds)
-
-    def _failed(self, failure: Failure, run: list[Segment]) -> None:
-        failure.trap(OSError, StoreFailed, ValueError, CancelledError)
-        if self._stopped:
-            return
-        for each in run:
-            # do not try these segments again before the next start
-            each.fixed = each.size
-        self._log.warn(
-            "cannot reclaim space in {path}: {error}",
-            path=self._log_of_stream.directory,
-            error=failure.getErrorMessage(),
-        )
-
-    def _ended(self, _: object) -> None:
-        self._work = None
-        self.pack()

@@ -1,4 +1,7 @@
-"""One stream in files: combines the index, the log, and the progress of consumers."""
+"""One stream in files: combines the index, the log, and the progress of consumers.
+
+This is one file because a commit writes the changes of all three together, or reverts them all.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from twisted.internet.defer import succeed
+from twisted.internet.defer import inlineCallbacks, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -17,16 +20,20 @@ from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.files.disk import store_failed
 from pubsub.jetstream.store.files.erase import Erased, Eraser
 from pubsub.jetstream.store.files.hint_writer import HintWriter
-from pubsub.jetstream.store.files.log import StreamLog
+from pubsub.jetstream.store.files.log import Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
-from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of
+from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import Contents, read_log
 from pubsub.jetstream.store.files.rollover import is_rollover_due
+from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
+    from typing import Any
+
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
@@ -81,30 +88,35 @@ class FileStream(IndexedStream):
         #: whether the log cannot be written any more
         self._broken = False
         self._closed = False
-        sync = partial(group.sync, self)
-        self._eraser = Eraser(log, group, sync, self._write_mark)
-        self._packer = Packer(log, group, sync, kept)
-        self._hints = HintWriter(log, group, sync, lambda: self._index, lambda: self._lost)
-        self._reclaimer = Reclaimer(
-            log,
-            group.clock,
-            group.in_patient_thread,
-            lambda: self._index,
-            sync,
-            self._eraser,
-            self._hints.write,
-            self._packer,
+        self.losses = losses = contents.losses
+        self._upkeep = upkeep = SegmentUpkeep(self, group)
+        self._packer = packer = Packer(log, upkeep, losses, lambda: eraser.segments(), kept)
+        hints = HintWriter(
+            log, upkeep, lambda: self._index, losses.hinted, lambda: eraser.segments()
         )
-        ended = self._reclaimer.resume
+        eraser: Eraser = Eraser(log, group, upkeep, self._mark, packer.make_local, hints.renew)
+        self._eraser = eraser
+        reclaimer = Reclaimer(log, group, upkeep, lambda: self._index, eraser, losses)
+        self._reclaimer = reclaimer
+        upkeep.choosers = (
+            eraser.choose,
+            reclaimer.choose_removal,
+            reclaimer.choose_join,
+            hints.choose,
+            packer.choose,
+            packer.choose_archiving,
+        )
         self._checkpoints = Checkpoints(
-            log, group.slices, self._consumers, self._add_state, self._write_step, ended
+            log, group.slices, self._consumers, self._add_state, self._write_step, upkeep.wake
         )
         self._adopt(contents)
-        if contents.erased:
-            self._eraser.erase(contents.erased)
-        self._hints.write_missing()
+        eraser.erase(contents.erased)
         if log.segments:
+            # the last run may have ended before it had reclaimed the space of its removals
+            stored = sum(each.size for each in log.segments.values())
+            reclaimer.is_due = stored > 2 * self._index.size + RECLAIM_AFTER
             self._checkpoints.written()
+            upkeep.wake()
 
     def _adopt(self, contents: Contents) -> None:
         """Replace the state by the one from the log."""
@@ -115,7 +127,6 @@ class FileStream(IndexedStream):
         self.config = contents.config
         self.created = contents.created
         self.last_time = contents.last_time
-        self._lost = contents.lost
         #: sequences that were removed since the last commit, except for the oldest messages
         self._removed: list[int] = []
         self._erased: list[Erased] = []
@@ -132,7 +143,7 @@ class FileStream(IndexedStream):
     @property
     def lost(self) -> Sequence[int]:
         """The sequences of damaged messages."""
-        return sorted(self._lost)
+        return self.losses.lost
 
     def begin(self) -> None:
         """Start a segment with the state of the stream."""
@@ -173,11 +184,13 @@ class FileStream(IndexedStream):
         subject = self._index.remove(seq)
         if subject:
             if found is not None:
+                # before any entry that raises the first sequence: recovery needs the place
+                self._add_removals(records.ERASED, records.pack_ranges((seq,)))
                 self._erased.append(Erased(seq, found[1]))
-            elif first:
-                self._floor_rose = True
-            else:
+            elif not first:
                 self._removed.append(seq)
+            if first:
+                self._floor_rose = True
         return subject
 
     def remove_all(self, seqs: Sequence[int]) -> None:
@@ -198,7 +211,8 @@ class FileStream(IndexedStream):
     def remove_before(self, seq: int) -> int:
         """Remove all messages below a sequence; return how many were removed."""
         removed = self._index.remove_before(seq)
-        if removed:
+        # a purge acknowledges a loss, even if no message is left to remove
+        if removed or self.losses.is_before(seq):
             self._floor_rose = True
         return removed
 
@@ -230,15 +244,20 @@ class FileStream(IndexedStream):
             self._failure = store_failed(f"write {self.log.active.path}", error)
             return
         self._keep()
-        if self._erased:
+        due = bool(self._erased)
+        if due:
             self._eraser.erase(self._erased)
             self._erased = []
+        if self._index.freed > RECLAIM_AFTER:
+            self._index.freed = 0
+            self._reclaimer.is_due = due = True
         self._checkpoints.written()
         if wrote and is_rollover_due(self.log, self._index.size, self._index.last_seq):
             self.renew()
-        if self._index.freed > RECLAIM_AFTER and self._write_state():
-            self._index.freed = 0
-            self._reclaimer.reclaim()
+        if self._upkeep.waits:
+            self._upkeep.written()
+        if due:
+            self._upkeep.wake()
 
     def settle(self) -> None:
         """Prepare for a long time without other entries: record in the log how much is on disk."""
@@ -250,13 +269,15 @@ class FileStream(IndexedStream):
     def renew(self) -> None:
         """Start a new segment, and pack the older ones; all changes are written."""
         self._seal()
-        if (self._packer.is_needed or self._checkpoints.is_incomplete) and self._write_state():
-            self._reclaimer.pack()
+        # older segments can go only when the new one has its first entries
+        self._write_more()
+        self._upkeep.wake()
 
     def compress(self, enabled: bool) -> None:
         """Compress older segments from now on, or no further ones."""
         self._packer.compress(enabled)
-        self._reclaimer.pack()
+        if self.log.segments:
+            self._upkeep.wake()
 
     def _seal(self) -> None:
         """Close the active segment, and start a new one."""
@@ -266,11 +287,20 @@ class FileStream(IndexedStream):
             sealed.subjects = self._new_subjects(sealed.subjects.start - 1)
         self._index.seal(sealed.number)
         self.begin()
-        self._hints.write(sealed)
 
     def _new_subjects(self, before: int) -> range:
         """The numbers of all subjects after the first ``before`` ones."""
         return range(before + 1, self._index.subject_numbers + 1)
+
+    @inlineCallbacks
+    def _mark(self) -> Generator[Any, Any, None]:
+        """Record durably that all writes so far are on disk, as a part of a job."""
+        yield self._upkeep.sync()
+        while self._has_changes:
+            yield self._upkeep.next_write()
+        if not self._write_mark():
+            raise StoreFailed("the log cannot be written")
+        yield self._upkeep.sync()
 
     def _write_mark(self) -> bool:
         """Record how much is on disk, unless there are changes; return whether that succeeded."""
@@ -290,9 +320,10 @@ class FileStream(IndexedStream):
     def _has_changes(self) -> bool:
         return self._failure is not None or self.log.has_entries or self._index.can_revert
 
-    def _write_state(self) -> bool:
-        """Write the first entries of a new segment, so that older ones can be deleted."""
-        return bool(self.log.active.size) or self._write_more()
+    @property
+    def is_written(self) -> bool:
+        """Whether the log has all removals, and the beginning of the active segment."""
+        return bool(self.log.active.size) and not self._index.can_revert
 
     def _write_more(self) -> bool:
         """Write entries that contain no changes; return whether that succeeded."""
@@ -315,6 +346,7 @@ class FileStream(IndexedStream):
             # recovery might take the remains of the failed write for entries
             self._failure = store_failed(f"cut {self.log.active.path}", error)
             self._broken = True
+            self._upkeep.halt()
 
     def _keep(self) -> None:
         """Mark all changes so far as written."""
@@ -337,15 +369,12 @@ class FileStream(IndexedStream):
         add = self.log.add
         first = self._index.first_seq
         removed = [seq for seq in self._removed if seq >= first]
-        if self._erased:
-            payload = records.pack_ranges(each.seq for each in self._erased)
-            self._add_removals(records.ERASED, payload)
         if removed:
             self._add_removals(records.REMOVED, records.pack_ranges(removed))
         if self._floor_rose:
             add(records.FLOOR, first)
-            if self._lost:
-                self._lost = {seq for seq in self._lost if seq >= first}
+            if self.losses.text:
+                self.losses.remove_before(first)
         self._removed = []
         self._floor_rose = False
         for consumer in self._changed.values():
@@ -399,6 +428,8 @@ class FileStream(IndexedStream):
             self.log.revert()
         else:
             self._renew_segment()
+        if self._upkeep.waits:
+            self._upkeep.written()
         return failure
 
     def sync_failed(self, failure: StoreFailed) -> None:
@@ -408,8 +439,8 @@ class FileStream(IndexedStream):
         """
         self._failure = failure
         self._broken = True
-        self._stop_work()
-        self._hints.stop()
+        self._checkpoints.stop()
+        self._upkeep.halt()
         for consumer in self._consumers.values():
             consumer.keeps_lost_changes = False
         segments = self.log.synced_segments()
@@ -425,6 +456,9 @@ class FileStream(IndexedStream):
             self._log.error("cannot read {path}: {error}", path=self.log.directory, error=error)
             return
         self.log.resume(contents.segments, contents.entry)
+        for first, last in contents.losses.lost.pairs():
+            self.losses.lost.add(first, last)
+            self.losses.add(contents.losses.text, last)
         self._adopt(contents)
 
     def _before_first_sync(self) -> Contents:
@@ -446,25 +480,38 @@ class FileStream(IndexedStream):
         """Load a message by its sequence."""
         found = self._index.find(seq)
         if found is None:
-            if seq in self._lost:
+            if seq in self.losses.lost:
                 raise StoreFailed(f"message {seq} of stream {self.name} is damaged")
             return None
         size = self._index.size_at(seq) + records.UNCOUNTED
         try:
             data = self.log.read(found[1], size)
         except OSError as error:
+            self.losses.read_failed(self.log.path_of(found[1]), error)
             raise store_failed(f"read {self.log.directory}", error) from error
+        if self.losses.unreadable:
+            self.losses.readable(self.log.path_of(found[1]))
         record = records.read_record(data, 0, self.log.salt)
         if record is None or record.seq != seq:
             self._index.remove(seq)
-            self._lost.add(seq)
+            self.losses.message_damaged(seq, self.log.path_of(found[1]), offset_of(found[1]))
             return self.load(seq)
         return StoredMessage(seq, record.time, record.subject, record.headers, record.payload)
 
     def fetch(self, seq: int) -> Deferred[StoreFailed | None] | None:
         """Begin to fetch a message from a distant archive."""
         found = self._index.find(seq) if self.log.files.disk.distant else None
-        return None if found is None else self.log.fetch(found[1], self._index.size_at(seq))
+        ready = None if found is None else self.log.fetch(found[1], self._index.size_at(seq))
+        if found is not None and ready is not None:
+            ready.addCallback(self._fetched, self.log.segments[segment_of(found[1])])
+        return ready
+
+    def _fetched(self, failure: StoreFailed | None, segment: Segment) -> StoreFailed | None:
+        if failure is None:
+            self.losses.readable(segment.path)
+        elif segment.key in self.log.segments and not self._closed:
+            self.losses.read_failed(segment.path, OSError(None, str(failure)))
+        return failure
 
     def _undamaged(self, find: Callable[[], int]) -> StoredMessage | None:
         """Load the first message that ``find`` returns and that is undamaged."""
@@ -472,7 +519,7 @@ class FileStream(IndexedStream):
             try:
                 return self.load(found)
             except StoreFailed:
-                if found not in self._lost:
+                if found not in self.losses.lost:
                     raise
         return None
 
@@ -534,23 +581,26 @@ class FileStream(IndexedStream):
     # shutdown
 
     def close(self) -> Deferred[None]:
-        """Commit all changes, and close the files."""
-        self._stop_work()
-        return self.commit().addBoth(self._end)
+        """Commit all changes, overwrite erased messages, and close the files."""
+        self._checkpoints.stop()
+        return self._upkeep.close(self._commit_durably).addBoth(self._end)
 
-    def _stop_work(self) -> None:
-        for work in (self._checkpoints, self._reclaimer, self._eraser):
-            work.stop()
+    def _commit_durably(self) -> Deferred[None]:
+        """Commit, and wait for the disk even with a sync interval."""
+        return self.commit().addCallback(
+            lambda _: None if self.log.is_synced else self._group.sync(self)
+        )
 
     def _end(self, result: Failure | None) -> Failure | None:
         self.settle()
         self._closed = True
-        self._hints.stop()
         self.log.close()
+        self._group.troubles.pop(self.log, None)
         return result
 
     def destroy(self) -> Deferred[None]:
         """Delete the stream."""
+        self._packer.deleted = True
         return self.close().addBoth(self._destroy)
 
     def _destroy(self, _: object) -> Deferred[None]:

@@ -223,7 +223,7 @@ def test_hint_is_not_used_instead_of_the_only_complete_checkpoint() -> None:
     stream = in_checkpoint(files)
     expected = state_of(stream)
     stream.log.checkpoint = 2
-    stream._hints.write(stream.log.in_order()[0])
+    stream._upkeep.wake()
     stream.log.checkpoint = 1
     turns(files, 2)
     assert len(names(files, ".hint")) == 1
@@ -331,5 +331,5 @@ def test_crash_at_any_call(seed: int) -> None:
 
 def test_crashes_show_if_a_segment_is_deleted_too_early(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StreamLog, "closed", lambda log: log.in_order()[:-1])
-    with pytest.raises(AssertionError, match=" in "):
+    with pytest.raises(AssertionError, match="PendingAck"):
         check_all_crashes(0)

@@ -53,7 +53,7 @@ def test_erased_message_is_overwritten() -> None:
 
 def test_crash_does_not_keep_an_erased_message() -> None:
     chance = Random(1)
-    for call in range(1, 12):
+    for call in [*range(1, 40)] * 4:
         files = Files()
         fill(files)
         expected = contents(files.streams["S"])
@@ -93,9 +93,10 @@ def test_copies_are_erased_too(monkeypatch: pytest.MonkeyPatch) -> None:
         stream.remove(seq)
     files.threads.hold()
     stream.commit()
-    for _ in range(2):
-        files.clock.advance(0)
-        files.threads.step()
+    for _ in range(20):
+        if not any(path.endswith(".new") for path in files.disk.tree):
+            files.clock.advance(0)
+            files.threads.step()
     assert any(path.endswith(".new") for path in files.disk.tree)
     files.threads.release()
     stream.remove(5, erase=True)

@@ -24,8 +24,17 @@ def files(monkeypatch: pytest.MonkeyPatch) -> Files:
     stream = made.create()
     for number in range(MESSAGES):
         stream.append(number, b"s.%d" % (number % 30), b"", b"%d" % number * 10)
-    assert made.settle(stream.commit()) is None
+    stream.commit()
     return made
+
+
+def next_turn(files: Files) -> None:
+    """Run the calls that are due, but not those that they schedule."""
+    for call in [each for each in files.clock.getDelayedCalls() if not each.getTime()]:
+        if call.active():
+            files.clock.calls.remove(call)
+            call.called = 1
+            call.func(*call.args, **call.kw)
 
 
 def test_hint_is_right_although_messages_are_removed_meanwhile(
@@ -36,8 +45,8 @@ def test_hint_is_right_although_messages_are_removed_meanwhile(
         # all messages of a subject, in copied parts and in later ones
         stream.remove_all(range(turn + 2, MESSAGES + 1, 30))
         stream.append(1, b"s.%d" % (turn + 1), b"", b"")
-        assert files.settle(stream.commit()) is None
-        files.clock.advance(0.01)
+        stream.commit()
+        next_turn(files)
         assert hints_of(files) == []
     let_work(files)
     expected = everything(stream)
@@ -51,17 +60,12 @@ def test_segment_gets_no_hint_while_its_messages_are_moved(
     """The index has the offsets in the joined segment, which a crash discards."""
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 1)
     monkeypatch.setattr(reclaim, "_LITTLE", 1)
-    move = reclaim.Reclaimer._move_some
-
-    def move_and_stop(self: Any, moved: Any, segment: int) -> None:
-        move(self, moved, segment)
-        monkeypatch.setattr(self, "_later", lambda _: reclaim.deferLater(files.clock, 1000))
-
-    monkeypatch.setattr(reclaim.Reclaimer, "_move_some", move_and_stop)
     stream: Any = files.streams["S"]
     stream.remove_all([seq for seq in range(2, MESSAGES) if seq % 10])
-    assert files.settle(stream.commit()) is None
-    let_work(files)
+    stream.commit()
+    for _ in range(100):
+        if len(stream.log.segments) < 3:
+            next_turn(files)
     assert len(stream.log.segments) == 3
     expected = everything(stream)
     files.disk.kill()

@@ -134,6 +134,7 @@ def test_joined_segment_ends_where_the_next_one_begins(log: StreamLog) -> None:
     assert header is not None
     assert (header.number, header.last_number) == (1, 2)
     assert (header.first_entry, header.end_entry) == (0, 2)
+    log.own([first, second])
     joined = log.add_joined([first, second], "/store/00000001.new", 100)
     assert isinstance(joined, Segment)
     assert joined.key not in (1, 2, 3)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
-from pubsub.jetstream.store.files import frames, pack, rollover
+from pubsub.jetstream.store.files import frames, rollover
 from pubsub.jetstream.store.files import stream as stream_module
-from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.jetstream.store.files.stream import FileStream
@@ -216,31 +215,26 @@ def test_segment_stays_here_while_the_archive_fails(monkeypatch: pytest.MonkeyPa
         broken.setattr(ArchiveInMemory, "add", fail)
         fill(files)
         assert archived(files) == {}
-    fill(files)
-    assert archived(files) == {}
-    # the next segment that is closed after a while
+    # without any further message
     files.clock.advance(30)
-    fill(files)
     assert len(archived(files)) > 2
 
 
 def test_copy_is_removed_if_the_stream_was_deleted_meanwhile(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    write, added = pack._write_beside, []
+    files = DistantFiles()
+    stream, add, added = files.create(), ArchiveInMemory.add, []
 
-    def write_and_delete(disk: FramedDisk, path: str, parts: Iterable[bytes]) -> str:
-        data = b"".join(parts)
-        copy = write(disk, path, [data])
-        if is_reference(data):
-            added.extend(archived(files))
-            disk.inner.remove(copy)
-        return copy
+    def add_and_delete(self: ArchiveInMemory, name: str, path: str) -> None:
+        add(self, name, path)
+        added.append(stream.destroy())
 
-    monkeypatch.setattr(pack, "_write_beside", write_and_delete)
-    files = ArchivedFiles()
-    fill(files)
-    assert len(added) > 0
+    monkeypatch.setattr(ArchiveInMemory, "add", add_and_delete)
+    while not added:
+        stream.append(1, b"a", b"", TEXT * 10)
+        assert files.settle(stream.commit()) is None
+    assert files.settle(added[0]) is None
     assert archived(files) == {}
 
 

@@ -84,7 +84,8 @@ def test_hint_waits_for_removals_that_are_not_committed(monkeypatch: pytest.Monk
     stream = files.streams["S"]
     expected = contents(stream)
     stream.remove(10)
-    stream._hints.write(stream.log.in_order()[0])
+    stream.log.in_order()[0].hinted = False
+    stream._upkeep.wake()
     for _ in range(5):
         files.clock.advance(0.01)
     files.disk.kill()

@@ -1,0 +1,240 @@
+"""Runs the work on a stream's segments other than appending: erasing, deleting, joining, packing,
+archiving, and writing hints.
+
+Such work takes many turns, and keeps paths and offsets between them. So a stream has **one job at a
+time**, which owns its segments until it ends. A job is chosen when the one before it has ended,
+from the state at that time: nothing waits in a queue with a path or an offset.
+
+A job waits only through the steps of :class:`SegmentUpkeep`:
+
+=============== ================================ ===========================================
+step            waits for                        when the stream is closed or deleted
+=============== ================================ ===========================================
+``sync``        the disk                         is awaited
+``wait_for``    other work of the store          is awaited
+``change``      a thread that writes files       is awaited
+``turn``        the next turn of the reactor     is awaited
+``read``        a thread that changes no file    ends the job if the archive is distant
+``next_write``  the next commit                  ends the job
+=============== ================================ ===========================================
+
+So no thread changes the files of a stream after it was closed, and closing never waits for a
+network. A job that has ended early leaves what a crash would leave.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from twisted.internet.defer import CancelledError, Deferred, succeed
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from pubsub.store_interfaces import StoreFailed, StoreProblem
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall
+    from twisted.python.failure import Failure
+
+    from pubsub.jetstream.store.files.commit import GroupCommit
+    from pubsub.jetstream.store.files.interfaces import Maintained
+    from pubsub.jetstream.store.files.log import Segment
+
+__all__ = ["Job", "SegmentUpkeep"]
+
+#: Seconds until a kind of job is tried again after its first failure, and at most.
+_FIRST_PAUSE, _LONGEST_PAUSE = 1.0, 30.0
+
+
+class Job(NamedTuple):
+    """Work on some segments."""
+
+    #: completes "cannot ... of the stream"
+    action: str
+    segments: Sequence[Segment]
+    run: Callable[[], Deferred[None]]
+
+
+#: Returns the next job of one kind; ``None`` if there is nothing to do.
+Chooser: TypeAlias = Callable[[], Job | None]
+
+
+class SegmentUpkeep:
+    """The jobs of one stream.
+
+    :ivar choosers: the kinds of jobs, which take turns. The first kind goes on while the stream is
+        being closed.
+    :ivar waits: whether :meth:`written` has anything to do.
+    """
+
+    _log = Logger()
+
+    def __init__(self, stream: Maintained, group: GroupCommit) -> None:
+        self._stream = stream
+        self._group = group
+        self.choosers: Sequence[Chooser] = ()
+        self.waits = False
+        self._job: Job | None = None
+        #: the position of the kind that is asked first
+        self._turn = 0
+        #: the steps ``next_write`` and ``read`` while the job waits in them
+        self._write: Deferred[None] | None = None
+        self._read: Deferred[Any] | None = None
+        #: the last pause of each kind whose last job has failed, and the timers of the pauses
+        self._pauses: dict[Chooser, float] = {}
+        self._timers: dict[Chooser, IDelayedCall] = {}
+        self._closing = self._committed = self._halted = False
+        self._finished: list[Deferred[None]] = []
+
+    # choosing
+
+    def wake(self) -> None:
+        """Begin a job if there is one to do."""
+        if self._job is not None or self._halted:
+            return
+        self.waits = not self._stream.is_written
+        if self.waits:
+            return
+        kinds = self.choosers[:1] if self._closing else self.choosers
+        for step in range(len(kinds)):
+            at = (self._turn + step) % len(kinds)
+            if kinds[at] in self._timers:
+                continue
+            job = kinds[at]()
+            if job is not None:
+                self._turn = at + 1
+                self._begin(job, kinds[at])
+                return
+            self._recovered(None, kinds[at])
+        self._turn = 0
+
+    def written(self) -> None:
+        """Continue, as the stream has written its changes or reverted them."""
+        write, self._write, self.waits = self._write, None, False
+        if write is not None:
+            write.callback(None)
+        else:
+            self.wake()
+
+    def _begin(self, job: Job, kind: Chooser) -> None:
+        self._job = job
+        log = self._stream.log
+        log.own(job.segments)
+        done = job.run()
+        done.addCallbacks(self._recovered, self._failed, (kind,), errbackArgs=(kind, job))
+        done.addBoth(self._ended)
+
+    def _ended(self, _: object) -> None:
+        self._stream.log.disown()
+        self._job = None
+        self.wake()
+        if self._job is None:
+            finished, self._finished = self._finished, []
+            for done in finished:
+                done.callback(None)
+
+    # failures
+
+    def _failed(self, failure: Failure, kind: Chooser, job: Job) -> None:
+        """Report a failed job, and try its kind again later."""
+        if failure.check(CancelledError) or not failure.check(Exception):
+            self.halt()
+        if self._halted:
+            return
+        stream = self._stream
+        reason = getattr(failure.value, "strerror", None) or failure.getErrorMessage()
+        text = f"cannot {job.action} of {stream.log.directory}, will try again: {reason}"
+        if not failure.check(OSError, StoreFailed):
+            self._log.failure("{text}", failure, text=text)
+        elif kind not in self._pauses:
+            self._log.warn("{text}", text=text)
+        self._group.troubles[kind] = StoreProblem(text, stream.account, stream.name)
+        pause = min(2 * self._pauses.get(kind, _FIRST_PAUSE / 2), _LONGEST_PAUSE)
+        self._pauses[kind] = pause
+        self._timers[kind] = self._group.clock.callLater(pause, self._try_again, kind)
+
+    def _try_again(self, kind: Chooser) -> None:
+        del self._timers[kind]
+        self.wake()
+
+    def _recovered(self, _: None, kind: Chooser) -> None:
+        if self._pauses.pop(kind, None) is not None:
+            del self._group.troubles[kind]
+
+    # the steps of a job
+
+    def sync(self) -> Deferred[None]:
+        """Wait until all writes so far are durable."""
+        return self._step(self._group.sync(self._stream))
+
+    def change(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
+        """Call a function in a thread; it may change the files of the job's segments."""
+        return self._step(self._group.in_thread(function, *arguments))
+
+    def read(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
+        """Call a function in a thread; it may wait for the archive, but changes no local file."""
+        if not self._stream.log.files.disk.distant:
+            return self.change(function, *arguments)
+        if self._committed:
+            raise CancelledError
+        # without a canceller, this Deferred ignores the result of the thread after ``cancel``
+        self._read = Deferred()
+        self._group.in_patient_thread(function, *arguments).chainDeferred(self._read)
+        return self._step(self._read)
+
+    def turn(self) -> Deferred[None]:
+        """Let the reactor do other work."""
+        return self._step(deferLater(self._group.clock, 0))
+
+    def next_write(self) -> Deferred[None]:
+        """Wait until the stream has written or reverted the changes that it has now."""
+        if self._committed:
+            raise CancelledError
+        self._write, self.waits = Deferred(), True
+        return self._step(self._write)
+
+    def wait_for(self, other: Deferred[None]) -> Deferred[None]:
+        """Wait for other work of the store on the local disk."""
+        return self._step(other)
+
+    def _step(self, step: Deferred[Any]) -> Deferred[Any]:
+        assert self._job is not None
+        return step.addBoth(self._resume)
+
+    def _resume(self, result: Any) -> Any:
+        self._read = self._write = None
+        if self._halted:
+            raise CancelledError
+        return result
+
+    # shutdown
+
+    def close(self, commit: Callable[[], Deferred[None]]) -> Deferred[None]:
+        """Make the last commit, and end the jobs; return the result of the commit after that."""
+        self._closing = True
+        return commit().addBoth(self._finish)
+
+    def _finish(self, result: Failure | None) -> Deferred[Any]:
+        self._committed = True
+        self._cancel_waiting()
+        done: Deferred[None] = succeed(None)
+        if self._job is not None:
+            done = Deferred()
+            self._finished.append(done)
+        return done.addCallback(lambda _: self.halt()).addCallback(lambda _: result)
+
+    def halt(self) -> None:
+        """Begin no further job, and end the present one after its step."""
+        self._halted = True
+        for timer in self._timers.values():
+            timer.cancel()
+        self._timers.clear()
+        for kind in [*self._pauses]:
+            self._recovered(None, kind)
+        self._cancel_waiting()
+
+    def _cancel_waiting(self) -> None:
+        step = self._write or self._read
+        if step is not None:
+            step.cancel()
