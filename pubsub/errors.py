@@ -20,10 +20,13 @@
     ├── ProxyHeaderError                a PROXY protocol header that cannot be read
     ├── BadMonitorQuery                 a parameter of a monitoring request that cannot be used
     ├── AuthenticationFailed            an authenticator refused a client; the reason is for the log
+    │   └── UserRefused                 deprecated
     ├── CredentialsError                a JWT, key or credentials file that cannot be used
+    │   ├── AccountEnded                the account has expired, or was deleted
     │   ├── OutdatedJwt                 a newer JWT of the account is known
     │   └── UnknownIssuer               the public key that signed a JWT is unknown
     ├── HubNotReached                   a hub, or its proxy, did not accept a leaf node
+    │   └── ProxyTunnelFailed           the proxy did not
     ├── RequestTimeout                  a request of the server itself has no answer
     ├── MessageNotStored                a hook refuses a message for a stream
     └── ClientFault                     an error of a peer, with its ``-ERR`` text
@@ -76,6 +79,7 @@ from pubsub.quoting import go_quote
 
 __all__ = [
     "AccountAuthenticationExpired",
+    "AccountEnded",
     "AuthenticationFailed",
     "AuthenticationTimeout",
     "AuthorizationViolation",
@@ -115,6 +119,7 @@ __all__ = [
     "ProxyHeaderError",
     "ProxyNotTrusted",
     "ProxyRequired",
+    "ProxyTunnelFailed",
     "PubSubError",
     "PublishPermissionViolation",
     "ReloadRefused",
@@ -134,6 +139,7 @@ __all__ = [
     "UsageError",
     "UserAuthenticationExpired",
     "UserAuthenticationRevoked",
+    "UserRefused",
     "go_quote",
 ]
 
@@ -277,6 +283,19 @@ class AuthenticationFailed(PubSubError):
         self.account = account
 
 
+class UserRefused(AuthenticationFailed):
+    """Deprecated: :class:`AuthenticationFailed` has the ``account``, too.
+
+    :ivar user: the public key of the user.
+    """
+
+    def __init__(
+        self, reason: str, fault: ClientFault | None = None, account: str = "", user: str = ""
+    ) -> None:
+        super().__init__(reason, fault, account)
+        self.user = user
+
+
 class CredentialsError(PubSubError):
     """A JWT, a key or a credentials file is invalid. The text never contains a secret."""
 
@@ -296,6 +315,14 @@ class UnknownIssuer(CredentialsError):
 
 class HubNotReached(PubSubError):
     """A hub, or the proxy before it, did not accept the connection of a leaf node."""
+
+
+class ProxyTunnelFailed(HubNotReached):
+    """An HTTP proxy did not connect this server to a hub."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"proxy CONNECT failed: {reason}")
+        self.reason = reason
 
 
 class RequestTimeout(PubSubError):

@@ -32,13 +32,16 @@ from zope.interface import Attribute, Interface
 from pubsub.router_interfaces import (
     IInterestListener,
     ILink,
+    ILinkExtras,
     ILinkHandler,
+    ILinkHandlerExtras,
     IMessageHook,
     IMessageTrace,
     IMessageTracer,
     IOutlet,
     IRouter,
     IRouterBackend,
+    IRouterExtras,
     IServiceObserver,
     IServiceTracker,
     IStreamImports,
@@ -99,7 +102,9 @@ __all__ = [
     "IConnectionHook",
     "IInterestListener",
     "ILink",
+    "ILinkExtras",
     "ILinkHandler",
+    "ILinkHandlerExtras",
     "IInternalClient",
     "IMessageHook",
     "IMessageHookPlugin",
@@ -108,6 +113,7 @@ __all__ = [
     "IOutlet",
     "IRouter",
     "IRouterBackend",
+    "IRouterExtras",
     "IServerAccess",
     "IServerAuthenticator",
     "IServerIdentity",
@@ -350,6 +356,12 @@ class IAccounts(Interface):
 
     def jetstream_limits(name: str) -> JetStreamLimits | None:
         """The limits of the account's streams; ``None`` if it may have none at present."""
+
+    def imported_services(name: str) -> Sequence[bytes]:
+        """The subjects in the account on which it imports services of other accounts."""
+
+    def settled(name: str) -> Deferred[None]:
+        """Fires when the server with JetStream has a new account, too, or after a short time."""
 
     def connections(name: str) -> int:
         """The number of clients of the account on this server."""

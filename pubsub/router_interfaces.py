@@ -31,13 +31,16 @@ if TYPE_CHECKING:
 __all__ = [
     "IInterestListener",
     "ILink",
+    "ILinkExtras",
     "ILinkHandler",
+    "ILinkHandlerExtras",
     "IMessageHook",
     "IMessageTrace",
     "IMessageTracer",
     "IOutlet",
     "IRouter",
     "IRouterBackend",
+    "IRouterExtras",
     "IServiceObserver",
     "IServiceTracker",
     "IStreamImports",
@@ -60,7 +63,104 @@ class IRouterBackend(Interface):
         here."""
 
 
-class IRouter(Interface):
+class IRouterExtras(Interface):
+    """The optional members of an :class:`IRouter`. The routers of this package have all of them.
+
+    Without one, the server does what it can with the others, and names the member in the log.
+    """
+
+    def waiting_messages(account: str) -> range:
+        """The numbers, which increase with gaps, from the first to the last message of the server
+        that waits in an account (see :meth:`IRouter.publish`); empty if there is none."""
+
+    def share_turns(scheduler: IReactorTime | None, turn: float = ..., units: int = ...) -> None:
+        """Limit the time of each turn of the reactor, so that one peer cannot delay the others.
+
+        Without a scheduler, which is the initial state, the router does all work at once. With one,
+        the work that does not fit into ``turn`` seconds continues in the next turn, which the
+        router requests with ``scheduler.callLater(0, ...)``. The router reads the clock once for
+        ``units`` units of work (a message to one subscriber is a unit). With ``turn`` 0 and
+        ``units`` 1, each operation takes a turn of its own, which tests use.
+        """
+
+    def set_message_tracer(tracer: IMessageTracer | None) -> None:
+        """Set the object that reports about messages whose headers request it."""
+
+    def use_traceparent(account: str, on: bool) -> None:
+        """``on``: the header ``traceparent`` requests traces of messages in ``account``."""
+
+    def remove_interest_listener(listener: IInterestListener) -> None:
+        """No longer notify ``listener``."""
+
+    def relay(link: ILink, data: bytes, messages: int, size: int) -> None:
+        """Append messages that another worker of this server has written for ``link``: complete
+        lines and payloads. They are counted as ``messages`` with payloads of ``size`` bytes."""
+
+    def pending_answers(
+        account: str, limit: int
+    ) -> Sequence[tuple[bytes, str, bytes, bool, bool, object]]:
+        """Return the requests of other accounts to services of ``account`` that have no answer yet,
+        ``limit`` at most; the oldest ones, unless there have been thousands. Each is a tuple: the
+        reply subject that the service received; the account of the requester, and its reply
+        subject; whether it is described to the service, whether the service is measured, and the
+        export (:attr:`pubsub.values.services.ServiceRoute.export`)."""
+
+    def requester() -> ILinkHandler | None:
+        """While an INTERNAL link receives a message: the handler of the link that has published it;
+        ``None`` for the server itself."""
+
+    def few_matching(account: str, subject: bytes, most: int) -> Sequence[SubscriptionInfo] | None:
+        """The same in bounded time: ``None`` if there are more than ``most``, or if matching takes
+        long."""
+
+
+class ILinkExtras(Interface):
+    """The members of an :class:`ILink` that are optional if its router lacks one of
+    :class:`IRouterExtras`."""
+
+    def add_interest(
+        account: str, subject: bytes, queue: bytes, weight: int, origin: bytes
+    ) -> bool:
+        """Add a subscription of the server at the other end (RS+, LS+); return False if it is
+        invalid.
+
+        If it exists, only the weight changes: the number of members of the queue group at that
+        server. ``origin``: the cluster of a leaf node (LS+ on routes), otherwise ``b""``. Only
+        ROUTE, GATEWAY and LEAF links.
+        """
+
+    def remove_interest(account: str, subject: bytes, queue: bytes, origin: bytes) -> None:
+        """Remove a subscription of that server (RS-, LS-); ignore unknown ones."""
+
+    def each_subscription() -> Iterator[SubscriptionInfo]:
+        """The subscriptions of the link, one at a time. The order is that of their creation, but
+        may differ if there are thousands.
+
+        The router may do other work between two of them. The iterator yields every subscription
+        that exists from its start to its end; it may yield one twice.
+        """
+
+
+class ILinkHandlerExtras(Interface):
+    """The optional members of an :class:`ILinkHandler`. The server's handlers have all of them."""
+
+    def throttle(on: bool) -> None:
+        """``on``: stop reading from the peer, because its input does not fit into a turn.
+        Otherwise, continue reading. Links that are bound to a descriptor do not call this.
+        """
+
+    def peer_name() -> str:
+        """The name of the client or server in message traces."""
+
+    def trace_message(trace: IMessageTrace, headers: bytes) -> bytes:
+        """Return the headers with which a SINK link receives a traced message.
+
+        The handler reports the result later, with :meth:`IMessageTrace.stored`. It must not store
+        the message if ``trace.only`` is true.
+        """
+
+
+class IRouter(IRouterExtras):
     """Matches subjects and delivers messages for every account of one server."""
 
     name = Attribute("str: the backend's name")
@@ -80,22 +180,8 @@ class IRouter(Interface):
         wait behind it; above ``max_pending`` bytes they are dropped, and the result is 0.
         """
 
-    def waiting_messages(account: str) -> range:
-        """The numbers, which increase with gaps, from the first to the last message of the server
-        that waits in an account (see :meth:`publish`); empty if there is none."""
-
     def flush() -> None:
         """Send the pending output of all links. Called once per reactor turn."""
-
-    def share_turns(scheduler: IReactorTime | None, turn: float = ..., units: int = ...) -> None:
-        """Limit the time of each turn of the reactor, so that one peer cannot delay the others.
-
-        Without a scheduler, which is the initial state, the router does all work at once. With one,
-        the work that does not fit into ``turn`` seconds continues in the next turn, which the
-        router requests with ``scheduler.callLater(0, ...)``. The router reads the clock once for
-        ``units`` units of work (a message to one subscriber is a unit). With ``turn`` 0 and
-        ``units`` 1, each operation takes a turn of its own, which tests use.
-        """
 
     def set_mapper(account: str, mapper: ISubjectMapper | None) -> None:
         """Map the subject of each message published by clients and leafs of ``account``."""
@@ -123,17 +209,8 @@ class IRouter(Interface):
     def set_tracker(tracker: IServiceTracker | None) -> None:
         """Set the object that measures services together with other servers."""
 
-    def set_message_tracer(tracer: IMessageTracer | None) -> None:
-        """Set the object that reports about messages whose headers request it."""
-
-    def use_traceparent(account: str, on: bool) -> None:
-        """``on``: the header ``traceparent`` requests traces of messages in ``account``."""
-
     def add_interest_listener(listener: IInterestListener) -> None:
         """Notify ``listener`` of changes of interest."""
-
-    def remove_interest_listener(listener: IInterestListener) -> None:
-        """No longer notify ``listener``."""
 
     def add_subscription_listener(listener: ISubscriptionListener) -> None:
         """Notify ``listener`` of new and removed subscriptions."""
@@ -141,10 +218,6 @@ class IRouter(Interface):
     def use_gateways(names: GatewayNames, links: Sequence[ILink]) -> None:
         """Send to other clusters over these GATEWAY links, the nearest first; called again after
         changes. With ``names``, replies to recent subscriptions are mapped (``_GR_.``)."""
-
-    def relay(link: ILink, data: bytes, messages: int, size: int) -> None:
-        """Append messages that another worker of this server has written for ``link``: complete
-        lines and payloads. They are counted as ``messages`` with payloads of ``size`` bytes."""
 
     def accounts() -> Sequence[str]:
         """The names of all accounts that ever had a link, a message or a mapper."""
@@ -161,35 +234,18 @@ class IRouter(Interface):
     def subscription_count(account: str) -> int:
         """The number of subscriptions of ``account``, including those for imports. Fast."""
 
-    def pending_answers(
-        account: str, limit: int
-    ) -> Sequence[tuple[bytes, str, bytes, bool, bool, object]]:
-        """Return the requests of other accounts to services of ``account`` that have no answer yet,
-        ``limit`` at most; the oldest ones, unless there have been thousands. Each is a tuple: the
-        reply subject that the service received; the account of the requester, and its reply
-        subject; whether it is described to the service, whether the service is measured, and the
-        export (:attr:`pubsub.values.services.ServiceRoute.export`)."""
-
     def subscriptions(account: str | None = None) -> Iterable[SubscriptionInfo]:
-        """Every subscription, by link; see :meth:`ILink.each_subscription`."""
-
-    def requester() -> ILinkHandler | None:
-        """While an INTERNAL link receives a message: the handler of the link that has published it;
-        ``None`` for the server itself."""
+        """Every subscription, by link; see :meth:`ILinkExtras.each_subscription`."""
 
     def matching(account: str, subject: bytes) -> Sequence[SubscriptionInfo]:
         """The subscriptions that match ``subject``, including all members of queue groups."""
-
-    def few_matching(account: str, subject: bytes, most: int) -> Sequence[SubscriptionInfo] | None:
-        """The same in bounded time: ``None`` if there are more than ``most``, or if matching takes
-        long."""
 
     def stats() -> Mapping[str, int | float]:
         """nats-server's ``/subsz`` figures over all accounts: num_subscriptions, num_cache,
         num_inserts, num_removes, num_matches, cache_hit_rate, max_fanout, avg_fanout."""
 
 
-class ILink(Interface):
+class ILink(ILinkExtras):
     """The router's side of one connection: input buffer, parser, subscriptions, output.
 
     Input is either passed to :meth:`feed` or, for plain TCP and a backend that supports it, read
@@ -278,34 +334,18 @@ class ILink(Interface):
     def publish(subject: bytes, reply: bytes, headers: bytes, payload: bytes) -> int:
         """Publish a message of this link, and return the number of links that receive it."""
 
-    def add_interest(
-        account: str, subject: bytes, queue: bytes, weight: int, origin: bytes
-    ) -> bool:
-        """Add a subscription of the server at the other end (RS+, LS+); return False if it is
-        invalid.
+    def hear(account: str, subject: bytes, queue: bytes, weight: int, origin: bytes) -> bool:
+        """Deprecated: the same as :meth:`ILinkExtras.add_interest`."""
 
-        If it exists, only the weight changes: the number of members of the queue group at that
-        server. ``origin``: the cluster of a leaf node (LS+ on routes), otherwise ``b""``. Only
-        ROUTE, GATEWAY and LEAF links.
-        """
-
-    def remove_interest(account: str, subject: bytes, queue: bytes, origin: bytes) -> None:
-        """Remove a subscription of that server (RS-, LS-); ignore unknown ones."""
+    def unhear(account: str, subject: bytes, queue: bytes, origin: bytes) -> None:
+        """Deprecated: the same as :meth:`ILinkExtras.remove_interest`."""
 
     def clear_subscriptions() -> None:
         """Remove all subscriptions (at a second CONNECT)."""
 
-    def subscriptions(limit: int | None = None) -> Sequence[SubscriptionInfo]:
-        """The subscriptions of the link, the oldest first; with ``limit``, at most that many, not
-        necessarily the oldest.
-        """
-
-    def each_subscription() -> Iterator[SubscriptionInfo]:
-        """The subscriptions of the link, one at a time. The order is that of their creation, but
-        may differ if there are thousands.
-
-        The router may do other work between two of them. The iterator yields every subscription
-        that exists from its start to its end; it may yield one twice.
+    def subscriptions() -> Sequence[SubscriptionInfo]:
+        """The subscriptions of the link, the oldest first. The links of this package also take a
+        ``limit``, and then return at most that many, not necessarily the oldest.
         """
 
     def counters() -> LinkCounters:
@@ -329,7 +369,7 @@ class ILink(Interface):
         """Call :meth:`ILinkHandler.request_info` again, since its result has changed."""
 
 
-class ILinkHandler(Interface):
+class ILinkHandler(ILinkHandlerExtras):
     """Handles the events of one link. Called from inside ``feed``/``read_ready``."""
 
     def connect_received(argument: bytes) -> None:
@@ -372,21 +412,6 @@ class ILinkHandler(Interface):
     def stall(seconds: float) -> None:
         """Stop reading from this publisher for a while: a subscriber is too slow."""
 
-    def throttle(on: bool) -> None:
-        """``on``: stop reading from the peer, because its input does not fit into a turn.
-        Otherwise, continue reading. Links that are bound to a descriptor do not call this.
-        """
-
-    def peer_name() -> str:
-        """The name of the client or server in message traces."""
-
-    def trace_message(trace: IMessageTrace, headers: bytes) -> bytes:
-        """Return the headers with which a SINK link receives a traced message.
-
-        The handler reports the result later, with :meth:`IMessageTrace.stored`. It must not store
-        the message if ``trace.only`` is true.
-        """
-
     def request_info(detailed: bool) -> bytes:
         """nats-server's ClientInfo as JSON, for ``Nats-Request-Info`` of requests to imported
         services; ``detailed`` if the import has ``share``. Return ``b""`` to omit the header.
@@ -404,6 +429,11 @@ class ILinkHandler(Interface):
     def batch_received(messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process all messages of a turn for a SINK link, in order, each with the same five
         fields."""
+
+
+# Only type checkers see the optional members as inherited: the server can rely on them, because
+# pubsub.router.adapters supplies those that are missing, but zope must not require them.
+IRouter.__bases__ = ILink.__bases__ = ILinkHandler.__bases__ = (Interface,)
 
 
 class Batch(Protocol):
@@ -428,11 +458,14 @@ class IOutlet(Interface):
         ``shown``.
         """
 
-    def has_interest(subject: bytes) -> bool:
-        """Whether a subject has subscriptions; also True if finding out would take long."""
+    def has_interest(subject: bytes, queue: bytes = b"") -> bool:
+        """Whether a subject has subscriptions; also True if finding out would take long.
+
+        :param queue: count only the members of this queue group.
+        """
 
     def waiting_messages() -> range:
-        """See :meth:`IRouter.waiting_messages`."""
+        """See :meth:`IRouterExtras.waiting_messages`."""
 
 
 class ISubjectMapper(Interface):
@@ -501,7 +534,7 @@ class IMessageTracer(Interface):
         """Return the trace of a message that the peer of ``link`` has sent; ``None`` if it is not
         traced. If other servers must not trace it either, return its headers for them.
 
-        ``name``: see :meth:`ILinkHandler.peer_name`. ``size``: of the payload, with headers.
+        ``name``: see :meth:`ILinkHandlerExtras.peer_name`. ``size``: of the payload, with headers.
         """
 
 

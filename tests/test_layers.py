@@ -30,6 +30,7 @@ LAYERS = (
         "_version",
         "closed",
         "dataclass",
+        "deprecation",
         "durable",
         "early",
         "extensions",
@@ -68,7 +69,8 @@ LAYERS = (
     ("server",),
     ("configured",),
     ("workers",),
-    ("service", "standalone"),
+    ("standalone",),
+    ("service",),
     ("tap", "main", "passwd", "admin"),
     ("__main__",),
     ("testing",),
@@ -102,6 +104,7 @@ CALLED_FROM_OUTSIDE = {
     # docs/howto/security/live.rst describes the class
     "find_user": "programs with a server inside",
     "set_account": "programs with a server inside",
+    "UserRefused": "authenticators of other packages; deprecated",
     "drop_account": "programs with a server inside",
 }
 
@@ -115,6 +118,8 @@ VAGUE_WORDS = {
 
 #: Methods of :class:`pubsub.interfaces.IAccounts`, which plugins may call.
 VAGUE_NAMES = {"connections_elsewhere", "servers_elsewhere"}
+#: deprecated
+VAGUE_NAMES |= {"hear"}
 
 SOURCES = sorted(PACKAGE.rglob("*.py"))
 #: the files to which the size limit applies: hand-written source in any language

@@ -31,8 +31,8 @@ class StorePlace:
 
     @property
     def exists(self) -> bool:
-        """Whether there is a store in files."""
-        return (self.directory / _MARKER).exists()
+        """Whether there is a store in files; it may have lost its marker."""
+        return (self.directory / _MARKER).exists() or (self.directory / "streams").is_dir()
 
     def check_existing(self) -> None:
         """Check that there is a store in files.

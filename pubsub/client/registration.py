@@ -7,6 +7,7 @@ the account apply to a user without permissions.
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from twisted.logger import LogLevel
@@ -302,7 +303,7 @@ class RegisteredClient(Connection):
             last_activity = max(last_activity, link.last_activity)
             counters, account = link.counters(), link.account
             if closed is not None and counters.subscriptions:
-                subscriptions = tuple(link.subscriptions(KEPT_SUBSCRIPTIONS))
+                subscriptions = tuple(islice(link.each_subscription(), KEPT_SUBSCRIPTIONS))
         return make(
             self.cid,
             self.host,

@@ -8,6 +8,7 @@ collected, so that one run reports all of them.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import field
 from typing import Any, cast
 
 from pubsub.config.blocks.cluster.read import cluster_with_flags
@@ -28,10 +29,12 @@ class Loaded:
     """A valid configuration.
 
     :ivar warnings: values that were accepted but are probably mistakes, one line each.
+    :ivar places: deprecated: the same as ``options.places``.
     """
 
     options: Options
     warnings: tuple[str, ...] = ()
+    places: Places = field(default_factory=Places, repr=False, compare=False)
 
 
 def configure(
@@ -61,7 +64,7 @@ def configure(
     complete(settings, read_file, places)
     options = _finished(with_flags(settings, flags or {}), path, digest, places)
     validate(options, places)
-    return Loaded(options, warnings)
+    return Loaded(options, warnings, places)
 
 
 def _finished(settings: Mapping[str, object], path: str, digest: str, places: Places) -> Options:

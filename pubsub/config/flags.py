@@ -28,6 +28,7 @@ from pubsub.config.tokens import ReadFile
 from pubsub.config.values import AUTOMATIC
 from pubsub.dataclass import dataclass
 from pubsub.errors import ConfigError, InvalidOption, UsageError, go_quote
+from pubsub.values.places import Places
 
 __all__ = ["PROGRAM", "Action", "CommandLine", "parse_command_line"]
 
@@ -68,6 +69,8 @@ class CommandLine:
     config_file: str = ""
     #: the settings from flags, which override the file at every reload, too
     settings: Mapping[str, object] = field(default_factory=dict, repr=False)
+    #: deprecated: the same as ``options.places``
+    places: Places = field(default_factory=Places, repr=False, compare=False)
 
     def load(self, read_file: ReadFile, environ: Mapping[str, str]) -> Loaded:
         """Read the configuration file again and override it with the flags.
@@ -120,6 +123,7 @@ def parse_command_line(
             loaded.warnings,
             config_file=path,
             settings=settings,
+            places=loaded.places,
         )
     if loaded.warnings:
         raise ConfigError("\n".join(loaded.warnings))
@@ -131,6 +135,7 @@ def parse_command_line(
         text=text,
         config_file=path,
         settings=settings,
+        places=loaded.places,
     )
 
 

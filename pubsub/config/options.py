@@ -107,8 +107,6 @@ class Options:
     max_connections: int = 65536
     max_payload: int = 1024 * 1024
     max_control_line: int = 4096
-    #: 0 for a default that follows from other options, see :attr:`longest_connect`
-    max_connect_line: int = 0
     max_pending: int = 64 * 1024 * 1024
     #: per client, 0 or -1 for any number
     max_subscriptions: int = 0
@@ -138,8 +136,6 @@ class Options:
     operator: tuple[str, ...] = field(default=(), repr=False)
     #: public keys of operators that are trusted without a JWT
     trusted_keys: tuple[str, ...] = ()
-    #: names of algorithms as they were written; empty: keys and JWTs may use all
-    allowed_algorithms: tuple[str, ...] = ()
     resolver: ResolverOptions | None = None
     #: account public key to account JWT
     resolver_preload: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -150,8 +146,6 @@ class Options:
     trusted_proxies: tuple[str, ...] = ()
     tls: TlsOptions | None = None
     allow_non_tls: bool = False
-    ocsp: OcspOptions = OcspOptions()
-    ocsp_cache: OcspCacheOptions = OcspCacheOptions()
 
     # routing
     mappings: tuple[MappingEntry, ...] = ()
@@ -159,20 +153,13 @@ class Options:
     router: str = "auto"
     #: plugins that see every message of every client, in this order (since pubsub 0.2)
     hooks: tuple[PluginOptions, ...] = ()
-    #: plugins that are parts of the server, in the order in which they start (since pubsub 0.2)
-    parts: tuple[PluginOptions, ...] = ()
 
     # other servers
     cluster: ClusterOptions = ClusterOptions()
     gateway: GatewayOptions = GatewayOptions()
     leafnodes: LeafNodeOptions = LeafNodeOptions()
-    websocket: WebSocketOptions = WebSocketOptions()
-
-    jetstream: JetStreamOptions = JetStreamOptions()
 
     # monitoring
-    #: a port for profiles of the process, on ``host``; 0 for none, -1 lets the kernel choose
-    prof_port: int = 0
     #: ``""`` for ``host``
     http_host: str = ""
     #: 0 for none, -1 lets the kernel choose
@@ -180,12 +167,6 @@ class Options:
     https_port: int = 0
     #: ``""`` or ``"/prefix"``, without a final slash
     http_base_path: str = ""
-    #: ``()`` for everybody (since pubsub 0.2)
-    http_users: tuple[HttpUser, ...] = ()
-    #: whether operators may see the page ``/debug`` (since pubsub 0.2)
-    http_debug: bool = False
-    #: the most series on ``/metrics`` for accounts, connections, streams and consumers
-    max_metric_series: int = 10_000
 
     # logging
     debug: bool = False
@@ -206,14 +187,10 @@ class Options:
     syslog: bool = False
     #: ``"udp://host:514"``, ``""`` for none
     remote_syslog: str = ""
-    #: log functions that delay all clients for so many seconds; 0.0 for none
-    log_stalls: float = 0.0
     #: bytes of a traced message that are shown, 0 for all
     max_traced_msg_len: int = 0
 
     # this process
-    #: processes that serve clients as one server; -1 for one per core (since pubsub 0.2)
-    workers: int = 1
     pid_file: str = ""
     ports_file_dir: str = ""
     lame_duck_duration: float = 120.0
@@ -224,14 +201,38 @@ class Options:
     #: lower case, as nats-server keeps them
     server_tags: tuple[str, ...] = ()
     server_metadata: Mapping[str, str] = field(default_factory=dict)
-    #: as configured; see :mod:`pubsub.config.feature_flags`
-    feature_flags: Mapping[str, bool] = field(default_factory=dict)
 
     # the source of these options
     #: the path as given with ``-c``, ``""`` without one
     config_file: str = ""
     #: ``"sha256:…"`` of the configuration, ``""`` without a file
     config_digest: str = ""
+
+    # Programs may pass fields by position, so new ones come last.
+    #: 0 for a default that follows from other options, see :attr:`longest_connect`
+    max_connect_line: int = 0
+    #: names of algorithms as they were written; empty: keys and JWTs may use all
+    allowed_algorithms: tuple[str, ...] = ()
+    ocsp: OcspOptions = OcspOptions()
+    ocsp_cache: OcspCacheOptions = OcspCacheOptions()
+    #: plugins that are parts of the server, in the order in which they start (since pubsub 0.2)
+    parts: tuple[PluginOptions, ...] = ()
+    websocket: WebSocketOptions = WebSocketOptions()
+    jetstream: JetStreamOptions = JetStreamOptions()
+    #: a port for profiles of the process, on ``host``; 0 for none, -1 lets the kernel choose
+    prof_port: int = 0
+    #: ``()`` for everybody (since pubsub 0.2)
+    http_users: tuple[HttpUser, ...] = ()
+    #: whether operators may see the page ``/debug`` (since pubsub 0.2)
+    http_debug: bool = False
+    #: the most series on ``/metrics`` for accounts, connections, streams and consumers
+    max_metric_series: int = 10_000
+    #: log functions that delay all clients for so many seconds; 0.0 for none
+    log_stalls: float = 0.0
+    #: processes that serve clients as one server; -1 for one per core (since pubsub 0.2)
+    workers: int = 1
+    #: as configured; see :mod:`pubsub.config.feature_flags`
+    feature_flags: Mapping[str, bool] = field(default_factory=dict)
     #: where in the file each option is; ignored when a reload compares options
     places: Places = field(default=Places(), repr=False, compare=False)
     #: descriptors of sockets that systemd or the supervisor of workers has opened, by the option

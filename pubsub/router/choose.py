@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
+from twisted.logger import Logger
+
 from pubsub.errors import BackendUnavailable
 from pubsub.interfaces import IRouterBackend, RouterSettings
 from pubsub.plugins import installed
+from pubsub.router.adapters import complete_router, missing_members
 from pubsub.values.places import concerning
 
 if TYPE_CHECKING:
@@ -18,6 +21,8 @@ __all__ = ["AUTO", "better_backends", "choose_backend", "create_router", "router
 
 #: Take the available backend with the highest priority.
 AUTO = "auto"
+
+_log = Logger()
 
 
 def choose_backend(name: str = AUTO) -> IRouterBackend:
@@ -37,6 +42,13 @@ def create_router(options: Options, reactor: Any) -> tuple[IRouter, str]:
     with concerning("router"):
         backend = choose_backend(options.router)
         router = backend.create(router_settings(options))
+    if missing := missing_members(router):
+        _log.warn(
+            "The router {name} lacks {missing} of IRouterExtras; their features are off",
+            name=backend.name,
+            missing=", ".join(missing),
+        )
+    router = complete_router(router)
     router.share_turns(reactor)
     return router, backend.name
 

@@ -180,16 +180,16 @@ class AccountOptions:
     exports: tuple[StreamExport | ServiceExport, ...] = ()
     imports: tuple[StreamImport | ServiceImport, ...] = ()
     limits: AccountLimits = AccountLimits()
-    #: its limits for JetStream, ``None`` if it may not use JetStream
-    jetstream: JetStreamLimits | None = None
     #: for users without permissions
     default_permissions: Permissions | None = None
     mappings: tuple[MappingEntry, ...] = ()
-    #: ``None``: the header ``traceparent`` requests no traces
-    trace: TraceOptions | None = None
     #: epoch seconds after which its users are disconnected, 0 for never
     expires: float = 0.0
     #: the name on ``/accountz``
     name_tag: str = ""
     #: the ``AccountClaims`` of an account from a JWT, otherwise ``None``
     claims: object = field(default=None, repr=False)
+    #: its limits for JetStream, ``None`` if it may not use JetStream
+    jetstream: JetStreamLimits | None = None
+    #: ``None``: the header ``traceparent`` requests no traces
+    trace: TraceOptions | None = None

@@ -101,8 +101,6 @@ class RouterSettings:
     """The options of a router. Assign new ones to ``IRouter.settings`` for a reload."""
 
     max_control_line: int = 4096
-    #: maximum length of CONNECT, which can contain a JWT; 0 for ``max_control_line``
-    max_connect_line: int = 0
     #: pending output, in bytes, at which a client is a slow consumer
     max_pending: int = 64 * 1024 * 1024
     #: maximum number of tokens in a subscription of a client, 0 for no limit
@@ -113,6 +111,8 @@ class RouterSettings:
     cache: bool = True
     #: the seed of the random choice among queue group members, for tests
     seed: int = 0
+    #: maximum length of CONNECT, which can contain a JWT; 0 for ``max_control_line``
+    max_connect_line: int = 0
 
     def most_pending(self, kind: PeerKind) -> int:
         """The pending output at which a link of this kind is a slow consumer.
@@ -152,22 +152,14 @@ class ServerPeer:
     #: the only account of the link, which its lines do not contain (leaf nodes, pinned routes)
     account: str = ""
     headers: bool = True
-    #: whether it continues message traces
-    tracing: bool = False
     #: leaf: the cluster of the other server, to which its messages and interest are not sent back
     origin: str = ""
     #: leaf: this server is a leaf node of the other one
     spoke: bool = False
-    #: leaf: this server opened the link, and so knows the role of each end. Otherwise, ``spoke`` is
-    #: a claim of the other end, which does not exempt it from permissions
-    solicited: bool = False
     #: leaf: receives neither subscriptions nor messages of other leaf nodes
     isolated: bool = False
     #: route: supports the origin of messages and interest from leaf nodes (LS+, LMSG)
     leaf_origins: bool = True
-    #: route: the other end is another worker of this server, which has no other routes. So messages
-    #: are forwarded between it and the other servers of the cluster.
-    worker: bool = False
     #: route: the hash of the other server's id in mapped replies; outbound gateway: that of the
     #: other cluster's name (6 characters, ``b""`` if unknown)
     hash: bytes = b""
@@ -182,6 +174,14 @@ class ServerPeer:
     #: inbound gateway: the other server sends messages without announced interest, and must be
     #: notified of subjects without subscribers
     optimistic: bool = False
+    #: whether it continues message traces
+    tracing: bool = False
+    #: leaf: this server opened the link, and so knows the role of each end. Otherwise, ``spoke`` is
+    #: a claim of the other end, which does not exempt it from permissions
+    solicited: bool = False
+    #: route: the other end is another worker of this server, which has no other routes. So messages
+    #: are forwarded between it and the other servers of the cluster.
+    worker: bool = False
 
 
 class GatewayNames(NamedTuple):

@@ -45,6 +45,6 @@ class ServiceRoute:
     located: bool = False
     #: identifies the export: a request that returns to the same export is dropped
     export: object = None
+    observer: Any = None
     #: message traces continue in the exporting account
     allow_trace: bool = False
-    observer: Any = None

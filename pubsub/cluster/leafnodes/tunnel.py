@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred
 
 from pubsub.cluster.leafnodes.opening import Opening, open_link
+from pubsub.errors import ProxyTunnelFailed
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IProtocolFactory
@@ -40,8 +41,8 @@ def connect_through(
     """Connect a protocol of ``factory`` to the server at ``url``.
 
     :param timeout: seconds for the whole operation, unless the proxy has a timeout of its own.
-    :returns: the same as from ``connect``; fails with :class:`pubsub.errors.HubNotReached` if
-        the proxy refuses.
+    :returns: the same as from ``connect``; fails with :class:`pubsub.errors.ProxyTunnelFailed`
+        if the proxy refuses.
     """
     timeout = proxy.timeout or timeout
     request = _request(proxy, url)
@@ -100,3 +101,7 @@ class _Tunnel(Opening):
         protocol.makeConnection(transport)
         if rest:
             protocol.dataReceived(rest)
+
+    def error(self, text: str) -> ProxyTunnelFailed:
+        """Return the exception for a failure."""
+        return ProxyTunnelFailed(text)

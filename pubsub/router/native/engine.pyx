@@ -9,7 +9,10 @@ from libc.stdlib cimport free, malloc
 
 from zope.interface import classImplements
 
-from pubsub.interfaces import ILink, IRouter, LinkCounters, LinkOptions, PeerKind, ServerPeer
+from pubsub.deprecation import deprecated
+from pubsub.interfaces import ILink, ILinkExtras, IRouter, IRouterExtras
+from pubsub.interfaces import LinkCounters, LinkOptions, PeerKind, ServerPeer
+from pubsub.router.adapters import complete_handler
 from pubsub.router.native.accounts import link_order
 from pubsub.router.native.backlog cimport deliver_long, drop_backlog, postpone
 from pubsub.router.native.batches cimport MessageBatch
@@ -346,6 +349,14 @@ cdef class NativeLink:
     def remove_interest(self, str account, bytes subject, bytes queue, bytes origin):
         remove_interest(&self.conn, account, subject, queue, origin)
 
+    def hear(self, account, subject, queue, weight, origin):
+        deprecated("ILink.hear", "add_interest", compiled=True)
+        return self.add_interest(account, subject, queue, weight, origin)
+
+    def unhear(self, account, subject, queue, origin):
+        deprecated("ILink.unhear", "remove_interest", compiled=True)
+        self.remove_interest(account, subject, queue, origin)
+
     def clear_subscriptions(self):
         unsubscribe_all(&self.conn)
 
@@ -477,6 +488,7 @@ cdef class NativeRouter(NativeGateways):
     def attach(self, handler, kind, cid, str account):
         cdef NativeLink link = NativeLink.__new__(NativeLink)
         cdef Conn* conn = &link.conn
+        handler = complete_handler(handler)
         conn.account = self.account_for(account)
         conn.core = &self.core
         conn.cid = cid
@@ -544,5 +556,5 @@ cdef class NativeRouter(NativeGateways):
 
 DEFAULT_OPTIONS = LinkOptions()
 DEFAULT_PEER = ServerPeer()
-classImplements(NativeLink, ILink)
-classImplements(NativeRouter, IRouter)
+classImplements(NativeLink, ILink, ILinkExtras)
+classImplements(NativeRouter, IRouter, IRouterExtras)

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.deprecation import deprecated
 from pubsub.interfaces import (
     ILink,
+    ILinkExtras,
     ILinkHandler,
     LinkCounters,
     LinkOptions,
@@ -54,7 +56,7 @@ _NEVER = (0, 0)
 _PIECE = 1 << 20
 
 
-@implementer(ILink)
+@implementer(ILink, ILinkExtras)
 class PythonLink(Link):
     """See :class:`~pubsub.interfaces.ILink`.
 
@@ -435,6 +437,16 @@ class PythonLink(Link):
     def remove_interest(self, account: str, subject: bytes, queue: bytes, origin: bytes) -> None:
         """Remove a subscription of that server."""
         remove_interest(self, account, subject, queue, origin)
+
+    def hear(self, account: str, subject: bytes, queue: bytes, weight: int, origin: bytes) -> bool:
+        """Deprecated: :meth:`add_interest`."""
+        deprecated("ILink.hear", "add_interest")
+        return self.add_interest(account, subject, queue, weight, origin)
+
+    def unhear(self, account: str, subject: bytes, queue: bytes, origin: bytes) -> None:
+        """Deprecated: :meth:`remove_interest`."""
+        deprecated("ILink.unhear", "remove_interest")
+        self.remove_interest(account, subject, queue, origin)
 
     def own_subscriptions(self, home: Account | None = None) -> list[Subscription]:
         """The subscriptions without shadows; with ``home``, only those in that account."""

@@ -21,6 +21,7 @@ from pubsub.interfaces import (
     IMessageTrace,
     IMessageTracer,
     IRouter,
+    IRouterExtras,
     IServiceTracker,
     IStreamImports,
     ISubjectMapper,
@@ -31,6 +32,7 @@ from pubsub.interfaces import (
     SubscriptionInfo,
     TrafficCounters,
 )
+from pubsub.router.adapters import complete_handler
 from pubsub.router.long_lines import LongLines
 from pubsub.router.python.account import Account
 from pubsub.router.python.backlog import match_and_deliver
@@ -65,7 +67,7 @@ _NOTHING = TrafficCounters(0, 0, 0, 0)
 _PROMPT = 64
 
 
-@implementer(IRouter)
+@implementer(IRouter, IRouterExtras)
 class PythonRouter(Router):
     """See :class:`~pubsub.interfaces.IRouter`.
 
@@ -191,12 +193,11 @@ class PythonRouter(Router):
             account.version += 1
 
     def set_message_tracer(self, tracer: IMessageTracer | None) -> None:
-        """See :meth:`IRouter.set_message_tracer
-        <pubsub.interfaces.IRouter.set_message_tracer>`."""
+        """See :meth:`pubsub.interfaces.IRouterExtras.set_message_tracer`."""
         self.tracer = tracer
 
     def use_traceparent(self, account: str, on: bool) -> None:
-        """See :meth:`IRouter.use_traceparent <pubsub.interfaces.IRouter.use_traceparent>`."""
+        """See :meth:`pubsub.interfaces.IRouterExtras.use_traceparent`."""
         home = self.account_for(account)
         home.traceparent = on
         home.version += 1
@@ -245,7 +246,7 @@ class PythonRouter(Router):
 
     def attach(self, handler: ILinkHandler, kind: PeerKind, cid: int, account: str) -> ILink:
         """A new link with default options, bound to ``account``."""
-        link = PythonLink(self, handler, kind, cid, self.account_for(account))
+        link = PythonLink(self, complete_handler(handler), kind, cid, self.account_for(account))
         self._links[link] = None
         if kind == PeerKind.ROUTE:
             self.routes[link] = None
@@ -263,7 +264,7 @@ class PythonRouter(Router):
             account.gateways_used = True
 
     def relay(self, link: ILink, data: bytes, messages: int, size: int) -> None:
-        """See :meth:`IRouter.relay <pubsub.interfaces.IRouter.relay>`."""
+        """See :meth:`pubsub.interfaces.IRouterExtras.relay`."""
         assert isinstance(link, PythonLink)
         if not link.closed:
             link.write(data)
@@ -321,14 +322,14 @@ class PythonRouter(Router):
         return match_and_deliver(self, home, None, message, headers + payload)
 
     def waiting_messages(self, account: str) -> range:
-        """See :meth:`IRouter.waiting_messages <pubsub.interfaces.IRouter.waiting_messages>`."""
+        """See :meth:`pubsub.interfaces.IRouterExtras.waiting_messages`."""
         backlog = self.known_account(account).undelivered
         return backlog.numbers() if backlog else range(0)
 
     def share_turns(
         self, scheduler: IReactorTime | None, turn: float = TURN, units: int = 1
     ) -> None:
-        """See :meth:`IRouter.share_turns <pubsub.interfaces.IRouter.share_turns>`.
+        """See :meth:`pubsub.interfaces.IRouterExtras.share_turns`.
 
         The clock is read after each operation, whatever ``units`` is: that is cheap compared with
         the Python code of an operation.
@@ -403,7 +404,7 @@ class PythonRouter(Router):
     def pending_answers(
         self, account: str, limit: int
     ) -> Sequence[tuple[bytes, str, bytes, bool, bool, object]]:
-        """See :meth:`IRouter.pending_answers <pubsub.interfaces.IRouter.pending_answers>`."""
+        """See :meth:`pubsub.interfaces.IRouterExtras.pending_answers`."""
         known = self._accounts.get(account)
         waiting = known.waiting.items() if known is not None else ()
         return [

@@ -53,11 +53,11 @@ class GatewayOptions:
     gateways: tuple[RemoteGatewayOptions, ...] = ()
     #: refuse clusters that are not in ``gateways``
     reject_unknown_cluster: bool = False
-    #: seconds between two PINGs, at most 15; 0.0 for those of all connections
-    ping_interval: float = 0.0
-    #: PINGs without a PONG before a gateway is stale, 0 for the value of all connections
-    ping_max: int = 0
     #: seconds, 0.0 for the top level's
     write_deadline: float = 0.0
     #: ``"default"``, ``"close"`` or ``"retry"``, see :mod:`pubsub.connection.write_deadline`
     write_timeout: str = "default"
+    #: seconds between two PINGs, at most 15; 0.0 for those of all connections
+    ping_interval: float = 0.0
+    #: PINGs without a PONG before a gateway is stale, 0 for the value of all connections
+    ping_max: int = 0

@@ -175,16 +175,16 @@ class LeafNodeOptions:
     #: the oldest version of leaf nodes that may connect, ``""`` for any
     min_version: str = ""
     isolate_leafnode_interest: bool = False
-    #: seconds between two PINGs, 0.0 for those of all connections
-    ping_interval: float = 0.0
-    #: PINGs without a PONG before a link is stale, 0 for the value of all connections
-    ping_max: int = 0
     #: all clients must connect through a trusted proxy
     proxy_required: bool = False
     #: seconds, 0.0 for the top level's
     write_deadline: float = 0.0
     #: as at the top level: ``"close"``, ``"retry"``, or ``"default"``, which is ``"retry"``
     write_timeout: str = "default"
+    remotes: tuple[LeafRemoteOptions, ...] = ()
+    #: seconds between two PINGs, 0.0 for those of all connections
+    ping_interval: float = 0.0
+    #: PINGs without a PONG before a link is stale, 0 for the value of all connections
+    ping_max: int = 0
     #: of the leaf nodes that connect to this server
     compression: CompressionOptions = DEFAULT_COMPRESSION
-    remotes: tuple[LeafRemoteOptions, ...] = ()

@@ -70,8 +70,6 @@ class TlsOptions:
     ca_file: str = ""
     #: require a client certificate signed by ``ca_file``
     verify: bool = False
-    #: verify the certificate of a client that presents one
-    verify_optional: bool = False
     #: take the user from the client certificate; implies ``verify``
     verify_and_map: bool = False
     #: routes and gateways: the certificate has to name a server of ``routes`` or ``gateways``;
@@ -97,5 +95,7 @@ class TlsOptions:
     connection_rate_limit: int = 0
     #: more certificates, selected by the server name that the client requests
     certs: tuple[CertificatePair, ...] = ()
+    #: verify the certificate of a client that presents one
+    verify_optional: bool = False
     #: ``None``: no OCSP checks
     ocsp_peer: OcspPeerOptions | None = None
