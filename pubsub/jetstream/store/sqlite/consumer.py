@@ -1,26 +1,42 @@
 """The progress of a consumer in a database: one row for it, and one for each pending message.
 
-The row of a message contains the number and the time of its last delivery, and the count of its
-deliveries. The number is 0 if the message is not pending, and only its deliveries are counted.
+The row of a message contains the number and the time of its last delivery, which are NULL if it is
+not pending, and the count of its deliveries, which is NULL after the first one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 from zope.interface import implementer
 
 from pubsub.jetstream.store.progress import KeptProgress
-from pubsub.store_interfaces import ConsumerProgress, IConsumerStore, PendingAck
+from pubsub.jetstream.store.sqlite.rows import Statement, replace, stored
+from pubsub.store_interfaces import ConsumerProgress, IConsumerStore
 
-if TYPE_CHECKING:
-    from pubsub.jetstream.store.sqlite.transactions import Statement
+__all__ = ["SqliteConsumer", "progress_rows"]
 
-__all__ = ["SqliteConsumer"]
+_DELETE = "DELETE FROM deliveries WHERE stream = ? AND consumer = ?"
+_DELETE_ONE = f"{_DELETE} AND seq = ?"
 
-_NOT_PENDING = PendingAck(0, 0)
+
+def progress_rows(
+    key: tuple[int, str], progress: ConsumerProgress, seqs: Iterable[int], damaged: bool = False
+) -> Iterator[Statement]:
+    """The statements that write the position of a consumer, and its rows for some messages.
+
+    :param damaged: the progress is not complete, which the next start has to notice again.
+    """
+    delivered, floor, pending, redelivered = progress
+    for seq in seqs:
+        ack, count = pending.get(seq), redelivered.get(seq)
+        if ack is None and count is None:
+            yield _DELETE_ONE, (*key, stored(seq))
+        else:
+            yield replace("deliveries", *key, seq, *(ack or (None, None)), count)
+    counts = -1 if damaged else len(pending), len(redelivered)
+    yield replace("positions", *key, *delivered, *floor, *counts)
 
 
 @implementer(IConsumerStore)
@@ -50,8 +66,8 @@ class SqliteConsumer(KeptProgress):
         self._on_failure = on_failure
         self._touched: set[int] = set()
         self._replaced = False
-        #: removes this consumer from the consumers of the stream
-        self.forget: Callable[[], object] = lambda: None
+        #: removes this consumer from the consumers of the stream; returns whether it was one
+        self.forget: Callable[[], bool] = lambda: False
 
     def delivered(self, consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Record a delivery that needs an acknowledgement."""
@@ -83,9 +99,10 @@ class SqliteConsumer(KeptProgress):
         self._replaced = True
         self._changed[self] = None
 
-    def restore(self, progress: ConsumerProgress) -> None:
+    def restore(self, progress: ConsumerProgress, damaged: bool) -> None:
         """Set the progress that was read from the database."""
         super().replace(progress)
+        self.damaged = damaged
 
     def _write_again(self, touched: set[int], replaced: bool) -> None:
         """Repeat the changes of a failed commit with the next one."""
@@ -98,22 +115,10 @@ class SqliteConsumer(KeptProgress):
         touched = self._touched
         self._on_failure(partial(self._write_again, touched, self._replaced))
         if self._replaced:
-            self._add(("DELETE FROM deliveries WHERE stream = ? AND consumer = ?", self.key))
+            self._add((_DELETE, self.key))
             touched = {*self._pending, *self._redelivered}
-        for seq in touched:
-            pending = self._pending.get(seq, _NOT_PENDING)
-            count = self._redelivered.get(seq, 1)
-            if pending is _NOT_PENDING and seq not in self._redelivered:
-                sql = "DELETE FROM deliveries WHERE stream = ? AND consumer = ? AND seq = ?"
-                self._add((sql, (*self.key, seq)))
-            else:
-                sql = "REPLACE INTO deliveries VALUES (?, ?, ?, ?, ?, ?)"
-                self._add((sql, (*self.key, seq, *pending, count)))
-        sql = (
-            "UPDATE consumers SET delivered = ?, delivered_seq = ?, floor = ?, floor_seq = ?"
-            " WHERE stream = ? AND name = ?"
-        )
-        self._add((sql, (*self._delivered, *self._floor, *self.key)))
+        for statement in progress_rows(self.key, self.progress(), touched, self.damaged):
+            self._add(statement)
         self._touched = set()
         self._replaced = False
 
@@ -121,12 +126,12 @@ class SqliteConsumer(KeptProgress):
         """Replace the configuration."""
         self._on_failure(partial(setattr, self, "config", self.config))
         self.config = config
-        sql = "UPDATE consumers SET config = ? WHERE stream = ? AND name = ?"
-        self._add((sql, (config, *self.key)))
+        self._add(replace("consumers", *self.key, bytes(config)))
 
     def destroy(self) -> None:
         """Delete the consumer."""
         self._changed.pop(self, None)
-        self.forget()
-        self._add(("DELETE FROM deliveries WHERE stream = ? AND consumer = ?", self.key))
-        self._add(("DELETE FROM consumers WHERE stream = ? AND name = ?", self.key))
+        if self.forget():
+            self._add((_DELETE, self.key))
+            self._add(("DELETE FROM positions WHERE stream = ? AND consumer = ?", self.key))
+            self._add(("DELETE FROM consumers WHERE stream = ? AND name = ?", self.key))

@@ -1,91 +1,47 @@
-"""The database for all streams of a server: ``streams.sqlite`` in ``store_dir``.
-
-The database uses WAL mode, so that reads do not wait for writes, and ``synchronous = FULL``, so
-that each completed transaction is on disk.
-"""
+"""The database for all streams of a server: ``streams.sqlite`` in ``store_dir``."""
 
 from __future__ import annotations
 
 import os
-import sqlite3
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from twisted.logger import Logger
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.revocable import RevocableIndex
+from pubsub.jetstream.store.sqlite.findings import Findings
+from pubsub.jetstream.store.sqlite.opening import DATABASE, OpenDatabase, connect, lock_database
+from pubsub.jetstream.store.sqlite.reading import FoundStream, Unopened
 from pubsub.jetstream.store.sqlite.stream import SqliteStream
-from pubsub.jetstream.store.sqlite.transactions import Transactions, store_failed
-from pubsub.jetstream.store.sqlite.upkeep import Upkeep
-from pubsub.store_interfaces import IStore, IStoreBackend, IStreamStore, StoreFailed
+from pubsub.jetstream.store.sqlite.transactions import Transactions
+from pubsub.store_interfaces import (
+    IReportingStore,
+    IStore,
+    IStoreBackend,
+    IStreamStore,
+    StoreFailed,
+    StoreProblem,
+)
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IReactorTime
 
-__all__ = ["SqliteBackend", "SqliteStore"]
-
-#: "nats" in ``PRAGMA application_id``, and the version of the tables in ``user_version``.
-_APPLICATION = 0x6E617473
-_VERSION = 1
-
-_TABLES = """
-CREATE TABLE streams (
-    id INTEGER PRIMARY KEY, account TEXT, name TEXT, config BLOB, created INTEGER,
-    last_seq INTEGER, last_time INTEGER
-);
-CREATE TABLE messages (
-    stream INTEGER, seq INTEGER, time INTEGER, subject BLOB, headers BLOB, payload BLOB,
-    PRIMARY KEY (stream, seq)
-) WITHOUT ROWID;
-CREATE TABLE consumers (
-    stream INTEGER, name TEXT, config BLOB,
-    delivered INTEGER, delivered_seq INTEGER, floor INTEGER, floor_seq INTEGER,
-    PRIMARY KEY (stream, name)
-) WITHOUT ROWID;
-CREATE TABLE deliveries (
-    stream INTEGER, consumer TEXT, seq INTEGER, number INTEGER, time INTEGER, count INTEGER,
-    PRIMARY KEY (stream, consumer, seq)
-) WITHOUT ROWID;
-"""
+__all__ = ["SqliteBackend", "SqliteStore", "report_unopened"]
 
 
-def _open(path: str, full_sync: bool) -> sqlite3.Connection:
-    """Open the database for writing; create it if it does not exist.
-
-    :raises StoreFailed: another program or a newer version has created the database.
-    """
-    database = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
-    try:
-        ((application,),) = database.execute("PRAGMA application_id")
-        ((version,),) = database.execute("PRAGMA user_version")
-        new = not database.execute("SELECT 1 FROM sqlite_master").fetchall()
-        if not new and (application, version) != (_APPLICATION, _VERSION):
-            raise StoreFailed(
-                f"{path} was written by a newer version of pubsub or by another program"
-            )
-        if new:
-            database.execute("PRAGMA auto_vacuum = INCREMENTAL")
-        database.execute("PRAGMA journal_mode = WAL").fetchall()
-        database.execute(f"PRAGMA synchronous = {'FULL' if full_sync else 'NORMAL'}")
-        database.execute("PRAGMA secure_delete = ON").fetchall()
-        if new:
-            marks = f"PRAGMA application_id = {_APPLICATION}; PRAGMA user_version = {_VERSION};"
-            database.executescript(f"BEGIN; {_TABLES} {marks} COMMIT;")
-    except BaseException:
-        database.close()
-        raise
-    return database
+def report_unopened(streams: Iterable[Unopened], findings: Findings) -> None:
+    """Report the streams that cannot be opened."""
+    for key, account, name, reason in streams:
+        text = f"not opened, as {reason}; pubsub-admin repair makes its messages readable"
+        findings.report(key, StoreProblem(text, account, name, unopened=True))
 
 
-@implementer(IStore)
+@implementer(IStore, IReportingStore)
 class SqliteStore:
     """The store for all streams in one database."""
-
-    _log = Logger()
 
     def __init__(
         self,
@@ -96,72 +52,50 @@ class SqliteStore:
     ) -> None:
         self._directory = directory
         self._in_thread = in_thread
-        self._disk = Disk()
-        self._lock = self._open_lock()
-        path = self._make_file("streams.sqlite")
+        path = f"{directory}/{DATABASE}"
+        self._findings = Findings(path)
+        self._lock = lock_database(path)
         try:
-            self._database = _open(path, not sync_interval)
-            self._upkeep = Upkeep(self._database, path)
-            self._reader = sqlite3.connect(path, isolation_level=None)
-        except (sqlite3.Error, StoreFailed) as error:
-            self._disk.close(self._lock)
-            if isinstance(error, StoreFailed):
-                raise
-            raise store_failed(f"open {path}", error) from error
+            self._open = OpenDatabase(path, self._lock, not sync_interval, self._findings)
+        except StoreFailed:
+            os.close(self._lock)
+            raise
+        self._database = self._open.writer
+        self._reader = connect(path)
         self._transactions = Transactions(
-            self._database, self._upkeep, clock, in_thread, sync_interval
+            self._database, self._open.upkeep, self._findings, clock, in_thread, sync_interval
         )
+        report_unopened(self._open.unopened, self._findings)
 
-    def _make_file(self, name: str) -> str:
-        """Create a file that only the user of this server may access; return its path."""
-        path = f"{self._directory}/{name}"
-        try:
-            if not os.path.exists(path):
-                self._disk.close(self._disk.open(path, create=True))
-        except OSError as error:
-            raise store_failed(f"make {path}", error) from error
-        return path
-
-    def _open_lock(self) -> int:
-        lock = self._disk.open(self._make_file("streams.sqlite-lock"))
-        try:
-            self._disk.lock(lock)
-        except OSError as error:
-            self._disk.close(lock)
-            raise StoreFailed(f"{self._directory} is in use by another server") from error
-        return lock
+    def _stream(self, found: FoundStream) -> SqliteStream:
+        return SqliteStream(found, self._reader, self._transactions, self._findings)
 
     def recover(self) -> Iterable[tuple[str, IStreamStore]]:
         """Recover the existing streams."""
-        found: list[tuple[str, IStreamStore]] = []
-        try:
-            for key, account, name, config, created, *last in self._reader.execute(
-                "SELECT * FROM streams"
-            ).fetchall():
-                stream = SqliteStream(
-                    key, name, config, created, 1, self._reader, self._transactions
-                )
-                stream.read(*last)
-                found.append((account, stream))
-        except sqlite3.Error as error:
-            raise store_failed("read the database", error) from error
-        return found
+        found, self._open.streams = self._open.streams, []
+        return [(each.account, self._stream(each)) for each in found]
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """What is lost or unavailable."""
+        return [*self._findings.problems.values()]
 
     def create(
         self, account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> SqliteStream:
         """Create a stream without messages."""
+        for each in self._open.unopened:
+            if (each.account, each.name) == (account, name):
+                raise StoreFailed(self._findings.problems[each.key].text)
         # a random id: a stream that is deleted and created again gets another one
         key = int.from_bytes(os.urandom(8), "big") >> 1
-        stream = SqliteStream(
-            key, name, config, created, first_seq, self._reader, self._transactions
-        )
-        stream.insert(account)
+        index = RevocableIndex(first_seq)
+        stream = self._stream(FoundStream(key, account, name, config, created, index))
+        stream.insert()
         return stream
 
     def free_bytes(self) -> int:
         """The free space in the file system."""
-        return self._disk.free_bytes(self._directory)
+        return Disk().free_bytes(self._directory)
 
     def close(self) -> Deferred[None]:
         """Close the database; all streams are closed."""
@@ -169,16 +103,7 @@ class SqliteStore:
 
     def _close(self, _: object) -> Deferred[None]:
         self._reader.close()
-        closed = self._in_thread(self._close_database)
-        return closed.addCallback(lambda _: self._disk.close(self._lock))
-
-    def _close_database(self) -> None:
-        """Copy the WAL into the database, and close it. Runs in a thread."""
-        # Closing copies it, too, and keeps it if that fails. But it does not know of pages that an
-        # earlier checkpoint has lost.
-        with suppress(sqlite3.Error):
-            self._upkeep.checkpoint()
-        self._database.close()
+        return self._in_thread(self._open.close).addCallback(lambda _: os.close(self._lock))
 
 
 @implementer(IPlugin, IStoreBackend)

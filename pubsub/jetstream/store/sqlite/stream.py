@@ -8,40 +8,48 @@ from __future__ import annotations
 
 import sqlite3
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace as replaced
+from functools import partial
+from heapq import nsmallest
 from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from pubsub.jetstream.store.indexed import IndexedStream
-from pubsub.jetstream.store.revocable import RevocableIndex
+from pubsub.jetstream.store.sqlite import rows
 from pubsub.jetstream.store.sqlite.consumer import SqliteConsumer
-from pubsub.jetstream.store.sqlite.transactions import Changes, store_failed
+from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
+from pubsub.jetstream.store.sqlite.reading import StreamDamage, StreamState, counted_size
+from pubsub.jetstream.store.sqlite.transactions import Changes
+from pubsub.jetstream.store.sqlite.upkeep import PAGE
 from pubsub.store_interfaces import (
     ConsumerProgress,
     IStreamStore,
-    PendingAck,
     StoredMessage,
     StoreFailed,
+    StoreProblem,
 )
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.store.revocable import Mark
-    from pubsub.jetstream.store.sqlite.transactions import Statement, Transactions
+    from pubsub.jetstream.store.revocable import Mark, RevocableIndex
+    from pubsub.jetstream.store.sqlite.findings import Findings
+    from pubsub.jetstream.store.sqlite.reading import FoundStream
+    from pubsub.jetstream.store.sqlite.rows import Statement
+    from pubsub.jetstream.store.sqlite.transactions import Transactions
+    from pubsub.store_interfaces import ISubjectFilter
 
 __all__ = ["SqliteStream"]
 
-#: The bytes that nats-server counts for each message besides its text, and for headers.
-_OVERHEAD = 30
-_HEADERS_OVERHEAD = 4
+#: The bytes, about, up to which a commit deletes the rows of removed messages itself. They have to
+#: fit into the reserve.
+_AT_ONCE = 256 * 1024
+#: The number of sequences and of consumers that the text of a problem names.
+_NAMED = 5
 
-_INSERT = "INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?)"
-_SELECT = "SELECT time, subject, headers, payload FROM messages WHERE stream = ? AND seq = ?"
-_SIZES = (
-    "SELECT seq, time, subject, length(headers), length(payload) FROM messages"
-    " WHERE stream = ? ORDER BY seq"
-)
+_SELECT = "SELECT time, subject, text_sum, headers, payload FROM messages WHERE stream=? AND seq=?"
+_DELETE = "DELETE FROM messages WHERE stream = ? AND seq BETWEEN ? AND ?"
 
 
 class _Committing(NamedTuple):
@@ -56,89 +64,75 @@ class _Committing(NamedTuple):
 class SqliteStream(IndexedStream):
     """The messages and consumers of one stream in a database.
 
-    :param key: the id of the stream.
     :param reader: a connection that only the reactor thread uses.
+    :param transactions: ``None`` for a stream that is only read.
     """
-
-    #: always empty: SQLite reports damage when a message is read
-    lost: Sequence[int] = ()
 
     def __init__(
         self,
-        key: int,
-        name: str,
-        config: bytes,
-        created: int,
-        first_seq: int,
+        found: FoundStream,
         reader: sqlite3.Connection,
-        transactions: Transactions,
+        transactions: Transactions | None,
+        findings: Findings,
     ) -> None:
-        self.name = name
-        self.config = config
-        self.created = created
-        self.last_time = 0
-        self._key = key
+        self.name = found.name
+        self.config = found.config
+        self.created = found.created
+        self.last_time = found.last_time
+        self._key = found.key
+        self._account = found.account
         self._reader = reader
         self._transactions = transactions
-        self._index: RevocableIndex = RevocableIndex(first_seq)
+        self._findings = findings
+        self._index: RevocableIndex = found.index
+        #: A lost message is not in the index, but counts in the row of ``states``.
+        self._damage = found.damage
         #: messages that are not written to the database yet
         self._fresh: dict[int, StoredMessage] = {}
         self._consumers: dict[str, SqliteConsumer] = {}
-        self._statements: list[Statement] = []
-        self._erase = False
         self._changed: dict[SqliteConsumer, None] = {}
-        self._undo: list[Callable[[], object]] = []
         self._committing: deque[_Committing] = deque()
-        #: last sequence and time, as the commits so far will write them
-        self._written = (0, 0)
-        #: the account of a new stream that is not in the database yet
-        self._account: str | None = None
+        #: the state as the commits so far will write it, and the time that belongs to it
+        self._written, self._written_time = found.state, found.last_time
+        #: whether the stream is not in the database yet, and whether it is deleted from it
+        self._is_new = self._is_destroyed = False
         #: the reason why the next commit has to fail
         self._refused: StoreFailed | None = None
+        self._begin_commit()
+        self._statements += [(rows.MARK_LOST, (self._key, rows.stored(s))) for s in found.absent]
+        for name, (config, progress, damaged) in found.consumers.items():
+            self._new_consumer(name, config).restore(progress, damaged)
+        self._report()
 
-    def insert(self, account: str) -> None:
+    def _begin_commit(self) -> None:
+        """Begin to collect the changes for a commit."""
+        self._statements: list[Statement] = []
+        self._undo: list[Callable[[], object]] = []
+        self._erase = False
+        #: the removed messages: all below a sequence, and others
+        self._below, self._removed = 0, list[int]()
+        #: the size of the stream before, the bytes of new messages, and the number of removed ones
+        self._size_before, self._added, self._removals = self.size, 0, 0
+
+    def insert(self) -> None:
         """Add the stream to the database with the next commit."""
-        self._account = account
-        values = (self._key, account, self.name, self.config, self.created, self.last_seq, 0)
-        self._statements.append(("INSERT INTO streams VALUES (?, ?, ?, ?, ?, ?, ?)", values))
+        self._is_new = True
+        self._write_config()
 
-    def read(self, last_seq: int, last_time: int) -> None:
-        """Read the messages and consumers from the database."""
-        index = self._index = RevocableIndex()
-        key = (self._key,)
-        for seq, time, subject, headers, payload in self._reader.execute(_SIZES, key):
-            if seq > index.last_seq + 1:
-                index.skip(seq - index.last_seq - 1)
-            index.append(subject, _size(len(subject), headers, payload), time)
-        index.skip(last_seq - index.last_seq)
-        index.keep()
-        self.last_time = last_time
-        self._written = (last_seq, last_time)
-        deliveries: dict[str, tuple[dict[int, PendingAck], dict[int, int]]] = {}
-        sql = "SELECT consumer, seq, number, time, count FROM deliveries WHERE stream = ?"
-        for consumer, seq, number, time, count in self._reader.execute(sql, key):
-            pending, redelivered = deliveries.setdefault(consumer, ({}, {}))
-            if number:
-                pending[seq] = PendingAck(number, time)
-            if count > 1 or not number:
-                redelivered[seq] = count
-        sql = (
-            "SELECT name, config, delivered, delivered_seq, floor, floor_seq FROM consumers"
-            " WHERE stream = ?"
-        )
-        for name, config, *numbers in self._reader.execute(sql, key):
-            one, two, three, four = numbers
-            known = deliveries.get(name, ({}, {}))
-            progress = ConsumerProgress((one, two), (three, four), *known)
-            self._new_consumer(name, config).restore(progress)
+    def _write_config(self) -> None:
+        values = self._key, self._account, self.name, bytes(self.config), self.created
+        self._statements.append(rows.replace("streams", *values))
 
     # changes
 
     def append(self, time: int, subject: bytes, headers: bytes, payload: bytes) -> int:
         """Store a message; return its sequence."""
-        seq = self._index.append(subject, self.size_of(subject, headers, payload), time)
+        size = counted_size(len(subject), len(headers), len(payload))
+        seq = self._index.append(subject, size, time)
         self._fresh[seq] = StoredMessage(seq, time, subject, headers, payload)
-        self._statements.append((_INSERT, (self._key, seq, time, subject, headers, payload)))
+        row = rows.message_row(self._key, seq, time, subject, headers, payload)
+        self._statements.append((rows.INSERT_MESSAGE, row))
+        self._added += size
         self.last_time = time
         return seq
 
@@ -149,72 +143,100 @@ class SqliteStream(IndexedStream):
     def remove(self, seq: int, erase: bool = False) -> bytes:
         """Remove a message; return its subject, ``b""`` if it does not exist."""
         subject = self._index.remove(seq)
-        if subject:
-            sql = "DELETE FROM messages WHERE stream = ? AND seq = ?"
-            self._statements.append((sql, (self._key, seq)))
-            self._erase = self._erase or erase
+        if subject and erase:
+            self._statements.append((_DELETE, (self._key, rows.stored(seq), rows.stored(seq))))
+            self._erase = True
+        elif subject:
+            self._removed.append(seq)
         return subject
 
     def remove_all(self, seqs: Sequence[int]) -> None:
         """Remove several messages, which are in the order of the stream."""
         self._index.remove_all(seqs)
-        self._delete(seqs)
+        self._removed += seqs
 
     def remove_each(self, seqs: Sequence[int], firsts: bool = True) -> None:
         """Do the same, see :meth:`IndexedStream.remove_each`."""
         self._forget_each(seqs, firsts)
-        self._delete(seqs)
-
-    def _delete(self, seqs: Sequence[int]) -> None:
-        sql = "DELETE FROM messages WHERE stream = ? AND seq = ?"
-        self._statements += [(sql, (self._key, seq)) for seq in seqs]
+        self._removed += seqs
 
     def remove_before(self, seq: int) -> int:
-        """Remove all messages below a sequence; return how many were removed."""
+        """Remove all messages below a sequence, also lost ones; return the number of the others."""
         removed = self._index.remove_before(seq)
-        if removed:
-            sql = "DELETE FROM messages WHERE stream = ? AND seq < ?"
-            self._statements.append((sql, (self._key, seq)))
+        # later messages may get sequences below it
+        seq = min(seq, self.last_seq + 1)
+        damage = self._damage
+        lost = {each for each in damage.lost if each >= seq}
+        missing = damage.missing if self.messages else 0
+        gone = removed + len(damage.lost) - len(lost) + abs(damage.missing - missing)
+        if gone:
+            self._below, self._removals = max(self._below, seq), self._removals + gone
+        if gone > removed:
+            self._change_damage(replaced(damage, lost=lost, missing=missing))
         return removed
 
     def update(self, config: bytes) -> None:
         """Replace the configuration."""
-        before = self.config
-        self._undo.append(lambda: setattr(self, "config", before))
+        self._undo.append(partial(setattr, self, "config", self.config))
         self.config = config
-        sql = "UPDATE streams SET config = ? WHERE id = ?"
-        self._statements.append((sql, (config, self._key)))
+        self._write_config()
 
     def commit(self) -> Deferred[None]:
         """Make all earlier changes durable."""
+        transactions = self._transactions
+        assert transactions is not None, "the stream can be written"
+        removed = self._size_before + self._added - self.size
+        growth = self._added - removed
+        if growth > 0 and not self._committing and not transactions.has_room(growth):
+            # At once: a purge that follows would be lost with a transaction that is under way.
+            self._refused = StoreFailed("cannot write the database: the disk is full", full=True)
         if self._refused is not None:
             failure, self._refused = self._refused, None
             self._revert()
             return fail(failure)
+        if not self._is_destroyed:
+            self._write_rest(removed)
+        if not self._statements and not self._committing:
+            return succeed(None)
+        done: Deferred[None] = Deferred()
+        self._committing.append(_Committing(self._index.mark(), self.last_seq, self._undo))
+        # even an empty stream takes space
+        removed += self._is_destroyed
+        transactions.add(Changes(self, self._statements, done, self._erase, self._added, removed))
+        self._begin_commit()
+        return done
+
+    def _write_rest(self, removed: int) -> None:
+        """Add the statements for consumers, removals and the state.
+
+        :param removed: the bytes of the removed messages.
+        """
         # a deleted consumer, or one that could not be stored, may still be in use
         written = [each for each in self._changed if self._consumers.get(each.key[1]) is each]
         for consumer in written:
             consumer.write()
         self._changed.clear()
-        state = (self.last_seq, self.last_time)
+        # each row may be in another page
+        is_large = removed + PAGE * (self._removals + len(self._removed)) > _AT_ONCE
+        start = self._written.first_seq if self._written is not None else 0
+        for first, last in _ranges(range(start, self._below), self._removed):
+            if is_large:
+                self._statements.append(rows.replace("removals", self._key, first, last))
+            else:
+                self._statements.append((_DELETE, (self._key, *map(rows.stored, (first, last)))))
+        damage = self._damage
+        first = min(self.first_seq, *damage.lost) if damage.lost else self.first_seq
+        count = self.messages + len(damage.lost) + damage.missing
+        state = StreamState(first, self.last_seq, self.last_time, count)
         if state != self._written:
-            sql = "UPDATE streams SET last_seq = ?, last_time = ? WHERE id = ?"
-            self._statements.append((sql, (*state, self._key)))
-        if not self._statements and not self._committing:
-            return succeed(None)
-        before = self._written
-        self._undo.append(lambda: self._rewind(before))
-        self._written = state
-        done: Deferred[None] = Deferred()
-        mark = self._index.mark()
-        self._committing.append(_Committing(mark, self.last_seq, self._undo))
-        self._transactions.add(Changes(self, self._statements, done, self._erase))
-        self._statements, self._undo, self._erase = [], [], False
-        return done
+            values = self._key, self._account, self.name, *state
+            self._statements.append(rows.replace("states", *values))
+            self._undo.append(partial(self._rewind, self._written, self._written_time))
+            self._rewind(state, self.last_time)
 
     def kept(self) -> None:
         """The oldest pending commit has succeeded."""
-        self._account = None
+        self._is_new = False
         ended = self._committing.popleft()
         self._index.keep(ended.mark)
         for seq in [*self._fresh]:
@@ -238,35 +260,112 @@ class SqliteStream(IndexedStream):
         self._fresh = {}
         for undo in reversed([*(undo for each in lost for undo in each.undo), *self._undo]):
             undo()
-        self.last_time = self._written[1]
-        self._statements, self._undo, self._erase = [], [], False
-        if self._account is not None:
-            self.insert(self._account)
+        self.last_time = self._written_time
+        # a lost sequence may have been restored, or will be used again
+        self._damage.lost = {seq for seq in self._damage.lost if seq <= self.last_seq}
+        for seq in self._damage.lost:
+            self._index.remove(seq)
+        self._index.keep()
+        self._begin_commit()
+        if self._is_new and not self._is_destroyed:
+            self.insert()
         # consumers continue: their changes stay in ``_changed`` until writes succeed again
 
-    def _rewind(self, written: tuple[int, int]) -> None:
-        self._written = written
+    def _rewind(self, written: StreamState | None, time: int) -> None:
+        self._written, self._written_time = written, time
+
+    # damage
+
+    @property
+    def lost(self) -> Sequence[int]:
+        """The sequences of the messages that are damaged or missing."""
+        return sorted(self._damage.lost)
+
+    def _change_damage(self, damage: StreamDamage) -> None:
+        """Forget damage, as what it has hit is removed or replaced with the next commit."""
+        before = self._damage
+
+        def undo() -> None:
+            before.lost |= self._damage.lost
+            self._damage = before
+            self._report()
+
+        self._undo.append(undo)
+        self._damage = damage
+        self._report()
+
+    def _report(self) -> None:
+        if self._damage and not self._is_destroyed:
+            problem = StoreProblem(_describe(self._damage), self._account, self.name)
+            self._findings.report(self._key, problem)
+        else:
+            self._findings.end(self._key)
+
+    def _lose(self, seq: int) -> StoreFailed:
+        """Treat a message as lost from now on."""
+        if seq in self._index:
+            self._size_before -= self._index.size_at(seq)
+            self._index.remove(seq)
+            self._damage.lost.add(seq)
+            self._report()
+        return StoreFailed(f"message {seq} of stream {self.name} is damaged")
 
     # reading
 
     def size_of(self, subject: bytes, headers: bytes, payload: bytes) -> int:
         """The bytes that a message adds to the stream, as nats-server counts them."""
-        return _size(len(subject), len(headers), len(payload))
+        return counted_size(len(subject), len(headers), len(payload))
 
     def load(self, seq: int) -> StoredMessage | None:
         """Load a message by its sequence."""
         if seq not in self._index:
+            if seq in self._damage.lost:
+                raise self._lose(seq)
             return None
         fresh = self._fresh.get(seq)
         if fresh is not None:
             return fresh
+        key = self._key, rows.stored(seq)
         try:
-            rows = self._reader.execute(_SELECT, (self._key, seq)).fetchall()
+            found = self._reader.execute(_SELECT, key).fetchall()
         except sqlite3.Error as error:
-            raise store_failed("read the database", error) from error
-        if not rows:
-            raise StoreFailed(f"message {seq} of stream {self.name} is not in the database")
-        return StoredMessage(seq, *rows[0])
+            if not is_damage(error):
+                raise store_failed("read the database", error) from error
+            found = []
+        if not found:
+            # rebuilding the database may find it
+            self._findings.suspect(f"message {seq} of stream {self.name} cannot be found")
+            raise self._lose(seq)
+        time, subject, checksum, headers, payload = found[0]
+        if type(headers) is bytes and type(payload) is bytes:
+            time = rows.number(time)
+            head = rows.head_sum(self._key, seq, time, subject, len(headers), len(payload))
+            if checksum == rows.text_sum(head, headers, payload):
+                return StoredMessage(seq, time, subject, headers, payload)
+        # so that the next start knows it without reading all large messages
+        self._statements.append((rows.MARK_LOST, key))
+        raise self._lose(seq)
+
+    def _undamaged(self, find: Callable[[], int]) -> StoredMessage | None:
+        """Load the first message that ``find`` returns and that is undamaged."""
+        while found := find():
+            try:
+                return self.load(found)
+            except StoreFailed:
+                if found not in self._damage.lost:
+                    raise
+        return None
+
+    def next_message(self, selected: ISubjectFilter | None, seq: int) -> StoredMessage | None:
+        """The first undamaged message at or after a sequence that a filter selects."""
+        return self._undamaged(lambda: self._index.next_seq(selected, seq))
+
+    def last_message(
+        self, selected: ISubjectFilter | None, seq: int | None = None
+    ) -> StoredMessage | None:
+        """The last undamaged message that a filter selects."""
+        last = self.last_seq if seq is None else seq
+        return self._undamaged(lambda: self._index.last_matching(selected, last))
 
     def time_of(self, seq: int) -> int:
         """The time when a message was stored."""
@@ -292,10 +391,20 @@ class SqliteStream(IndexedStream):
     def _add_undo(self, undo: Callable[[], object]) -> None:
         self._undo.append(undo)
 
-    def _forget_consumer(self, consumer: SqliteConsumer) -> None:
-        if self._consumers.get(consumer.key[1]) is consumer:
-            del self._consumers[consumer.key[1]]
-            self._undo.append(lambda: self._restore_consumer(consumer))
+    def _forget_consumer(self, consumer: SqliteConsumer) -> bool:
+        name = consumer.key[1]
+        if self._consumers.get(name) is not consumer:
+            return False
+        del self._consumers[name]
+        self._undo.append(lambda: self._restore_consumer(consumer))
+        self._forget_damage_of(name)
+        return True
+
+    def _forget_damage_of(self, name: str) -> None:
+        known = self._damage.consumers
+        if name in known:
+            others = {other: text for other, text in known.items() if other != name}
+            self._change_damage(replaced(self._damage, consumers=others))
 
     def _restore_consumer(self, consumer: SqliteConsumer) -> None:
         self._consumers[consumer.key[1]] = consumer
@@ -303,10 +412,13 @@ class SqliteStream(IndexedStream):
 
     def add_consumer(self, name: str, config: bytes) -> SqliteConsumer:
         """Add a new consumer."""
-        values = (self._key, name, config, 0, 0, 0, 0)
-        self._statements.append(("INSERT INTO consumers VALUES (?, ?, ?, ?, ?, ?, ?)", values))
+        self._statements.append(rows.replace("consumers", self._key, name, bytes(config)))
         self._undo.append(lambda: self._consumers.pop(name))
-        return self._new_consumer(name, config)
+        consumer = self._new_consumer(name, config)
+        # a consumer whose configuration was damaged may have left rows
+        consumer.replace(ConsumerProgress())
+        self._forget_damage_of(name)
+        return consumer
 
     def consumers(self) -> Mapping[str, tuple[bytes, SqliteConsumer]]:
         """The configuration and progress of each consumer."""
@@ -320,16 +432,48 @@ class SqliteStream(IndexedStream):
 
     def destroy(self) -> Deferred[None]:
         """Delete the stream."""
+        assert self._transactions is not None, "the stream can be written"
         deletions: list[Statement] = [
             (f"DELETE FROM {table} WHERE stream = ?", (self._key,))
-            for table in ("messages", "deliveries", "consumers")
+            for table in ("states", "deliveries", "positions", "consumers")
         ]
         deletions.append(("DELETE FROM streams WHERE id = ?", (self._key,)))
-        self._statements += deletions
+        deletions.append(rows.replace("removals", self._key, 0, rows.END))
+        # its other changes would only take space
+        self._statements, self._added, self._is_destroyed = [*deletions], 0, True
+        self._size_before = self.size
+        self._report()
         # The name is free even if this commit fails, and a restart must not find it twice.
         self._transactions.repeat_until_written(deletions)
         return self.commit()
 
 
-def _size(subject: int, headers: int, payload: int) -> int:
-    return subject + payload + _OVERHEAD + (headers + _HEADERS_OVERHEAD if headers else 0)
+def _ranges(oldest: range, seqs: Sequence[int]) -> Iterator[tuple[int, int]]:
+    """The first and the last one of each run among the oldest sequences, and some later ones."""
+    first, last = oldest.start, max(oldest.start, oldest.stop) - 1
+    for seq in sorted(seqs):
+        if seq > last + 1:
+            if first <= last:
+                yield first, last
+            first = seq
+        last = max(last, seq)
+    if first <= last:
+        yield first, last
+
+
+def _describe(damage: StreamDamage) -> str:
+    parts = []
+    if damage.lost:
+        seqs = ", ".join(map(str, nsmallest(_NAMED, damage.lost)))
+        more = ", ..." if len(damage.lost) > _NAMED else ""
+        parts.append(f"damaged or missing messages: {len(damage.lost)} ({seqs}{more})")
+    if damage.missing > 0:
+        parts.append(f"missing messages whose sequences are not known: {damage.missing}")
+    elif damage.missing:
+        parts.append(f"removed messages that exist again: {-damage.missing}")
+    if damage.has_no_state:
+        parts.append(
+            "its state was damaged, so the sequences of removed messages may be used again"
+        )
+    parts += [f"consumer {name} {text}" for name, text in [*damage.consumers.items()][:_NAMED]]
+    return "; ".join([*parts, "pubsub-admin repair accepts the loss"])

@@ -21,13 +21,13 @@ def test_each_pending_message_has_a_row() -> None:
     kept.delivered(2, 6, 101, 1)
     kept.delivered(3, 5, 102, 2)
     assert place.settle(stream.commit()) is None
-    assert rows_of(place) == [("C", 5, 3, 102, 2), ("C", 6, 2, 101, 1)]
+    assert rows_of(place) == [("C", 5, 3, 102, 2), ("C", 6, 2, 101, None)]
     kept.acknowledged([5], (0, 0))
     assert place.settle(stream.commit()) is None
-    assert rows_of(place) == [("C", 6, 2, 101, 1)]
+    assert rows_of(place) == [("C", 6, 2, 101, None)]
     kept.replace(ConsumerProgress((9, 9), (8, 8), {9: PendingAck(9, 103)}, {7: 4}))
     assert place.settle(stream.commit()) is None
-    assert rows_of(place) == [("C", 7, 0, 0, 4), ("C", 9, 9, 103, 1)]
+    assert rows_of(place) == [("C", 7, None, None, 4), ("C", 9, 9, 103, None)]
     expected = progress_of(stream)
     place.reopen()
     assert progress_of(place.streams["S"]) == expected
@@ -45,7 +45,7 @@ def test_progress_that_could_not_be_written_is_written_later() -> None:
         assert place.settle(stream.commit()).check(StoreFailed)
     assert kept.progress().pending == {1: PendingAck(1, 100)}
     assert place.settle(stream.commit()) is None
-    assert rows_of(place) == [("C", 1, 1, 100, 1)]
+    assert rows_of(place) == [("C", 1, 1, 100, None)]
     place.close()
 
 

@@ -31,17 +31,17 @@ def test_missing_directory_is_reported(tmp_path: Path) -> None:
         open_store(tmp_path / "none")
 
 
-@pytest.mark.parametrize("sql", ["PRAGMA user_version = 2", "PRAGMA application_id = 1"])
+@pytest.mark.parametrize("sql", ["PRAGMA user_version = 3", "PRAGMA application_id = 1"])
 def test_newer_or_foreign_database_is_not_changed(tmp_path: Path, sql: str) -> None:
     open_store(tmp_path).close()
     path = tmp_path / "streams.sqlite"
     database = sqlite3.connect(path)
     database.execute(sql)
     database.close()
-    before = path.read_bytes()
+    before = {each.name: each.read_bytes() for each in tmp_path.iterdir()}
     with pytest.raises(StoreFailed, match="newer version"):
         open_store(tmp_path)
-    assert path.read_bytes() == before
+    assert {each.name: each.read_bytes() for each in tmp_path.iterdir()} == before
 
 
 def test_file_that_is_no_database_is_not_changed(tmp_path: Path) -> None:
@@ -54,8 +54,15 @@ def test_only_the_user_of_the_server_can_read_it() -> None:
     place = Sqlite()
     place.settle(place.create().commit())
     files = [*Path(place.directory.name).iterdir()]
-    assert len(files) == 4
+    assert len(files) == 5
     assert {path.stat().st_mode & 0o077 for path in files} == {0}
+    place.close()
+
+
+def test_syncs_reach_the_medium_on_macos() -> None:
+    place = Sqlite()
+    for pragma in ("fullfsync", "checkpoint_fullfsync"):
+        assert place.store._database.execute(f"PRAGMA {pragma}").fetchall() == [(1,)]
     place.close()
 
 
@@ -85,7 +92,7 @@ def test_stream_that_is_destroyed_leaves_nothing() -> None:
     assert place.settle(place.streams.pop("S").destroy()) is None
     place.reopen()
     assert [*place.streams] == ["T"]
-    for table in ("streams", "messages", "consumers", "deliveries"):
+    for table in ("streams", "states", "messages", "consumers", "positions", "deliveries"):
         ((rows,),) = place.store._reader.execute(f"SELECT count(*) FROM {table}").fetchall()
         assert rows == 1
     place.close()

@@ -33,8 +33,9 @@ def test_message_that_another_program_has_deleted_is_reported() -> None:
     stream.append(1, b"a", b"", b"")
     assert place.settle(stream.commit()) is None
     place.store._database.execute("DELETE FROM messages")
-    with pytest.raises(StoreFailed, match="message 1 of stream S is not in the database"):
+    with pytest.raises(StoreFailed, match="message 1 of stream S is damaged"):
         stream.load(1)
+    assert (stream.lost, stream.messages) == ([1], 0)
     place.close()
 
 

@@ -1,0 +1,153 @@
+"""The tables of the database, and the checksums of their rows.
+
+SQLite has no checksums, so each row has its own. A message has two: ``head_sum`` covers what the
+index in memory contains, and is compared at each start; ``text_sum`` continues it over headers and
+payload. A row whose ``head_sum`` is NULL stands for a message that is known to be lost.
+
+A missing row shows as a wrong count: ``states`` counts the messages of a stream, and ``positions``
+the deliveries of a consumer. These two also repeat the names, so that a stream or a consumer whose
+own row is damaged can be named.
+
+Tables with large values have a rowid and an index: without a rowid, SQLite reads a whole row to
+compare its key, which would slow down the neighbours of large messages.
+
+SQLite's integers have a sign. A number from 2^63 on is a big-endian BLOB, which sorts after them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache
+from typing import Any, TypeAlias
+from zlib import crc32
+
+__all__ = [
+    "APPLICATION",
+    "END",
+    "INSERT_MESSAGE",
+    "MARK_LOST",
+    "TABLES",
+    "VERSION",
+    "Statement",
+    "head_sum",
+    "is_intact",
+    "message_row",
+    "number",
+    "replace",
+    "stored",
+    "text_sum",
+]
+
+#: "nats" in ``PRAGMA application_id``, and the version of the tables in ``user_version``.
+APPLICATION = 0x6E617473
+VERSION = 2
+
+TABLES = (
+    """CREATE TABLE streams (
+    id INTEGER PRIMARY KEY, account TEXT, name TEXT, config BLOB, created INTEGER, checksum INTEGER
+)""",
+    """CREATE TABLE states (
+    stream INTEGER PRIMARY KEY, account TEXT, name TEXT,
+    first_seq INTEGER, last_seq INTEGER, last_time INTEGER, messages INTEGER, checksum INTEGER
+)""",
+    """CREATE TABLE messages (
+    stream INTEGER, seq INTEGER, time INTEGER, subject BLOB, head_sum INTEGER, text_sum INTEGER,
+    headers BLOB, payload BLOB
+)""",
+    "CREATE UNIQUE INDEX sequences ON messages (stream, seq)",
+    # ranges of messages that are removed, but whose rows may still exist
+    """CREATE TABLE removals (
+    stream INTEGER, first_seq INTEGER, last_seq INTEGER, checksum INTEGER,
+    PRIMARY KEY (stream, first_seq)
+) WITHOUT ROWID""",
+    """CREATE TABLE consumers (
+    stream INTEGER, name TEXT, config BLOB, checksum INTEGER, UNIQUE (stream, name)
+)""",
+    """CREATE TABLE positions (
+    stream INTEGER, consumer TEXT,
+    delivered INTEGER, delivered_seq INTEGER, floor INTEGER, floor_seq INTEGER,
+    pending INTEGER, redelivered INTEGER, checksum INTEGER,
+    PRIMARY KEY (stream, consumer)
+) WITHOUT ROWID""",
+    """CREATE TABLE deliveries (
+    stream INTEGER, consumer TEXT, seq INTEGER, number INTEGER, time INTEGER, count INTEGER,
+    checksum INTEGER,
+    PRIMARY KEY (stream, consumer, seq)
+) WITHOUT ROWID""",
+)
+
+#: SQL, and the values for its placeholders
+Statement: TypeAlias = tuple[str, Sequence[object]]
+
+INSERT_MESSAGE = "INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?)"
+#: keeps the bytes of the message, if it has a row
+MARK_LOST = (
+    "INSERT INTO messages (stream, seq) VALUES (?, ?)"
+    " ON CONFLICT (stream, seq) DO UPDATE SET head_sum = NULL"
+)
+
+_SIGN = 2**63
+#: one more than 64 bits need, since the end of a range may be 2^64
+_BYTES = 9
+#: after all sequences
+END = 2 ** (8 * _BYTES) - 1
+
+
+def stored(value: int) -> int | bytes:
+    """A number as the database contains it."""
+    return value if value < _SIGN else value.to_bytes(_BYTES, "big")
+
+
+def number(value: Any) -> int:
+    """The reverse of :func:`stored`; 0 for what only damage can cause."""
+    if type(value) is int:
+        return value
+    return int.from_bytes(value[:_BYTES], "big") if type(value) is bytes else 0
+
+
+def _checksum(values: tuple[object, ...]) -> int:
+    return crc32(ascii(values).encode())
+
+
+def replace(table: str, *values: int | str | bytes | None) -> Statement:
+    """The statement that writes a row with its checksum, in any table but ``messages``."""
+    row = tuple([stored(each) if type(each) is int and each >= _SIGN else each for each in values])
+    return _replacing(table, len(row)), (*row, _checksum(row))
+
+
+@cache
+def _replacing(table: str, columns: int) -> str:
+    return f"REPLACE INTO {table} VALUES (?{', ?' * columns})"
+
+
+def is_intact(row: tuple[object, ...]) -> bool:
+    """Whether a row is as :func:`replace` has written it."""
+    return row[-1] == _checksum(row[:-1])
+
+
+def head_sum(stream: int, seq: int, time: int, subject: bytes, headers: int, payload: int) -> int:
+    """The first checksum of a message; -1 if a value has a wrong type.
+
+    :param headers: their size, as ``payload``.
+    """
+    try:
+        return crc32(b"%d %d %d %d %d %b" % (stream, seq, time, headers, payload, subject))
+    except (TypeError, ValueError, OverflowError):
+        return -1
+
+
+def text_sum(head: int, headers: bytes, payload: bytes) -> int:
+    """The second checksum of a message; -1 if a value has a wrong type."""
+    try:
+        return crc32(payload, crc32(headers, head))
+    except TypeError:
+        return -1
+
+
+def message_row(
+    stream: int, seq: int, time: int, subject: bytes, headers: bytes, payload: bytes
+) -> tuple[object, ...]:
+    """The values for :data:`INSERT_MESSAGE`."""
+    head = head_sum(stream, seq, time, subject, len(headers), len(payload))
+    text = text_sum(head, headers, payload)
+    return stream, stored(seq), stored(time), subject, head, text, headers, payload

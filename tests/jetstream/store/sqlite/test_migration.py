@@ -1,0 +1,128 @@
+"""A database of format 1 opens with all its contents, also after a crash during its conversion."""
+
+from __future__ import annotations
+
+import gzip
+import itertools
+import os
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from twisted.internet.defer import execute
+from twisted.internet.task import Clock
+
+from pubsub.jetstream.store.sqlite import migration, opening
+from pubsub.jetstream.store.sqlite.store import SqliteStore
+from pubsub.jetstream.store.sqlite.upkeep import Upkeep
+from pubsub.store_interfaces import PendingAck, StoredMessage, StoreFailed
+from tests.jetstream.store.model import messages_of
+
+#: written by the last version with format 1
+OLD = Path(__file__).parents[3] / "testdata" / "stores" / "sqlite-1.gz"
+TIME = 1_700_000_000_000_000_000
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> Path:
+    (tmp_path / "old").mkdir()
+    (tmp_path / "old" / "streams.sqlite").write_bytes(gzip.decompress(OLD.read_bytes()))
+    return tmp_path / "old"
+
+
+def message(n: int) -> StoredMessage:
+    headers = b"NATS/1.0\r\nN: %d\r\n\r\n" % n if n % 2 else b""
+    payload = b"%d" % n * (6000 if n == 7 else 1)
+    return StoredMessage(n, TIME + n, b"orders.%d" % (n % 3), headers, payload)
+
+
+def check_whole(directory: Path) -> None:
+    store = SqliteStore(str(directory), Clock(), execute)
+    streams = {(account, stream.name): stream for account, stream in store.recover()}
+    orders, empty = streams.pop(("A", "ORDERS")), streams.pop(("B", "EMPTY"))
+    assert (streams, store.problems()) == ({}, [])
+    assert messages_of(orders) == {n: message(n) for n in (2, 3, 5, 6, 7, 8, 9)}
+    assert (orders.last_seq, orders.last_time, orders.created) == (10, TIME + 10, TIME)
+    assert orders.config == b'{"name":"ORDERS","subjects":["orders.>"],"storage":"file"}'
+    ((config, kept),) = orders.consumers().values()
+    delivered, floor, pending, redelivered = kept.progress()
+    assert b'"durable_name":"C"' in config
+    assert (delivered, floor, dict(redelivered)) == ((4, 5), (1, 2), {2: 1, 3: 2})
+    assert dict(pending) == {3: PendingAck(4, TIME + 23), 5: PendingAck(3, TIME + 22)}
+    assert (empty.first_seq, empty.last_seq, empty.messages) == (100, 99, 0)
+    store.close()
+
+
+def test_database_of_format_1_is_converted(directory: Path) -> None:
+    with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
+        assert database.execute("PRAGMA user_version").fetchall() == [(1,)]
+    check_whole(directory)
+    with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
+        assert migration.is_migrated(database)
+    check_whole(directory)
+
+
+def test_conversion_goes_on_after_a_crash_in_any_transaction(
+    directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    transact, crashed = Upkeep.transact, list[Path]()
+
+    def keep_files() -> None:
+        crashed.append(tmp_path / str(len(crashed)))
+        shutil.copytree(directory, crashed[-1], ignore=shutil.ignore_patterns("*-shm", "*-reserve"))
+
+    def watched(self: Upkeep, act: Any, keep: int) -> None:
+        # a small cache makes SQLite write pages before the commit
+        self._database.execute("PRAGMA cache_size = 1")
+        transact(self, lambda: (act(), keep_files()), keep)
+        keep_files()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(migration, "_TOGETHER", 200)
+        patch.setattr(Upkeep, "transact", watched)
+        check_whole(directory)
+    assert len(crashed) >= 10
+    for each in crashed:
+        check_whole(each)
+
+
+def test_conversion_that_fails_loses_nothing(
+    directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(*arguments: object) -> None:
+        raise sqlite3.OperationalError("database or disk is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(migration, "message_row", full)
+        with pytest.raises(StoreFailed, match="disk is full"):
+            SqliteStore(str(directory), Clock(), execute)
+    check_whole(directory)
+
+
+def test_long_conversion_shows_its_progress(
+    directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lines: list[str] = []
+    times = itertools.count(0, 10)
+    monkeypatch.setattr(migration, "_TOGETHER", 200)
+    monkeypatch.setattr(migration._log, "info", lambda text, **f: lines.append(text.format(**f)))
+    monkeypatch.setattr(opening, "migrate", lambda *a: migration.migrate(*a, lambda: next(times)))
+    check_whole(directory)
+    assert lines[1].endswith("streams.sqlite: 2 of 7 messages")
+    assert lines[-1].endswith("streams.sqlite: 7 messages")
+
+
+def test_newer_format_that_is_only_in_the_log_is_left_untouched(
+    directory: Path, tmp_path: Path
+) -> None:
+    with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
+        database.execute("PRAGMA user_version = 3")
+        shutil.copytree(directory, tmp_path / "new")
+    files = [tmp_path / "new" / name for name in ("streams.sqlite", "streams.sqlite-wal")]
+    before = [*map(Path.read_bytes, files)]
+    with pytest.raises(StoreFailed, match="format 3, and this version reads 1 to 2"):
+        SqliteStore(os.fspath(tmp_path / "new"), Clock(), execute)
+    assert [*map(Path.read_bytes, files)] == before
