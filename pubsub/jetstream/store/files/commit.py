@@ -23,6 +23,7 @@ from pubsub.jetstream.store.files.disk import (
     sync_paths,
 )
 from pubsub.jetstream.store.files.journal import FULL, remove_journal
+from pubsub.jetstream.store.files.reserve import Reserve
 from pubsub.jetstream.store.files.syncing import compiled_syncer
 from pubsub.slow_operations import report_operation
 from pubsub.steps import Slices
@@ -141,13 +142,20 @@ class GroupCommit:
         self._ending: list[Deferred[None]] = []
         #: the last journal that has to stay until the next start, if any
         self._kept = ""
+        self.reserve = Reserve(disk, clock, self._free_journal)
         self.note_ends: Callable[[Iterable[Committed]], object] = lambda streams: None
         #: what goes wrong outside commits, by whatever reports and withdraws it
         self.troubles: dict[object, StoreProblem] = {}
 
     def problems(self) -> list[StoreProblem]:
         """What keeps the store from writing or tidying its files at present."""
-        return [*self.troubles.values()]
+        full = [StoreProblem(self.reserve.problem)] if self.reserve.is_short else []
+        return [*full, *self.troubles.values()]
+
+    def _free_journal(self) -> None:
+        """Give the space of the journal to a full disk; a journal that stays is logged."""
+        if self._journal is not None:
+            self.forget_journal().addErrback(lambda _: None)
 
     def commit(self, stream: Committed) -> Deferred[None]:
         """Fires when the stream's writes are on disk, or at once with a sync interval."""
@@ -186,6 +194,7 @@ class GroupCommit:
     def stop(self) -> None:
         """Stop the timers and the sync thread; all streams are closed."""
         self.slices.stop()
+        self.reserve.close()
         for call in (self._soon, self._settling):
             if call is not None and call.active():
                 call.cancel()
@@ -278,7 +287,7 @@ class GroupCommit:
             self._began = self.clock.seconds()
             work = [stream.log.begin_sync() for stream in group]
             self._group = group
-            journal = self._journal if len(work) >= MANY else None
+            journal = self._journal if len(work) >= MANY and not self.reserve.is_short else None
             self._sync_work(work, journal).addBoth(self._ended, group)
 
     def _sync_work(self, work: Sequence[SyncWork], journal: Journal | None) -> Deferred[Any]:

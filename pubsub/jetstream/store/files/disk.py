@@ -29,6 +29,7 @@ __all__ = [
     "Disk",
     "OpenFiles",
     "SyncFailed",
+    "is_full",
     "open_patiently",
     "store_failed",
     "sync_file",
@@ -39,6 +40,8 @@ __all__ = [
 _FULL = (errno.ENOSPC, errno.EDQUOT)
 #: errors for too many open files, in this process or on this machine
 _SCARCE = (errno.EMFILE, errno.ENFILE)
+#: errors of file systems that cannot allocate space without writing it
+_CANNOT_ALLOCATE = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 #: The number of attempts to open a file that must be synced: they take about a second.
 _ATTEMPTS = 5_000
 #: The number of bytes to read ahead when records are read in sequence.
@@ -53,10 +56,15 @@ MOST_OPEN = 256
 MANY_FILES = 200
 
 
+def is_full(error: OSError) -> bool:
+    """Whether an error says that there is no space left."""
+    return error.errno in _FULL
+
+
 def store_failed(action: str, error: OSError) -> StoreFailed:
     """Convert an error of the operating system."""
     text = f"cannot {action}: {error.strerror or error}"
-    return StoreFailed(text, full=error.errno in _FULL)
+    return StoreFailed(text, full=is_full(error))
 
 
 class Disk:
@@ -68,6 +76,12 @@ class Disk:
 
     needs_journal = True
     distant = False
+
+    @property
+    def can_reserve(self) -> bool:
+        """Whether :meth:`allocate` sets space aside for later writes. Subclasses keep their data in
+        other places."""
+        return type(self) is Disk
 
     def open(self, path: str, create: bool = False) -> int:
         """Open a file for reading and writing."""
@@ -94,6 +108,21 @@ class Disk:
     def write_ahead(self, descriptor: int, start: int, end: int) -> None:
         """Write zeros behind all data, so that later writes do not change the size of the file."""
         self.write(descriptor, bytes(end - start), start)
+
+    def allocate(self, descriptor: int, size: int) -> None:
+        """Make a file, whose contents do not matter, occupy so many bytes of the disk."""
+        if hasattr(os, "posix_fallocate"):
+            try:
+                os.posix_fallocate(descriptor, 0, size)
+            except OSError as error:
+                if error.errno not in _CANNOT_ALLOCATE:
+                    raise
+            else:
+                return
+        found = os.fstat(descriptor)
+        for offset in range(min(found.st_size, found.st_blocks * 512), size, READ_AHEAD):
+            # a file system that compresses would need no space for zeros
+            self.write(descriptor, os.urandom(min(READ_AHEAD, size - offset)), offset)
 
     def write_again(self, descriptor: int, start: int, end: int) -> None:
         """Write existing bytes again, as the system may have them only in its cache."""

@@ -46,6 +46,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Erased", "Eraser", "finish_erasing", "overwrite"]
 
+#: The bytes that erasing needs for a while: the list, or the copy of a frame.
+_SPACE = 72 * 1024
 _LIST = ".erase"
 _listed = struct.Struct(f"<I{records.FIXED}s")
 
@@ -198,7 +200,7 @@ class Eraser:
         for seq, place in self._places.items():
             found.setdefault(segment_of(place), []).append(Erased(seq, place))
         segments = [self._log.segments[key] for key in found if key in self._log.segments]
-        return Job("overwrite erased messages", segments, partial(self._erase, found))
+        return Job("overwrite erased messages", segments, partial(self._erase, found), _SPACE)
 
     @inlineCallbacks
     def _erase(self, found: dict[int, list[Erased]]) -> Generator[Any, Any, None]:

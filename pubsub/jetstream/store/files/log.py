@@ -316,6 +316,11 @@ class StreamLog:
         return bool(self._buffer)
 
     @property
+    def buffered(self) -> int:
+        """The bytes of the entries to write."""
+        return len(self._buffer)
+
+    @property
     def unmarked(self) -> int:
         """The number of synced bytes that the log does not record as synced yet."""
         return self.synced - self._marked

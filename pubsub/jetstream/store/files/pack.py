@@ -47,6 +47,8 @@ __all__ = ["Packer", "archive_file", "copy_back", "pack_file"]
 
 #: The number of bytes at the end of a packed segment that identify it: most of its index.
 _TAIL = 4096
+#: The bytes of a file that refers to the archive, without those for each frame and message.
+_REFERENCE = 4096
 #: The number of bytes to copy at once.
 _STEP = 1024 * 1024
 
@@ -257,7 +259,13 @@ class Packer:
             return None
         if local[0].key not in self._done or local[0].key in self._erasing():
             return None
-        return Job("archive a segment", local[:1], partial(self._archive, local[0]))
+        oldest = local[0]
+        space = (
+            _REFERENCE
+            + oldest.size // 1024
+            + 17 * min(oldest.last_seq - oldest.base, oldest.size // 32)
+        )
+        return Job("archive a segment", [oldest], partial(self._archive, oldest), space)
 
     @inlineCallbacks
     def _pack(self, segment: Segment) -> Generator[Any, Any, None]:

@@ -2,7 +2,8 @@
 
 The oldest segments are deleted when they have no messages any more. Later segments may contain
 entries that remove older messages, so they are never simply deleted: segments with few remaining
-messages are joined into a new one, which replaces them.
+messages are joined into a new one, which replaces them. "Few" is less than half, so that the copies
+cost no more than the removed messages did. On a full disk, smaller gains are worth a copy, too.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.erase import Erased
+from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_segments
 from pubsub.jetstream.store.files.placed import place_at
 from pubsub.jetstream.store.files.upkeep import Job
@@ -50,6 +52,8 @@ _MANY = 8
 _SLICE, _TOGETHER = 2000, 50
 #: The number of entries to copy before other threads may run.
 _REST_AFTER = 256
+#: The number of ranges in an entry that removes messages: damage to it restores all of them.
+_RANGES = 32
 
 
 class _Joined(NamedTuple):
@@ -77,7 +81,7 @@ def join_segments(
     """
     out = bytearray(header)
     moved: list[tuple[int, int]] = []
-    removals: list[int] = []
+    older: dict[int, list[tuple[int, int]]] = {records.ERASED: [], records.REMOVED: []}
     base = -1
     for segment in run:
         path = segment.path
@@ -107,20 +111,39 @@ def join_segments(
                 base = seq + 1
                 out += entry
             elif kind in (records.REMOVED, records.ERASED):
-                removals.append(len(out))
-                _copy_removals(out, entry, first_seq, base, salt)
-                if removals[-1] == len(out):
-                    removals.pop()
+                ranges = records.unpack_ranges(entry[records.FIXED :])
+                older[kind] += [
+                    (first, min(last, base - 1)) for first, last in ranges if first < base
+                ]
             at += length
             count += 1
             if not count % _REST_AFTER:
                 disk.rest()
-    # without a last entry, a file that was cut at the end of another one would look complete
     parsed = records.parse_header(header)
     assert parsed is not None
-    last = parsed.end_entry - 1, run[-1].last_seq
-    records.add_record(out, records.SKIPPED, *last, 0, flags=records.CHECKPOINT_ENDS, salt=salt)
+    number, removals = parsed.end_entry - 1, []
+    for kind, found in older.items():
+        # the next start has to find an erased message that is not overwritten yet
+        merged = _merge(found, first_seq if kind == records.REMOVED else 0)
+        for start in range(0, len(merged), _RANGES):
+            removals.append(len(out))
+            payload = records.pack_pairs(merged[start : start + _RANGES])
+            records.add_record(out, kind, number, 0, 0, payload=payload, salt=salt)
+    # without a last entry, a file that was cut at the end of another one would look complete
+    flags = records.CHECKPOINT_ENDS
+    records.add_record(out, records.SKIPPED, number, run[-1].last_seq, 0, flags=flags, salt=salt)
     return _Joined(out, moved, removals)
+
+
+def _merge(ranges: list[tuple[int, int]], first_seq: int) -> list[tuple[int, int]]:
+    """Sort ranges of sequences, combine adjacent ones, and leave out those below a sequence."""
+    merged: list[tuple[int, int]] = []
+    for first, last in sorted(ranges):
+        if merged and first <= merged[-1][1] + 1:
+            merged[-1] = merged[-1][0], max(merged[-1][1], last)
+        elif last >= first_seq:
+            merged.append((first, last))
+    return merged
 
 
 def _write_joined(disk: Disk, path: str, data: bytearray) -> None:
@@ -146,17 +169,9 @@ def _remove_replaced(disk: Disk, directory: str, paths: Sequence[str]) -> None:
     remove_segments(disk, directory, paths)
 
 
-def _copy_removals(out: bytearray, data: bytes, first_seq: int, base: int, salt: int) -> None:
-    """Copy a removal entry, limited to messages in older segments."""
-    record = records.read_record(data, 0, salt)
-    assert record is not None
-    # the next start has to find an erased message that is not overwritten yet
-    floor = first_seq if record.kind == records.REMOVED else 0
-    ranges = records.unpack_ranges(record.payload)
-    older = [(first, last) for first, last in ranges if first < base and last >= floor]
-    if older:
-        payload = records.pack_pairs(older)
-        records.add_record(out, record.kind, record.entry, 0, 0, payload=payload, salt=salt)
+def _copied(segment: Segment, live: dict[int, int]) -> int:
+    """About the bytes that a segment adds to a joined one. Some of each message are not counted."""
+    return min(live[segment.key] + live[segment.key] // 15 + segment.fixed, segment.size)
 
 
 class Reclaimer:
@@ -198,7 +213,7 @@ class Reclaimer:
         dead = [*takewhile(lambda each: not live[each.key], self._log.closed())]
         if not dead and not self._dropped:
             return None
-        return Job("delete segments", dead, partial(self._remove, dead))
+        return Job("delete segments", dead, partial(self._remove, dead), 0)
 
     def choose_join(self) -> Job | None:
         """The job that joins segments, if that is worth the effort."""
@@ -207,44 +222,55 @@ class Reclaimer:
             return None
         if not self.is_due and not self._eraser.stuck:
             return None
+        reserve = self._group.reserve
+        most = min(_MOST, reserve.available - _LITTLE) if reserve.is_short else _MOST
         for damaged, adjacent in groupby(older, lambda each: each.key in self._damaged):
-            if not damaged and (run := self._choose([*adjacent], live)):
-                return Job("reclaim space", run, partial(self._join, run))
-        self.is_due = False
+            if not damaged and (run := self._choose([*adjacent], live, most)):
+                space = _LITTLE + sum(_copied(each, live) for each in run)
+                return Job("reclaim space", run, partial(self._join, run), space)
+        # with more space, there may be more to do
+        self.is_due &= reserve.is_short
         return None
 
-    def _choose(self, older: list[Segment], live: dict[int, int]) -> list[Segment]:
-        """Choose adjacent segments to join: the oldest with little live data and its neighbours."""
+    def _choose(self, older: list[Segment], live: dict[int, int], most: int) -> list[Segment]:
+        """Choose adjacent segments to join: the oldest with little live data and its neighbours.
 
-        def is_thin(each: Segment) -> bool:
-            return each.size - each.fixed > 2 * live[each.key] + _LITTLE
-
+        :param most: the maximum size of the result.
+        """
         # a copy without an erased message is the other way to get rid of it
         if stuck := [each for each in older if each.key in self._eraser.stuck]:
             return stuck[:1]
+        is_short = self._group.reserve.is_short
+
+        def is_thin(each: Segment) -> bool:
+            gain = each.size - each.fixed - live[each.key]
+            if is_short:
+                return gain > live[each.key] // 7 + _LITTLE and _copied(each, live) <= most
+            return gain > live[each.key] + _LITTLE
+
         first = next((at for at, each in enumerate(older) if is_thin(each)), None)
         if first is None:
-            return self._choose_small(older)
-        last, total = first, live[older[first].key]
+            return self._choose_small(older, most)
+        last, total = first, _copied(older[first], live)
 
         def fits(each: Segment) -> bool:
             small = is_thin(each) or each.size <= max(total, _LITTLE)
-            return small and total + live[each.key] <= _MOST
+            return small and total + _copied(each, live) <= most
 
         while last + 1 < len(older) and fits(older[last + 1]):
             last += 1
-            total += live[older[last].key]
+            total += _copied(older[last], live)
         while first > 0 and fits(older[first - 1]):
             first -= 1
-            total += live[older[first].key]
+            total += _copied(older[first], live)
         return older[first : last + 1]
 
-    def _choose_small(self, older: list[Segment]) -> list[Segment]:
+    def _choose_small(self, older: list[Segment], most: int) -> list[Segment]:
         """Choose adjacent segments of similar size, to limit the number of segments."""
         for start in range(len(older) - _MANY + 1):
             run = older[start : start + _MANY]
             total = sum(each.size for each in run)
-            if total <= _MOST and 4 * max(each.size for each in run) <= total:
+            if total + total // 15 <= most and 4 * max(each.size for each in run) <= total:
                 return run
         return []
 
@@ -300,6 +326,9 @@ class Reclaimer:
                 yield upkeep.next_write()
         segment.fixed = size - index.live[segment.key]
         self._replace(run, segment)
+        with contextlib.suppress(OSError):
+            # it describes the former file
+            disk.remove(hint_path(segment.path))
         yield self._remove_dropped()
 
     def _replace(self, run: list[Segment], segment: Segment) -> None:

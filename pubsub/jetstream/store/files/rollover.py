@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.log import StreamLog
 
-__all__ = ["is_rollover_due"]
+__all__ = ["is_rollover_due", "is_wasteful"]
 
 #: A segment is closed when it is as large as the stream, but within these bounds: so a small stream
 #: wastes little space, and a large one has few files. A segment with a large checkpoint becomes
@@ -36,3 +36,14 @@ def is_rollover_due(log: StreamLog, size: int, last_seq: int) -> bool:
     most = MOST_SEQUENCES + segment.state // _RUN
     is_full = segment.size > largest or last_seq - segment.base > most
     return is_full and log.checkpoint == segment.number
+
+
+def is_wasteful(log: StreamLog, live: int, least: int) -> bool:
+    """Whether to begin a new segment now, because only closed ones give their space back.
+
+    :param live: the bytes of the active segment that would have to be copied.
+    :param least: the number of bytes that is worth a new segment.
+    """
+    segment = log.active
+    waste = segment.size - live - _STATES * segment.state
+    return waste > max(live, least) and log.checkpoint == segment.number

@@ -17,7 +17,7 @@ from zope.interface import implementer
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.checkpoint import Checkpoints
 from pubsub.jetstream.store.files.consumers import FileConsumer
-from pubsub.jetstream.store.files.disk import store_failed
+from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.erase import Erased, Eraser
 from pubsub.jetstream.store.files.hint_writer import HintWriter
 from pubsub.jetstream.store.files.log import Segment, StreamLog
@@ -25,7 +25,7 @@ from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import Contents, read_log
-from pubsub.jetstream.store.files.rollover import is_rollover_due
+from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
@@ -44,6 +44,11 @@ __all__ = ["FileStream"]
 
 #: The number of removed bytes after which space is reclaimed.
 RECLAIM_AFTER = 64 * 1024
+#: The number of bytes after which a new segment begins on a full disk. There, the entries of
+#: consumers must neither pile up, nor share their segment with many messages.
+_SHORT_SEGMENT = 16 * 1024
+#: How often a write gets space from the reserve: other programs may be faster to take it.
+_ATTEMPTS = 3
 #: The size of the entry that records how much is on disk.
 SMALL_MARK = records.FIXED + 8
 #: A place after every possible entry.
@@ -71,6 +76,7 @@ class FileStream(IndexedStream):
     ) -> None:
         self.log = log
         self._group = group
+        self._reserve = group.reserve
         self._remove = remove
         self._index: PlacedIndex
         self._consumers: dict[str, FileConsumer] = {}
@@ -115,6 +121,7 @@ class FileStream(IndexedStream):
             # the last run may have ended before it had reclaimed the space of its removals
             stored = sum(each.size for each in log.segments.values())
             reclaimer.is_due = stored > 2 * self._index.size + RECLAIM_AFTER
+            upkeep.cover()
             self._checkpoints.written()
             upkeep.wake()
 
@@ -175,6 +182,7 @@ class FileStream(IndexedStream):
     def skip(self, count: int = 1) -> None:
         """Skip sequences that have no message."""
         self._index.skip(count)
+        self._no_messages_until += count
         self.log.add(records.SKIPPED, self._index.last_seq)
 
     def remove(self, seq: int, erase: bool = False) -> bytes:
@@ -241,30 +249,69 @@ class FileStream(IndexedStream):
         try:
             wrote = self.log.write()
         except OSError as error:
-            self._failure = store_failed(f"write {self.log.active.path}", error)
-            return
+            wrote = self._write_into_reserve(error, removes=self._index.can_revert)
+            if not wrote:
+                self._failure = store_failed(f"write {self.log.active.path}", error)
+                return
         self._keep()
         due = bool(self._erased)
         if due:
             self._eraser.erase(self._erased)
             self._erased = []
-        if self._index.freed > RECLAIM_AFTER:
+        is_short = self._reserve.is_short
+        if self._index.freed > (0 if is_short else RECLAIM_AFTER):
             self._index.freed = 0
             self._reclaimer.is_due = due = True
         self._checkpoints.written()
-        if wrote and is_rollover_due(self.log, self._index.size, self._index.last_seq):
-            self.renew()
+        if wrote:
+            if self.log.active.size > self._upkeep.covered:
+                self._upkeep.cover()
+            if is_short and is_wasteful(self.log, 0, _SHORT_SEGMENT):
+                self._reclaimer.is_due = True
+                self.renew()
+            elif is_rollover_due(self.log, self._index.size, self._index.last_seq):
+                self.renew()
         if self._upkeep.waits:
             self._upkeep.written()
         if due:
             self._upkeep.wake()
 
+    def _write_into_reserve(self, error: OSError, *, removes: bool) -> bool:
+        """Repeat a failed write if the reserve is meant for it; return whether that succeeded."""
+        if not is_full(error):
+            return False
+        size = self.log.buffered
+        if self._index.last_seq > self._no_messages_until or not self.log.synced:
+            # new messages, or a new stream
+            self._reserve.refused(size)
+            return False
+        for _ in range(_ATTEMPTS):
+            if not self._reserve.release(size, removes=removes):
+                break
+            with contextlib.suppress(OSError):
+                return self.log.write()
+        return False
+
     def settle(self) -> None:
-        """Prepare for a long time without other entries: record in the log how much is on disk."""
-        if not self._closed:
-            self.log.shorten()
-            if self.log.is_synced and self.log.unmarked > SMALL_MARK:
-                self._write_mark()
+        """Prepare for a long time without other entries: reclaim the space that was not worth it
+        so far, and record in the log how much is on disk."""
+        if self._closed:
+            return
+        self.log.shorten()
+        if not self._upkeep.closing and not self._has_changes and not self._changed:
+            self._reclaim_rest()
+        if self.log.is_synced and self.log.unmarked > SMALL_MARK:
+            self._write_mark()
+
+    def _reclaim_rest(self) -> None:
+        index = self._index
+        wasteful = is_wasteful(self.log, index.size - sum(index.live.values()), RECLAIM_AFTER)
+        if wasteful or index.freed:
+            index.freed = 0
+            self._reclaimer.is_due = True
+            if wasteful:
+                self.renew()
+            self._upkeep.wake()
 
     def renew(self) -> None:
         """Start a new segment, and pack the older ones; all changes are written."""
@@ -329,9 +376,10 @@ class FileStream(IndexedStream):
         """Write entries that contain no changes; return whether that succeeded."""
         try:
             self.log.write()
-        except OSError:
-            self._renew_segment()
-            return False
+        except OSError as error:
+            if not self._write_into_reserve(error, removes=True):
+                self._renew_segment()
+                return False
         self._checkpoints.written()
         return True
 
@@ -359,6 +407,8 @@ class FileStream(IndexedStream):
             consumer.free()
         self._deleted.clear()
         self._kept = (self.config, self.last_time)
+        #: the last sequence, as long as no message is appended
+        self._no_messages_until = self._index.last_seq
 
     def _add_changes(self) -> None:
         """Add entries for the changes since the last commit.
@@ -409,6 +459,7 @@ class FileStream(IndexedStream):
         # this also reverts changes that are not committed yet: then their commit has to fail, too
         self._failure = None if self._changes() == self._refused_at else failure
         self._index.revert()
+        self._no_messages_until = self._index.last_seq
         self.config, self.last_time = self._kept
         self._removed = []
         self._erased = []
@@ -608,4 +659,5 @@ class FileStream(IndexedStream):
         self._index.keep()
         for consumer in self._consumers.values():
             consumer.free()
+        self._reserve.cover(self.log, None)
         return self._remove(self.log)

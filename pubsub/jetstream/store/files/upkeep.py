@@ -31,6 +31,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from pubsub.jetstream.store.files.reserve import BASE
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
@@ -45,6 +46,8 @@ __all__ = ["Job", "SegmentUpkeep"]
 
 #: Seconds until a kind of job is tried again after its first failure, and at most.
 _FIRST_PAUSE, _LONGEST_PAUSE = 1.0, 30.0
+#: The number of checkpoints that a stream may write on a full disk before older ones are deleted.
+_CHECKPOINTS = 6
 
 
 class Job(NamedTuple):
@@ -54,6 +57,8 @@ class Job(NamedTuple):
     action: str
     segments: Sequence[Segment]
     run: Callable[[], Deferred[None]]
+    #: The bytes that it writes before it frees any. ``None`` if it can wait while the disk is full.
+    space: int | None = None
 
 
 #: Returns the next job of one kind; ``None`` if there is nothing to do.
@@ -66,6 +71,8 @@ class SegmentUpkeep:
     :ivar choosers: the kinds of jobs, which take turns. The first kind goes on while the stream is
         being closed.
     :ivar waits: whether :meth:`written` has anything to do.
+    :ivar closing: whether the stream is being closed.
+    :ivar covered: the size of segments up to which the reserve of the store suffices.
     """
 
     _log = Logger()
@@ -74,7 +81,8 @@ class SegmentUpkeep:
         self._stream = stream
         self._group = group
         self.choosers: Sequence[Chooser] = ()
-        self.waits = False
+        self.waits = self._has_loan = False
+        self.covered = 0
         self._job: Job | None = None
         #: the position of the kind that is asked first
         self._turn = 0
@@ -84,7 +92,7 @@ class SegmentUpkeep:
         #: the last pause of each kind whose last job has failed, and the timers of the pauses
         self._pauses: dict[Chooser, float] = {}
         self._timers: dict[Chooser, IDelayedCall] = {}
-        self._closing = self._committed = self._halted = False
+        self.closing = self._committed = self._halted = False
         self._finished: list[Deferred[None]] = []
 
     # choosing
@@ -96,18 +104,30 @@ class SegmentUpkeep:
         self.waits = not self._stream.is_written
         if self.waits:
             return
-        kinds = self.choosers[:1] if self._closing else self.choosers
+        reserve = self._group.reserve
+        kinds = self.choosers[:1] if self.closing else self.choosers
         for step in range(len(kinds)):
             at = (self._turn + step) % len(kinds)
             if kinds[at] in self._timers:
                 continue
             job = kinds[at]()
-            if job is not None:
+            if job is None:
+                self._recovered(None, kinds[at])
+            elif not reserve.is_short or (job.space is not None and job.space <= reserve.available):
                 self._turn = at + 1
                 self._begin(job, kinds[at])
                 return
-            self._recovered(None, kinds[at])
         self._turn = 0
+        if reserve.is_short:
+            reserve.waiting[self.wake] = None
+
+    def cover(self) -> None:
+        """Let the reserve of the store suffice to copy any segment that is half empty."""
+        log = self._stream.log
+        largest = max((each.size for each in log.segments.values()), default=0)
+        self.covered = max(largest + largest // 8, BASE)
+        need = self.covered * 9 // 16 + _CHECKPOINTS * log.active.state
+        self._group.reserve.cover(log, need)
 
     def written(self) -> None:
         """Continue, as the stream has written its changes or reverted them."""
@@ -121,6 +141,11 @@ class SegmentUpkeep:
         self._job = job
         log = self._stream.log
         log.own(job.segments)
+        if job.space:
+            # an estimate may have been too low
+            reserve = self._group.reserve
+            failed = kind in self._pauses and reserve.is_short
+            self._has_loan = reserve.lend(reserve.available if failed else job.space)
         done = job.run()
         done.addCallbacks(self._recovered, self._failed, (kind,), errbackArgs=(kind, job))
         done.addBoth(self._ended)
@@ -128,6 +153,11 @@ class SegmentUpkeep:
     def _ended(self, _: object) -> None:
         self._stream.log.disown()
         self._job = None
+        if not self._halted:
+            self.cover()
+        if self._has_loan:
+            self._has_loan = False
+            self._group.reserve.repay()
         self.wake()
         if self._job is None:
             finished, self._finished = self._finished, []
@@ -212,7 +242,7 @@ class SegmentUpkeep:
 
     def close(self, commit: Callable[[], Deferred[None]]) -> Deferred[None]:
         """Make the last commit, and end the jobs; return the result of the commit after that."""
-        self._closing = True
+        self.closing = True
         return commit().addBoth(self._finish)
 
     def _finish(self, result: Failure | None) -> Deferred[Any]:
