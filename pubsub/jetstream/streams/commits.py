@@ -57,6 +57,8 @@ class Commits:
     :param clock: schedules commits for the end of the turn.
     :param slices: runs the callbacks for which a turn has no time.
     :param failed: called at once when changes were lost, after the functions of :meth:`if_lost`.
+    :ivar before_commit: called once, just before the next commit, to add changes that were
+        collected for it.
     :ivar begun: the number of commits so far.
     :ivar durable: the number of the last commit that succeeded after all earlier ones had ended.
     :ivar failed_last: the number of the last commit that failed. Earlier ones may be under way.
@@ -74,6 +76,7 @@ class Commits:
         self._failed = failed
         self.begun = self.durable = self.failed_last = 0
         self._failure = StoreFailed("")
+        self.before_commit: Callable[[], object] | None = None
         self._changed = False
         self._touched = 0
         self._held = False
@@ -165,6 +168,9 @@ class Commits:
             self._planned = None
         if not self._changed and not self._touched:
             return
+        if self.before_commit is not None:
+            prepare, self.before_commit = self.before_commit, None
+            prepare()
         self._changed, self._touched = False, 0
         group, self._collecting = self._collecting, []
         self._under_way.append(group)
