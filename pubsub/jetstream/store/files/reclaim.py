@@ -9,6 +9,7 @@ cost no more than the removed messages did. On a full disk, smaller gains are wo
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import groupby, takewhile
@@ -20,6 +21,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.erase import Erased
+from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_segments
 from pubsub.jetstream.store.files.placed import place_at
@@ -54,6 +56,8 @@ _SLICE, _TOGETHER = 2000, 50
 _REST_AFTER = 256
 #: The number of ranges in an entry that removes messages: damage to it restores all of them.
 _RANGES = 32
+#: The number of wrong answers after which a copy in the archive counts as damaged: half a minute.
+_READS = 6
 
 
 class _Joined(NamedTuple):
@@ -206,6 +210,8 @@ class Reclaimer:
         self._dropped: list[str] = []
         #: the keys of segments that cannot be copied
         self._damaged: set[int] = set()
+        #: how often the archive has returned wrong bytes of a segment, by its key
+        self._bad_reads: Counter[int] = Counter()
 
     def choose_removal(self) -> Job | None:
         """The job that deletes the oldest segments, if they have no messages."""
@@ -306,9 +312,7 @@ class Reclaimer:
         try:
             joined = yield upkeep.read(join_segments, disk, run, header, log.salt, *selection)
         except SegmentDamaged as error:
-            damaged = run[paths.index(error.path)]
-            self._damaged.add(damaged.key)
-            self._losses.segment_damaged(error.path, error.offset, damaged.last_seq)
+            self._found_damaged(run[paths.index(error.path)], error)
             return
         path, size = f"{log.directory}/{first.number:08x}.new", len(joined.data)
         yield upkeep.change(_write_joined, disk, path, joined.data)
@@ -330,6 +334,20 @@ class Reclaimer:
             # it describes the former file
             disk.remove(hint_path(segment.path))
         yield self._remove_dropped()
+
+    def _found_damaged(self, segment: Segment, error: SegmentDamaged) -> None:
+        """Leave a segment out of later joins, and report it.
+
+        :raises OSError: it is in the archive, whose next answer may be right.
+        """
+        files = self._log.files
+        assert isinstance(files.disk, FramedDisk)
+        if files.disk.archived_name(files.descriptor(segment.path)):
+            self._bad_reads[segment.key] += 1
+            if self._bad_reads[segment.key] < _READS:
+                raise OSError(None, f"the archive has returned wrong bytes of {segment.path}")
+        self._damaged.add(segment.key)
+        self._losses.segment_damaged(error.path, error.offset, segment.last_seq)
 
     def _replace(self, run: list[Segment], segment: Segment) -> None:
         """Give a joined segment the name of the first one that it replaces."""
