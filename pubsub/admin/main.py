@@ -7,17 +7,19 @@ import argparse
 import json
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
+from itertools import islice
 from pathlib import Path
 
 from pubsub.admin.bar import ProgressBar
 from pubsub.admin.exports import export_streams
 from pubsub.admin.imports import import_streams
 from pubsub.admin.places import StorePlace, find_place
-from pubsub.admin.repair import repair
-from pubsub.admin.survey import StreamReport, Survey, survey
+from pubsub.admin.repair import acknowledge, repair
+from pubsub.admin.survey import StreamReport, Survey, is_database, survey
 from pubsub.admin.transferred import Transferred
 from pubsub.errors import PubSubError, UsageError
+from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["main"]
@@ -28,6 +30,8 @@ _FAILED, _WRONG, _DAMAGED = 1, 2, 3
 _COLUMNS = ("account", "stream", "messages", "bytes", "first", "last", "consumers")
 #: The maximum number of ranges of sequences to print.
 _MOST_RANGES = 10
+#: The maximum number of lost sequences in JSON: a missing file can stand for billions.
+_MOST_LOST = 1_000_000
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -97,8 +101,11 @@ def _complain(text: str) -> None:
 def _list(options: argparse.Namespace) -> int:
     found = survey(find_place(options.config, options.directory), thorough=False)
     if options.json:
-        streams = [asdict(stream) for stream in found.streams]
-        sys.stdout.write(json.dumps({"streams": streams, "faults": found.faults}) + "\n")
+        streams = [
+            asdict(replace(each, lost=[*islice(each.lost, _MOST_LOST)])) for each in found.streams
+        ]
+        listed = {"streams": streams, "faults": found.faults, "notes": found.notes}
+        sys.stdout.write(json.dumps(listed) + "\n")
     else:
         _print_table(found.streams)
         _print_faults(found)
@@ -118,21 +125,18 @@ def _print_table(streams: Sequence[StreamReport]) -> None:
 
 
 def _print_faults(found: Survey) -> None:
-    if found.faults:
+    if found.faults or found.notes:
         sys.stdout.write("the next start of the server will report:\n")
-    for fault in found.faults:
+    for fault in (*found.faults, *found.notes):
         sys.stdout.write(f"  {fault}\n")
 
 
 def _in_words(seqs: Sequence[int]) -> str:
     """Describe sequences: ``3 messages: 17-18, 21``."""
-    ranges: list[list[int]] = []
-    for seq in seqs:
-        if ranges and seq == ranges[-1][-1] + 1:
-            ranges[-1] = [ranges[-1][0], seq]
-        else:
-            ranges.append([seq])
-    texts = ["-".join(map(str, each)) for each in ranges[:_MOST_RANGES]]
+    if not isinstance(seqs, SequenceRanges):
+        seqs = SequenceRanges((seq, seq) for seq in seqs)
+    ranges = seqs.pairs()
+    texts = ["-".join(map(str, sorted({*each}))) for each in ranges[:_MOST_RANGES]]
     if len(ranges) > _MOST_RANGES:
         texts.append("…")
     return f"{_counted(len(seqs), 'message')}: {', '.join(texts)}"
@@ -144,7 +148,7 @@ def _counted(number: int, noun: str) -> str:
 
 def _size_of(place: StorePlace) -> int:
     """The size of all messages in files."""
-    paths = (place.directory / "streams").glob("*/*/*.log")
+    paths = place.directory.glob("*.sqlite" if is_database(place) else "streams/*/*/*.log")
     return sum(path.stat().st_size for path in paths)
 
 
@@ -169,9 +173,9 @@ def _verify(options: argparse.Namespace) -> int:
     messages = sum(stream.messages for stream in found.streams)
     summary = f"{_counted(len(found.streams), 'stream')} with {messages} readable messages"
     if not found.faults:
-        sys.stdout.write(f"{summary}: no damage found\n")
+        sys.stdout.write(f"{summary}: {'nothing is lost' if found.notes else 'no damage found'}\n")
         return 0
-    if any(stream.damaged for stream in found.streams):
+    if found.is_repairable:
         summary += f"; repair the damage with: {_PROGRAM} repair"
     sys.stdout.write(f"{summary}\n")
     _print_unusable(found)
@@ -188,11 +192,20 @@ def _repair(options: argparse.Namespace) -> int:
     place = find_place(options.config, options.directory)
     found = _examine(place)
     damaged = [stream for stream in found.streams if stream.damaged]
-    _print_unusable(found)
-    code = _DAMAGED if found.unusable else 0
-    if not damaged:
+    if not found.is_repairable:
+        _print_unusable(found)
         sys.stdout.write("there is nothing to repair\n")
-        return code
+        return _DAMAGED if found.unusable else 0
+    if damaged and not is_database(place):
+        _copy_streams(place, damaged)
+    for text in acknowledge(place):
+        sys.stdout.write(f"{text}\n")
+    found = survey(place, thorough=bool(found.unusable))
+    _print_unusable(found)
+    return _DAMAGED if found.unusable else 0
+
+
+def _copy_streams(place: StorePlace, damaged: Sequence[StreamReport]) -> None:
     bar = ProgressBar(sys.stderr, sum(stream.size for stream in damaged))
     bar.label = "Copying"
     try:
@@ -206,7 +219,6 @@ def _repair(options: argparse.Namespace) -> int:
             f"{each.account} > {each.name} is repaired: {messages}{lost}\n"
             f"  the original is in {each.original}\n"
         )
-    return code
 
 
 def _both_places(options: argparse.Namespace) -> tuple[Path, StorePlace]:
@@ -246,7 +258,8 @@ def _import(options: argparse.Namespace) -> int:
 
 def _export(options: argparse.Namespace) -> int:
     target, place = _both_places(options)
-    place.check_existing()
+    if not is_database(place):
+        place.check_existing()
     bar = ProgressBar(sys.stderr, _size_of(place))
 
     def progress(name: str, done: int) -> None:

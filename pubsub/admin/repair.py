@@ -8,22 +8,24 @@ it has an earlier time of creation, and the store keeps the latest of two stream
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING
 
 from pubsub.admin.offline import TOGETHER, OfflineClock
 from pubsub.admin.places import check_owner
+from pubsub.admin.survey import is_database
 from pubsub.dataclass import dataclass
-from pubsub.jetstream.store.files.store import FileStore
-from pubsub.jetstream.store.files.stream import FileStream
+from pubsub.jetstream.store.files.store import FileStore, quote
+from pubsub.jetstream.store.sqlite.offline import repair_database
 from pubsub.parts.stores import store_extras
 from pubsub.store_interfaces import ConsumerProgress, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.admin.places import StorePlace
+    from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.store_interfaces import IConsumerStore
 
-__all__ = ["Repaired", "repair"]
+__all__ = ["Repaired", "acknowledge", "repair"]
 
 
 @dataclass(frozen=True)
@@ -37,7 +39,7 @@ class Repaired:
     account: str
     name: str
     messages: int
-    lost: tuple[int, ...]
+    lost: Sequence[int]
     original: str
 
 
@@ -56,11 +58,14 @@ def repair(
     clock = OfflineClock()
     repaired = []
     store = _open(place, clock)
-    found = list(store.recover())
+    for account, name in streams:
+        # a hint may still name messages as lost whose segment was restored
+        for hint in place.directory.glob(f"streams/{quote(account)}/{quote(name)}.*/*.hint"):
+            hint.unlink()
+    found = store.recover()
     try:
         for account, stream in found:
             if (account, stream.name) in streams:
-                assert isinstance(stream, FileStream)
                 aside = f"{place.directory}/lost+found"
                 repaired.append(_copy(store, account, stream, clock, progress, aside))
     finally:
@@ -74,6 +79,26 @@ def repair(
             clock.finish(stream.close())
         clock.finish(store.close())
     return repaired
+
+
+def acknowledge(place: StorePlace) -> list[str]:
+    """Accept the losses for which there is no stream to copy, which are all in SQLite; return what
+    they were.
+
+    :raises StoreFailed: the store is in use.
+    """
+    check_owner(place.directory)
+    if is_database(place):
+        return [f"accepted: {each.text}" for each in repair_database(place.directory)]
+    clock = OfflineClock()
+    store = _open(place, clock)
+    found = store.recover()
+    try:
+        return store.acknowledge()
+    finally:
+        for _, stream in found:
+            clock.finish(stream.close())
+        clock.finish(store.close())
 
 
 def _open(place: StorePlace, clock: OfflineClock) -> FileStore:
@@ -117,7 +142,7 @@ def _copy(
         raise
     clock.finish(copy.close())
     original = f"{lost_and_found}/{os.path.basename(stream.log.directory)}"
-    return Repaired(account, stream.name, copy.messages, tuple(stream.lost), original)
+    return Repaired(account, stream.name, copy.messages, stream.lost, original)
 
 
 def _progress(kept: IConsumerStore) -> ConsumerProgress:

@@ -2,29 +2,27 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from twisted.logger import ILogObserver, LogEvent, LogLevel, formatEvent, globalLogPublisher
-from zope.interface import implementer
-
 from pubsub.admin.offline import OfflineClock
 from pubsub.dataclass import dataclass
 from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.names import is_record
-from pubsub.jetstream.store.files.store import FileStore
-from pubsub.jetstream.store.files.stream import FileStream
+from pubsub.jetstream.store.files.damage import Decision
+from pubsub.jetstream.store.files.store import ACKNOWLEDGEABLE, FileStore
 from pubsub.jetstream.store.files.unchanged import UnchangedArchive, UnchangedDisk
+from pubsub.jetstream.store.sqlite.offline import has_database, unchanged_database
 from pubsub.parts.stores import store_extras
 
 if TYPE_CHECKING:
     from pubsub.admin.places import StorePlace
+    from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["StreamReport", "Survey", "survey", "unchanged_streams"]
+__all__ = ["StreamReport", "Survey", "is_database", "survey", "unchanged_streams"]
 
 
 @dataclass(frozen=True)
@@ -50,32 +48,17 @@ class StreamReport:
 class Survey:
     """The state of a store.
 
-    :ivar faults: what the server would log at its next start, as text.
-    :ivar unusable: the number of directories that contain no readable stream.
+    :ivar faults: what is lost or cannot be opened, as text.
+    :ivar unusable: the number of streams that cannot be opened.
+    :ivar notes: other faults of files, which the server mends or ignores.
+    :ivar is_repairable: whether ``repair`` has something to do.
     """
 
     streams: Sequence[StreamReport]
     faults: Sequence[str]
     unusable: int = 0
-
-
-@implementer(ILogObserver)
-class _Faults:
-    """Collects the warnings and errors that the store logs within a ``with`` block."""
-
-    def __init__(self) -> None:
-        self.events: list[LogEvent] = []
-
-    def __call__(self, event: LogEvent) -> None:
-        if event.get("log_level", LogLevel.info) >= LogLevel.warn:
-            self.events.append(event)
-
-    def __enter__(self) -> list[LogEvent]:
-        globalLogPublisher.addObserver(self)
-        return self.events
-
-    def __exit__(self, *exception: object) -> None:
-        globalLogPublisher.removeObserver(self)
+    notes: Sequence[str] = ()
+    is_repairable: bool = False
 
 
 def survey(
@@ -89,14 +72,62 @@ def survey(
     :raises pubsub.errors.ConfigError: there is no store.
     :raises pubsub.store_interfaces.StoreFailed: it is in use, or cannot be opened.
     """
-    ignored = ".hint" if thorough else ""
-    with _Faults() as events, unchanged_streams(place, ignored, progress) as found:
-        damaged = {os.path.dirname(str(event.get("path", ""))) for event in events}
-        streams = [_describe(account, stream, damaged) for account, stream in found]
-    # the others are about files
-    named = {str(event.get("directory", event.get("path", ".log"))) for event in events}
-    unusable = sum(not name.endswith(".log") for name in named)
-    return Survey(streams, [formatEvent(event) for event in events], unusable)
+    if is_database(place):
+        return _survey_database(place, thorough, progress)
+    quick = _survey(place, "", lambda size: None)
+    if not thorough:
+        return quick
+    whole = _survey(place, ".hint", progress)
+    # the server may report more, as it believes its hints
+    damaged = {(each.account, each.name) for each in quick.streams if each.damaged}
+    return Survey(
+        [
+            replace(each, damaged=each.damaged or (each.account, each.name) in damaged)
+            for each in whole.streams
+        ],
+        whole.faults or quick.faults,
+        whole.unusable,
+        [*dict.fromkeys([*quick.notes, *whole.notes])],
+        whole.is_repairable or quick.is_repairable,
+    )
+
+
+def is_database(place: StorePlace) -> bool:
+    """Whether the streams are in SQLite. Without a configuration file, the directory tells."""
+    backend = place.options.backend
+    may_be = backend == "sqlite" or (backend == "file" and not place.exists)
+    return may_be and has_database(place.directory)
+
+
+def _survey_database(
+    place: StorePlace, thorough: bool, progress: Callable[[int], object]
+) -> Survey:
+    with unchanged_database(place.directory, thorough=thorough, progress=progress) as found:
+        damaged = {(each.account, each.stream) for each in found.problems}
+        streams = [
+            _describe(account, stream, (account, stream.name) in damaged)
+            for account, stream in found.streams
+            if stream.config != INCOMPLETE
+        ]
+        unusable = sum(each.unopened for each in found.problems)
+        return Survey(streams, [each.text for each in found.problems], unusable, (), bool(damaged))
+
+
+def _survey(place: StorePlace, ignored: str, progress: Callable[[int], object]) -> Survey:
+    with _unchanged_store(place, ignored, progress) as (store, found):
+        texts: dict[bool, list[str]] = {False: [], True: []}
+        for each in store.faults:
+            texts[each.fault.decision is Decision.WARN].append(each.text)
+        # earlier starts may have found more
+        earlier = [stream.losses.text for _, stream in found if stream.losses.text]
+        streams = [_describe(name, stream, bool(stream.losses.text)) for name, stream in found]
+        return Survey(
+            streams,
+            [*dict.fromkeys([*texts[False], *earlier])],
+            sum(each.fault.decision is Decision.KEEP_CLOSED for each in store.faults),
+            texts[True],
+            bool(earlier) or any(each.fault in ACKNOWLEDGEABLE for each in store.faults),
+        )
 
 
 @contextmanager
@@ -107,6 +138,18 @@ def unchanged_streams(
 
     The parameters and errors are those of :class:`UnchangedDisk` and :func:`survey`.
     """
+    if is_database(place):
+        with unchanged_database(place.directory, thorough=False, progress=progress) as database:
+            yield [each for each in database.streams if each[1].config != INCOMPLETE]
+    else:
+        with _unchanged_store(place, ignored, progress) as (_, found):
+            yield found
+
+
+@contextmanager
+def _unchanged_store(
+    place: StorePlace, ignored: str, progress: Callable[[int], object]
+) -> Iterator[tuple[FileStore, Sequence[tuple[str, FileStream]]]]:
     place.check_existing()
     extras, clock = store_extras(place.options), OfflineClock()
     if extras.archive is not None:
@@ -116,17 +159,12 @@ def unchanged_streams(
         # time does not pass, so nothing happens in the background
         store = FileStore(str(place.directory), clock, clock.in_thread, disk=disk, extras=extras)
         # the server removes streams whose restore was interrupted
-        yield [each for each in store.recover() if each[1].config != INCOMPLETE]
+        yield store, [each for each in store.recover() if each[1].config != INCOMPLETE]
     finally:
         disk.release()
 
 
-def _describe(account: str, stream: IStreamStore, damaged: set[str]) -> StreamReport:
-    """Describe a stream.
-
-    :param damaged: the directories of damaged files.
-    """
-    assert isinstance(stream, FileStream)
+def _describe(account: str, stream: IStreamStore, damaged: bool) -> StreamReport:
     return StreamReport(
         account,
         stream.name,
@@ -135,6 +173,6 @@ def _describe(account: str, stream: IStreamStore, damaged: set[str]) -> StreamRe
         stream.first_seq,
         stream.last_seq,
         sum(not is_record(name) for name in stream.consumers()),
-        tuple(stream.lost),
-        bool(stream.lost) or stream.log.directory in damaged,
+        stream.lost or (),
+        damaged,
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from pubsub.admin.main import main
 from tests.admin.stores import damage, fill
 from tests.admin.test_imports import write_stream
+from tests.jetstream.store.sqlite.test_damage import Damaged
 
 
 def test_damage_is_found_and_repaired(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -40,6 +42,25 @@ def test_an_unreadable_stream_cannot_be_repaired(
     for command in ("verify", "repair"):
         assert main([command, str(tmp_path)]) == 3
         assert "unreadable streams: 1. Restore them from a backup" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("configured", [True, False])
+def test_damage_in_sqlite_is_found_and_repaired(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], configured: bool
+) -> None:
+    store = Damaged()
+    store.close()
+    shutil.copytree(store.directory.name, tmp_path / "pubsub")
+    config = tmp_path / "server.conf"
+    config.write_text(f'jetstream {{ store_dir: "{tmp_path}", backend: sqlite }}')
+    place = ["-c", str(config)] if configured else [str(tmp_path)]
+    assert main(["verify", *place]) == 0
+    damage(tmp_path / "pubsub/streams.sqlite", b"ONE payload 30;")
+    assert main(["verify", *place]) == 3
+    assert "A > ONE has lost 1 message: 30\n" in capsys.readouterr().out
+    assert main(["repair", *place]) == 0
+    assert main(["verify", *place]) == 0
+    assert capsys.readouterr().out.endswith("with 119 readable messages: no damage found\n")
 
 
 def test_an_encrypted_store_needs_the_configuration(

@@ -51,7 +51,7 @@ def test_streams_that_cannot_be_read_are_counted(tmp_path: Path) -> None:
     found = survey(find_place("", str(tmp_path)), thorough=True)
     assert [each.name for each in found.streams] == ["T"]
     assert found.unusable == 1
-    assert "lost+found" in found.faults[-1]
+    assert f"the whole log in {path.parent} is damaged" in found.faults[-1]
     assert path.exists()
 
 

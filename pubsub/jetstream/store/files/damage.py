@@ -20,7 +20,7 @@ from twisted.logger import Logger, LogLevel
 
 from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["Decision", "Fault", "Finding", "Findings", "Unusable"]
+__all__ = ["Decision", "Fault", "Finding", "FileFindings", "Unusable"]
 
 _log = Logger()
 
@@ -53,7 +53,7 @@ class Fault(Enum):
     MARKER_NEWER = Decision.REFUSE, _NEWER + " or by another program"
     # the keys, of which the file has two copies
     KEYS_COPY_DAMAGED = Decision.WARN, "one copy of the keys in {path} is damaged; it is replaced"
-    KEYS_DAMAGED = Decision.REFUSE, "{path} is damaged; restore it from a copy"
+    KEYS_DAMAGED = Decision.REFUSE, "{path} is damaged, and the key opens neither of its copies"
     KEYS_MISSING = Decision.REFUSE, "{path} is missing, and without it, no stream can be decrypted"
     KEYS_NEWER = Decision.REFUSE, _NEWER + " (format of keys: {detail})"
     # the manifest
@@ -129,7 +129,7 @@ class Unusable(StoreFailed):
         self.finding = finding
 
 
-class Findings:
+class FileFindings:
     """The faults that were found while files were read, each one once."""
 
     def __init__(self) -> None:

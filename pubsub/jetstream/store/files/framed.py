@@ -9,6 +9,8 @@ recovery treats it like any other damage.
 
 Existing bytes are modified only to erase messages. Then the whole frame is replaced, although it
 contains other messages, too. A copy in a file ``*.redo`` protects these from a crash.
+
+This is one file because each operation of a disk needs the same map of the frames.
 """
 
 from __future__ import annotations
@@ -18,16 +20,20 @@ import re
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from threading import RLock
+from threading import Lock, RLock
 from typing import TYPE_CHECKING
 from zlib import crc32
 
+from twisted.logger import Logger
+
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
-from pubsub.jetstream.store.files import frames
+from pubsub.jetstream.store.files import frames, records, references
+from pubsub.jetstream.store.files.damage import Fault, FileFindings, Unusable
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.framed_file import FramedFile
 from pubsub.jetstream.store.files.frames import Framing, parse_head
-from pubsub.jetstream.store.files.references import LARGEST, is_reference, parse_reference
+from pubsub.jetstream.store.files.references import LARGEST, DamagedReference, parse_reference
+from pubsub.jetstream.store.files.torn import may_be_torn, one_bit_away
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -47,6 +53,7 @@ _STEP = 4096
 _OVERHEAD = 3
 _STREAM_ID = re.compile(r"[0-9a-f]{16}$")
 _NUMBER = re.compile(r"[0-9a-f]{8}")
+_REDO = re.compile(r"[0-9a-f]{8}\.(log|new)\.redo")
 
 
 def file_id(path: str) -> str:
@@ -64,8 +71,13 @@ class FramedDisk(Disk):
     :param encrypted: whether all new files are encrypted.
     :param prepare: called in a thread before the first file with frames is created.
     :param archive: contains files that are replaced by a ``reference`` to it.
+    :param findings: gets the faults of files.
     :ivar active: whether there may be files with frames.
+    :ivar unencrypted: the ``file_id`` of each file that is valid without encryption. In an
+        encrypted store, all bytes of any other such file count as damaged.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -75,14 +87,20 @@ class FramedDisk(Disk):
         encrypted: bool = False,
         prepare: Callable[[], object] = lambda: None,
         archive: ISegmentArchive | None = None,
+        findings: FileFindings | None = None,
     ) -> None:
         self.inner = disk
+        self._findings = findings or FileFindings()
+        self.unencrypted: set[str] = set()
         self.active = self.encrypted = encrypted
         self._prepare = prepare
         self.archive = archive
         self.distant = isinstance(archive, FetchedArchive)
-        #: copies in the archive that the store does not need any more
-        self._unused: list[str] = []
+        #: copies in the archive that the store does not need any more, by the directory of the
+        #: files that referred to them: until it is synced, a crash can bring these back
+        self._unused: dict[str, list[str]] = {}
+        #: Held while these are removed, as a copy with the same name may be added afterwards.
+        self._removing = Lock()
         self._framing = framing
         self._by_path: dict[str, FramedFile] = {}
         #: Held while a name is looked up or changed: another file may get it at the same time.
@@ -101,7 +119,25 @@ class FramedDisk(Disk):
 
     def framing_of(self, path: str) -> Framing:
         """The encoding of the frames of a file."""
-        return self._framing(file_id(path))
+        name = file_id(path)
+        framing = self._framing(name)
+        framing.accepts_plain |= name in self.unencrypted
+        return framing
+
+    def is_unencrypted(self, path: str) -> bool:
+        """Whether an existing segment was written without a key."""
+        descriptor = self.inner.open(path)
+        try:
+            if self.inner.read(descriptor, len(records.MAGIC), 0) == records.MAGIC:
+                return True
+            first = next(self._heads(descriptor, self.framing_of(path).salt), None)
+            if first is not None:
+                return not first[1].cipher
+            # without any frame: either its header is damaged, or its only frame is torn
+            start = self.inner.read(descriptor, len(frames.MAGIC), 0)
+            return any(start) and start != frames.MAGIC
+        finally:
+            self.inner.close(descriptor)
 
     def is_plain(self, path: str) -> bool:
         """Whether an existing file has no frames."""
@@ -137,7 +173,7 @@ class FramedDisk(Disk):
             if found is None:
                 try:
                     found = self._recognize(descriptor, path, create)
-                except OSError:
+                except (OSError, Unusable):
                     self.inner.close(descriptor)
                     raise
             if found is not None:
@@ -152,29 +188,68 @@ class FramedDisk(Disk):
             found.kind = frames.GROWING if path.endswith(".log") else frames.COMPLETE
             return found if self.encrypted else None
         start = self.inner.read(descriptor, LARGEST, 0)
-        if is_reference(start):
-            if self.archive is None:
-                raise OSError(None, f"{path} is archived, but no archive is configured")
-            found.archived = parse_reference(self.inner, descriptor, path, found.framing)
-            if not self._use_index(found, found.archived.frame_index):
-                raise OSError(None, f"{path} should refer to an archive, but is damaged")
+        if version := references.reference_version(start):
+            if version > references.VERSION:
+                self._findings.add(Fault.REFERENCE_NEWER, path, version)
+            if not self._load_reference(descriptor, found):
+                size = self.inner.size(descriptor)
+                found = FramedFile(path, found.framing)
+                found.add(0, 0, size, size)
             return found
+        head = parse_head(start, 0, found.framing.salt)
+        if head is not None and head.is_newer:
+            self._findings.add(Fault.SEGMENT_NEWER, path)
+        may_be_plain = found.framing.accepts_plain
         # the first header may be damaged
-        if start.startswith(_PLAIN):
+        if may_be_plain and start.startswith(_PLAIN):
             return None
         if self._load_index(descriptor, found, self.inner.size(descriptor)):
             return found
-        if not self.encrypted and not start.startswith(frames.MAGIC):
+        has_no_frame = may_be_plain and not start.startswith(frames.MAGIC)
+        # an encrypted hint can belong to a segment that is not encrypted yet
+        if has_no_frame and (not self.encrypted or self.is_unencrypted(path)):
             return None
         self._find_frames(descriptor, found)
         return found
+
+    def _load_reference(self, descriptor: int, found: FramedFile) -> bool:
+        """Load the places of the frames in the archive; return whether the file refers to any.
+
+        :raises OSError: the archive is needed for that, and cannot be read.
+        """
+        path = found.path
+        try:
+            reference = parse_reference(self.inner, descriptor, path, found.framing)
+        except DamagedReference:
+            return False
+        if not re.fullmatch(file_id(path).replace("/", "-") + "-[0-9a-f]{8}", reference.name):
+            return False
+        if self.archive is None:
+            self._findings.add(Fault.ARCHIVE_MISSING, path)
+        assert self.archive is not None
+        has_index = self._use_index(found, reference.frame_index)
+        if not has_index:
+            name, end = reference.name, max(reference.size - 4, 0)
+            start = int.from_bytes(self.archive.read(name, 4, end), "little")
+            index = self.archive.read(name, end - start, start) if start < end else b""
+            if not self._use_index(found, index):
+                return False
+        if reference.damaged or not has_index:
+            self._findings.add(Fault.REFERENCE_DAMAGED, path)
+        found.archived = reference
+        return True
 
     def _read(self, descriptor: int, found: FramedFile, size: int, offset: int) -> bytes:
         """Read bytes of frames from the file, or from the archive."""
         if found.archived is None:
             return self.inner.read(descriptor, size, offset)
         assert self.archive is not None
-        return self.archive.read(found.archived.name, size, offset)
+        name = found.archived.name
+        data = self.archive.read(name, size, offset)
+        if self.distant and len(data) != size:
+            # unlike a short file, this may be the fault of one answer
+            raise OSError(None, f"the archive returned {len(data)} of {size} bytes of {name}")
+        return data
 
     def _load_index(self, descriptor: int, found: FramedFile, size: int) -> bool:
         """Load the places of all frames from the end of a complete file."""
@@ -286,6 +361,28 @@ class FramedDisk(Disk):
                 raise ValueError(f"{found.path} is damaged near {offset}")
         return self.read(descriptor, size, offset)
 
+    def may_be_torn(self, descriptor: int, start: int, end: int, *, is_last: bool) -> bool:
+        """Whether a crash can explain that a part of the contents is wrong, see ``torn``."""
+        found = self._open.get(descriptor)
+        if found is None:
+            data = self.inner.read(descriptor, end - start, start)
+            return len(data) < end - start or may_be_torn(data, start, is_last=is_last)
+        first, last = found.find(start, min(end, found.size))
+        parts = self._contents(descriptor, found, first, last)
+        damaged = [number for number, (_, part) in enumerate(parts, first) if part is None]
+        salt = found.framing.salt
+        for number in damaged:
+            place, length = found.places[number], found.places[number + 1] - found.places[number]
+            data = self._read(descriptor, found, length, place)
+            is_end = number + 2 == len(found.places)
+            if may_be_torn(data, place, is_last=is_end):
+                return True
+            heads = (data, *one_bit_away(data[: frames.HEAD])) if is_end else ()
+            lengths = [head.length for each in heads if (head := parse_head(each, 0, salt))]
+            if is_end and length not in lengths:
+                return True
+        return not damaged
+
     def _contents(
         self, descriptor: int, found: FramedFile, first: int, last: int
     ) -> Iterator[tuple[int, bytes | None]]:
@@ -390,7 +487,7 @@ class FramedDisk(Disk):
     def redo(self, directory: str) -> None:
         """Complete the replacement of a frame that a crash has interrupted."""
         for name in self.inner.list(directory):
-            if not name.endswith(".redo"):
+            if not _REDO.fullmatch(name):
                 continue
             path = f"{directory}/{name}"
             copy = self.inner.open(path)
@@ -400,15 +497,27 @@ class FramedDisk(Disk):
                 self.inner.close(copy)
             place, frame = int.from_bytes(data[:4], "little"), data[4:-4]
             target = path.removesuffix(".redo")
-            if frame and crc32(frame, place) == int.from_bytes(data[-4:], "little"):
-                with contextlib.suppress(FileNotFoundError):
-                    descriptor = self.inner.open(target)
-                    try:
-                        self.inner.write(descriptor, frame, place)
-                        self.inner.sync(descriptor)
-                    finally:
-                        self.inner.close(descriptor)
+            is_whole = frame and crc32(frame, place) == int.from_bytes(data[-4:], "little")
+            with contextlib.suppress(FileNotFoundError):
+                if not is_whole or not self._put_frame(target, frame, place):
+                    self._findings.add(Fault.REDO_DAMAGED, path)
             self.inner.remove(path)
+
+    def _put_frame(self, path: str, frame: bytes, place: int) -> bool:
+        """Overwrite a frame of a file; return whether the new one belongs to that file."""
+        framing = self.framing_of(path)
+        head = parse_head(frame, 0, framing.salt)
+        if head is None or framing.decode(frame, head.offset) is None:
+            return False
+        descriptor = self.inner.open(path)
+        try:
+            if place + len(frame) > self.inner.size(descriptor):
+                return False
+            self.inner.write(descriptor, frame, place)
+            self.inner.sync(descriptor)
+        finally:
+            self.inner.close(descriptor)
+        return True
 
     def write_again(self, descriptor: int, start: int, end: int) -> None:
         """Write existing bytes again, as the system may have them only in its cache."""
@@ -468,7 +577,7 @@ class FramedDisk(Disk):
                     found = self._by_path.pop(old)
                     found.path = new + old[len(path) :]
                     self._by_path[found.path] = found
-            self._unused += replaced
+            self._no_longer_used(new, replaced)
 
     def remove(self, path: str) -> None:
         """Remove a file."""
@@ -476,13 +585,17 @@ class FramedDisk(Disk):
             replaced = self._archived_name(path)
             self.inner.remove(path)
             self._by_path.pop(path, None)
-            self._unused += replaced
+            self._no_longer_used(path, replaced)
+
+    def _no_longer_used(self, path: str, names: list[str]) -> None:
+        if names:
+            self._unused.setdefault(path.rpartition("/")[0], []).extend(names)
 
     def _archived_name(self, path: str) -> list[str]:
         """The name of an existing file in the archive, if it is there."""
         if self.archive is None or not path.endswith(".log"):
             return []
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError, Unusable):
             if not self.is_plain(path):
                 return [found.name] if (found := self._by_path[path].archived) else []
         return []
@@ -496,11 +609,28 @@ class FramedDisk(Disk):
     def sync_directory(self, path: str) -> None:
         """Return when the names in a directory are on the storage device. Then also remove the
         copies in the archive to which files there have referred."""
-        unused, self._unused = self._unused, []
+        with self._names:
+            unused = [*self._unused.get(path, ())]
         self.inner.sync_directory(path)
-        if self.archive is not None:
-            for name in unused:
-                self.archive.remove(name)
+        if unused:
+            with self._removing:
+                for name in unused:
+                    self._remove_copy(path, name)
+
+    def _remove_copy(self, directory: str, name: str) -> None:
+        """Remove a copy from the archive, unless another thread has done so."""
+        assert self.archive is not None
+        if name not in self._unused.get(directory, ()):
+            return
+        try:
+            self.archive.remove(name)
+        except OSError as error:
+            text = "{name} is not needed any more, but stays in the archive: {error}"
+            self._log.warn(text, name=name, error=error.strerror or error)
+        with self._names:
+            left = [each for each in self._unused.pop(directory, ()) if each != name]
+            if left:
+                self._unused[directory] = left
 
     def sync_all(self) -> None:
         """Return when the system has tried to write the data of all programs."""
@@ -525,6 +655,8 @@ class FramedDisk(Disk):
     def remove_directory(self, path: str) -> None:
         """Remove an empty directory."""
         self.inner.remove_directory(path)
+        with self._names:
+            self._no_longer_used(path, self._unused.pop(path, []))
 
     def free_bytes(self, path: str) -> int:
         """The free space for files in a directory."""

@@ -106,6 +106,11 @@ class FrameHead(NamedTuple):
         """The cipher of the contents."""
         return self.codec & _CIPHER
 
+    @property
+    def is_newer(self) -> bool:
+        """Whether a later version of the format has made the frame."""
+        return self.kind > COMPRESSED or self.codec & ~_COMPRESSED > AES
+
 
 def parse_head(data: bytes, at: int, salt: int) -> FrameHead | None:
     """Decode the header of a frame; ``None`` if there is none, or it is damaged."""
@@ -148,11 +153,13 @@ class Framing:
     :param salt: the CRC-32 of the file's name.
     :param secret: the key of the file; ``b""`` without encryption.
     :param cipher: the cipher for new frames. Existing ones may have another one.
+    :ivar accepts_plain: whether frames without a cipher are valid. Anybody can make those.
     """
 
     def __init__(self, salt: int, secret: bytes = b"", cipher: int = PLAIN) -> None:
         self.salt = salt
         self.cipher = cipher
+        self.accepts_plain = not secret
         self._secret = secret
         self._aeads: dict[int, Aead] = {}
 
@@ -230,7 +237,7 @@ class Framing:
         cipher = head.codec & _CIPHER
         if cipher:
             data = self._decrypt(cipher, head.nonce, data, frame[: _fields.size])
-        elif crc32(data) != _sum.unpack_from(head.nonce)[0]:
+        elif not self.accepts_plain or crc32(data) != _sum.unpack_from(head.nonce)[0]:
             return None
         found = _decompress(data, head.size) if head.codec & _COMPRESSED else bytes(data)
         return found if len(found) == head.size else None

@@ -23,6 +23,7 @@ from zlib import crc32
 from pubsub.jetstream.store.blocks import BLOCK, constant
 from pubsub.jetstream.store.columns import Column, expand, is_even, pack, sum_live
 from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.damage import Fault, FileFindings
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
@@ -159,14 +160,16 @@ def _decode(kind: tuple[bytes, int, int], count: int, columns: memoryview) -> Co
     return constant(value) if count == BLOCK else constant(value)[:count]
 
 
-def read_hint(disk: Disk, path: str) -> Hint | None:
-    """Read the hint of a segment; ``None`` if it is missing or does not match."""
+def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hint | None:
+    """Read the hint of a segment; ``None`` if it is missing, damaged, or does not match."""
     try:
         view = disk.map(hint_path(path))
     except OSError:
         return None
     at = len(MAGIC) + _length.size
     if view[: len(MAGIC)] != MAGIC or _length.pack(crc32(view[at:])) != view[len(MAGIC) : at]:
+        if findings is not None:
+            findings.add(Fault.HINT_DAMAGED, hint_path(path))
         return None
     sections = []
     while at < len(view):

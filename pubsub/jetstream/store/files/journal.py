@@ -8,28 +8,48 @@ in the files of the streams is restored from the journal.
 The file begins with ``MAGIC``. Each write has a header of 24 bytes: length of the data, CRC-32 of
 the rest of the header and of the data, ID of the stream, number of the segment, and offset. Zeros
 may follow the last write.
+
+Each sync but the first begins with a write without data, a *mark*. It shows that all before it was
+on disk, and its offset is the size that the file had on disk then. Damage costs only the write that
+it hits: if possible, even that one is replayed, and the checksums of the log find the wrong entry.
 """
 
 from __future__ import annotations
 
 import errno
+import re
 import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
 from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.jetstream.store.files.disk import sync_paths
 from pubsub.jetstream.store.files.frames import is_complete
 from pubsub.jetstream.store.files.log import Write, segment_name
 from pubsub.jetstream.store.files.references import is_reference
+from pubsub.jetstream.store.files.torn import may_be_torn, one_bit_away, sector_parts
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
 
-__all__ = ["Journal", "remove_journal", "replay_journals"]
+__all__ = [
+    "Journal",
+    "Replayed",
+    "check_journals",
+    "damaged_journals",
+    "remove_journal",
+    "replay_journals",
+]
 
-MAGIC = b"pubsub journal 1\n"
+VERSION = 1
+MAGIC = b"pubsub journal %d\n" % VERSION
+_FORMAT = re.compile(rb"pubsub journal ([0-9]+)\n")
+#: the names of journals; of those that are being overwritten; of those kept for their damage
+_JOURNAL = re.compile(r"[0-9a-f]{8}\.journal")
+_ERASED = re.compile(r"[0-9a-f]{8}\.journal\.erased")
+_DAMAGED = re.compile(r"[0-9a-f]{8}\.journal\.damaged-[0-9]+")
 #: The size at which a new journal is started.
 FULL = 16 * 1024 * 1024
 #: The number of zeros that are written ahead, as a sync takes much longer if the file has grown.
@@ -37,6 +57,9 @@ _AHEAD = 256 * 1024
 
 _lengths = struct.Struct("<II")
 _head = struct.Struct("<8sII")
+_HEAD = _lengths.size + _head.size
+#: Matches the possible start of a write, which is never large, and the ID of its stream.
+_candidate = re.compile(rb"(?s)(?=.{3}\x00.{4}(?!\x00{8})(.{8}))")
 
 
 def _encode(write: Write) -> bytes:
@@ -44,19 +67,22 @@ def _encode(write: Write) -> bytes:
     return _lengths.pack(len(write.data), crc32(write.data, crc32(head))) + head
 
 
-def _decode(data: bytes) -> Iterator[Write]:
-    """The writes in a journal, up to the first damaged one."""
-    at = len(MAGIC) if data.startswith(MAGIC) else len(data)
-    while at + _lengths.size + _head.size <= len(data):
-        length, found = _lengths.unpack_from(data, at)
-        start = at + _lengths.size + _head.size
-        if start + length > len(data):
-            return
-        at, head = start + length, at + _lengths.size
-        if crc32(memoryview(data)[head:at]) != found:
-            return
-        stream_id, segment, offset = _head.unpack_from(data, head)
-        yield Write(stream_id, segment, offset, data[start:at])
+def _decode(data: bytes, at: int, head: bytes | None = None) -> Write | None:
+    """The write at an offset; ``None`` if it is damaged.
+
+    :param head: replaces its header.
+    """
+    head = data[at : at + _HEAD] if head is None else head
+    if len(head) < _HEAD:
+        return None
+    length, found = _lengths.unpack_from(head)
+    start = at + _HEAD
+    if start + length > len(data):
+        return None
+    if crc32(memoryview(data)[start : start + length], crc32(head[_lengths.size :])) != found:
+        return None
+    stream_id, segment, offset = _head.unpack_from(head, _lengths.size)
+    return Write(stream_id, segment, offset, data[start : start + length])
 
 
 class Journal:
@@ -64,7 +90,7 @@ class Journal:
 
     :param directory: the directory of the journals.
     :ivar covered: the files that may need the journal after a crash.
-    :ivar failed: whether a write has failed. After a crash, writes behind it would not be found.
+    :ivar failed: whether a write has failed. A later mark would be wrong.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -91,6 +117,8 @@ class Journal:
             self.path = path
         self.failed = True
         parts: list[bytes | bytearray] = [MAGIC] if new else []
+        if writes and not new:
+            parts.append(_encode(Write(*writes[0][:2], self._zeroed, b"")))
         for write in writes:
             parts += (_encode(write), write.data)
         size = self.size + sum(map(len, parts))
@@ -124,6 +152,11 @@ def remove_journal(disk: Disk, path: str, erase: bool = False) -> None:
     :param erase: overwrite the journal first.
     """
     if erase:
+        if not path.endswith(".erased"):
+            # a journal with zeros in some places must not be replayed
+            disk.rename(path, f"{path}.erased")
+            path += ".erased"
+            disk.sync_directory(path.rpartition("/")[0])
         descriptor = disk.open(path)
         try:
             disk.write(descriptor, bytes(disk.size(descriptor)), 0)
@@ -134,45 +167,176 @@ def remove_journal(disk: Disk, path: str, erase: bool = False) -> None:
     disk.sync_directory(path.rpartition("/")[0])
 
 
-def replay_journals(disk: Disk, directory: str, streams: Mapping[bytes, str]) -> None:
-    """Copy the writes from the journals to the files of the streams, and remove the journals.
+def check_journals(disk: Disk, directory: str, findings: FileFindings) -> None:
+    """Check the formats of the journals.
+
+    :raises pubsub.store_interfaces.StoreFailed: one is of a newer version.
+    """
+    for name in filter(_JOURNAL.fullmatch, disk.list(directory)):
+        named = _FORMAT.match(_read(disk, f"{directory}/{name}", 2 * len(MAGIC)))
+        if named and int(named[1]) > VERSION:
+            findings.add(Fault.JOURNAL_NEWER, f"{directory}/{name}", int(named[1]))
+
+
+def damaged_journals(disk: Disk, directory: str) -> list[str]:
+    """The paths of the journals that were kept, since writes in them are lost."""
+    return [f"{directory}/{name}" for name in filter(_DAMAGED.fullmatch, disk.list(directory))]
+
+
+def _read(disk: Disk, path: str, most: int | None = None) -> bytes:
+    descriptor = disk.open(path)
+    try:
+        return disk.read(descriptor, most or disk.size(descriptor), 0)
+    finally:
+        disk.close(descriptor)
+
+
+class Replayed(NamedTuple):
+    """The damage that journals had.
+
+    :ivar damaged: the IDs of the streams that got damaged bytes.
+    :ivar is_incomplete: whether writes of unknown streams are lost.
+    """
+
+    damaged: frozenset[bytes] = frozenset()
+    is_incomplete: bool = False
+
+
+def replay_journals(
+    disk: Disk, directory: str, streams: Mapping[bytes, str], findings: FileFindings | None = None
+) -> Replayed:
+    """Copy the writes from the journals to the files of the streams, and remove the journals. Those
+    with lost writes are kept under another name.
 
     :param streams: the directories of the streams by ID.
     :raises OSError: the journals stay.
     """
-    names = disk.list(directory)
-    written: dict[str, None] = {}
-    for name in names:
-        descriptor = disk.open(f"{directory}/{name}")
-        data = disk.read(descriptor, disk.size(descriptor), 0)
-        disk.close(descriptor)
-        for write in _decode(data):
-            if write.stream_id in streams:
-                path = f"{streams[write.stream_id]}/{segment_name(write.segment)}"
-                _write_again(disk, path, write)
-                written[path] = None
-    sync_paths(disk, written)
-    for name in names:
-        disk.remove(f"{directory}/{name}")
-    if names:
+    replay = _Replay(disk, streams, findings or FileFindings())
+    whole: dict[str, bool] = {}
+    for name in disk.list(directory):
+        path = f"{directory}/{name}"
+        if _JOURNAL.fullmatch(name):
+            whole[path] = replay.replay(path, _read(disk, path))
+        elif _ERASED.fullmatch(name):
+            remove_journal(disk, path, erase=True)
+        elif not _DAMAGED.fullmatch(name):
+            replay.findings.add(Fault.STRAY, path)
+    sync_paths(disk, replay.written)
+    for path, is_whole in whole.items():
+        if is_whole:
+            disk.remove(path)
+        else:
+            kept = [int(each.rpartition("-")[2]) for each in damaged_journals(disk, directory)]
+            disk.rename(path, f"{path}.damaged-{max(kept, default=0) + 1}")
+    if whole:
         disk.sync_directory(directory)
+    return Replayed(frozenset(replay.damaged), not all(whole.values()))
 
 
-def _write_again(disk: Disk, path: str, write: Write) -> None:
-    try:
-        descriptor = disk.open(path)
-    except OSError as error:
-        if error.errno == errno.ENOENT:
-            # the segment was removed after the write
-            return
-        raise
-    try:
-        start = disk.read(descriptor, records.HEADER_SIZE, 0)
-        header = records.parse_header(start)
-        joined = header is not None and header.end_entry
-        replaced = joined or is_complete(start) or is_reference(start)
-        if not replaced:
-            # even if the file has this data: it may be in the system's cache only
-            disk.write(descriptor, write.data, write.offset)
-    finally:
-        disk.close(descriptor)
+class _Replay:
+    """Replays journals, one after the other."""
+
+    def __init__(self, disk: Disk, streams: Mapping[bytes, str], findings: FileFindings) -> None:
+        self._disk = disk
+        self._streams = streams
+        self.findings = findings
+        self.written: dict[str, None] = {}
+        self.damaged: set[bytes] = set()
+
+    def replay(self, path: str, data: bytes) -> bool:
+        """Replay a journal; return whether that leaves no confirmed write unaccounted for."""
+        parts = [*self._parts(path, data)]
+        marks = [(at, write.offset) for at, _, write in parts if write and not write.data]
+        confirmed, size = marks[-1] if marks else (0, 0)
+        is_whole = len(data) >= size or self._declared_end(data, parts[-1][0]) + _HEAD <= len(data)
+        if not data.startswith(MAGIC) and not may_be_torn(data[: len(MAGIC)], 0, is_last=False):
+            self.findings.add(Fault.JOURNAL_WRITE_DAMAGED, path, 0)
+            is_whole &= MAGIC.startswith(data) or any(write for _, _, write in parts)
+        for at, end, write in parts:
+            if write is not None:
+                if write.data:
+                    self._write(write, damaged=False)
+                continue
+            is_last = end == parts[-1][1]
+            has_length = self._declared_end(data, at) == end
+            may_be_unconfirmed = may_be_torn(data[at:end], at, is_last=is_last)
+            if at < confirmed or (not may_be_unconfirmed and (has_length or not is_last)):
+                self.findings.add(Fault.JOURNAL_WRITE_DAMAGED, path, at)
+                is_whole &= has_length and self._write_damaged(data[at:end])
+        return is_whole
+
+    def _parts(self, path: str, data: bytes) -> Iterator[tuple[int, int, Write | None]]:
+        """The start and end of each write, and of the damaged parts between them."""
+        at, last = len(MAGIC), len(data.rstrip(b"\0"))
+        while at < last:
+            write = _decode(data, at)
+            if write is None:
+                heads = one_bit_away(data[at : at + _HEAD])
+                write = next(filter(None, (_decode(data, at, head) for head in heads)), None)
+                if write is not None:
+                    self.findings.add(Fault.JOURNAL_WRITE_DAMAGED, path, at)
+            end = at + _HEAD + len(write.data) if write else self._end_of_damage(data, at, last)
+            yield at, end, write
+            at = end
+
+    def _declared_end(self, data: bytes, at: int) -> int:
+        return at + _HEAD + int.from_bytes(data[at : at + 4], "little")
+
+    def _end_of_damage(self, data: bytes, at: int, last: int) -> int:
+        declared = self._declared_end(data, at)
+        following = last
+        # a client cannot put a write into a message, as it does not know the ID of a stream
+        for found in _candidate.finditer(data, at + 1, last + _HEAD):
+            if found[1] in self._streams and _decode(data, found.start()):
+                following = found.start()
+                break
+        if following == last <= declared <= len(data):
+            return declared
+        return declared if declared < following and _decode(data, declared) else following
+
+    def _write_damaged(self, part: bytes) -> bool:
+        """Replay a write with wrong bytes; return whether its log will show what is lost."""
+        stream_id, segment, offset = _head.unpack_from(part, _lengths.size)
+        write = Write(stream_id, segment, offset, part[_HEAD:])
+        return stream_id in self._streams and self._write(write, damaged=True, head=part[:_HEAD])
+
+    def _write(self, write: Write, *, damaged: bool, head: bytes = b"") -> bool:
+        if write.stream_id not in self._streams:
+            return True
+        disk, path = self._disk, f"{self._streams[write.stream_id]}/{segment_name(write.segment)}"
+        try:
+            descriptor = disk.open(path)
+        except OSError as error:
+            if error.errno in (errno.ENOENT, errno.ENOTDIR):
+                # the segment was removed after the write
+                return True
+            raise
+        try:
+            start = disk.read(descriptor, records.HEADER_SIZE, 0)
+            header = records.parse_header(start)
+            if (header and header.end_entry) or is_complete(start) or is_reference(start):
+                # a later version of the segment has replaced the one that was written
+                return True
+            data = self._completed(descriptor, write, head) if damaged else write.data
+            if data:
+                # even if the file has this data: it may be in the system's cache only
+                disk.write(descriptor, data, write.offset)
+                self.written[path] = None
+            return bool(data)
+        finally:
+            disk.close(descriptor)
+
+    def _completed(self, descriptor: int, write: Write, head: bytes) -> bytes:
+        """What a segment has of a damaged write, with the journal's bytes where it has none; empty
+        if the write does not fit the segment."""
+        if write.offset > self._disk.size(descriptor):
+            return b""
+        size = len(write.data)
+        found = self._disk.read(descriptor, size, write.offset).ljust(size, b"\0")
+        if _decode(head + found, 0):
+            return found
+        parts = sector_parts(size, write.offset)
+        data = b"".join(found[part] if any(found[part]) else write.data[part] for part in parts)
+        if not _decode(head + data, 0):
+            self.damaged.add(write.stream_id)
+        return data if any(data) else b""

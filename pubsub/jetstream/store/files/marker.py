@@ -1,13 +1,20 @@
 """The file ``pubsub-store``: the format of a store, its state, and a lock against a second server.
 
-Its lines are ``pubsub store 1`` or ``2``, ``open`` or ``closed``, and possibly ``encrypted``. In
-format 2, files may consist of frames; earlier versions of the server refuse it.
+Its lines are ``pubsub store 3``, ``open`` or ``closed``, possibly ``frames`` and ``encrypted``, and
+the CRC-32 of these lines. Earlier versions of the server refuse later formats:
+
+1. has plain files only;
+2. may have files that consist of frames;
+3. has a ``manifest``, the line ``frames`` and the checksum.
 """
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
+from zlib import crc32
 
+from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -15,22 +22,26 @@ if TYPE_CHECKING:
 
 __all__ = ["Marker"]
 
-_FORMATS = (b"pubsub store 1\n", b"pubsub store 2\n")
+VERSION = 3
 _OPEN, _CLOSED = b"open  \n", b"closed\n"
-_ENCRYPTED = b"encrypted\n"
-_SIZE = len(_FORMATS[0]) + len(_OPEN) + len(_ENCRYPTED)
+_FRAMES, _ENCRYPTED = b"frames\n", b"encrypted\n"
+_FORMAT = re.compile(rb"pubsub store ([0-9]+)\n")
+_WITHOUT_CHECKSUM = re.compile(rb"pubsub store [12]\n(open  \n|closed\n)?(encrypted\n)?")
+#: more bytes than any marker has
+_SIZE = 100
 
 
 class Marker:
     """The marker of a store, which is locked until it is closed.
 
+    :ivar version: the format that the store had; 0 if it is new, or the marker is damaged.
     :ivar crashed: whether the last server ended without closing the store, or after a failed sync.
     :ivar framed: whether files may consist of frames.
     :ivar encrypted: whether files may be encrypted.
     :raises StoreFailed: another server uses the store, or it is of a newer version.
     """
 
-    def __init__(self, disk: Disk, directory: str) -> None:
+    def __init__(self, disk: Disk, directory: str, findings: FileFindings | None = None) -> None:
         self._disk = disk
         path = f"{directory}/pubsub-store"
         try:
@@ -42,27 +53,52 @@ class Marker:
         except OSError as error:
             self.release()
             raise StoreFailed(f"{directory} is in use by another server") from error
-        found = disk.read(self._file, _SIZE, 0)
-        if found and not found.startswith(_FORMATS):
+        try:
+            self._read(path, disk.list(directory), findings or FileFindings())
+        except (OSError, StoreFailed):
             self.release()
-            raise StoreFailed(
-                f"{path} was written by a newer version of pubsub or by another program"
-            )
+            raise
+
+    def _read(self, path: str, names: list[str], findings: FileFindings) -> None:
+        found = self._disk.read(self._file, _SIZE, 0)
+        named = _FORMAT.match(found)
+        self.version = int(named[1]) if named else 0
+        if self.version > VERSION or (found and not named and "streams" not in names):
+            findings.add(Fault.MARKER_NEWER, path)
         lines = found.splitlines(keepends=True)
         self.crashed = _OPEN in lines
-        self.framed = _FORMATS[1] in lines
+        self.framed = self.version == 2 or _FRAMES in lines
         self.encrypted = _ENCRYPTED in lines
+        if found == self._encode(closed=not self.crashed):
+            return
+        if _WITHOUT_CHECKSUM.fullmatch(found):
+            # the end of the file may be missing
+            self.encrypted |= self.framed and "keys" in names
+        elif "streams" in names:
+            findings.add(Fault.MARKER_DAMAGED, path)
+            # each of these only costs time if it is not true
+            self.version, self.crashed, self.framed = 0, True, True
+            self.encrypted = "keys" in names
+
+    def _encode(self, *, closed: bool) -> bytes:
+        text = b"pubsub store %d\n" % VERSION + (_CLOSED if closed else _OPEN)
+        text += _FRAMES * self.framed + _ENCRYPTED * self.encrypted
+        return text + b"%08x\n" % crc32(text)
 
     def write(self, *, closed: bool = False) -> None:
-        """Write the format and the state."""
-        parts = _FORMATS[self.framed], _CLOSED if closed else _OPEN
-        self._disk.write(self._file, b"".join(parts) + _ENCRYPTED * self.encrypted, 0)
+        """Write the format and the state. Except for ``closed``, return when they are on disk:
+        recovery relies on it that a closed store has no interrupted writes."""
+        text = self._encode(closed=closed)
+        self._disk.write(self._file, text, 0)
+        if self._disk.size(self._file) > len(text):
+            self._disk.truncate(self._file, len(text))
+        if not closed:
+            self._disk.sync(self._file)
 
     def use_frames(self) -> None:
         """Record that files may consist of frames, and return when that is on disk."""
         self.framed = True
         self.write()
-        self._disk.sync(self._file)
 
     def release(self) -> None:
         """Unlock the store."""

@@ -3,7 +3,7 @@
 A log consists of segments. A segment is a file that begins with a header of 48 bytes::
 
     0   8  b"pubsub\\r\\n"
-    8   2  version of the format: 1
+    8   2  version of the format: 1; 2 for a joined segment that has an entry for its end
     10  2  checksum: 1 is the CRC-32 of zlib
     12  4  the CRC-32 of the other 44 bytes
     16  8  the id of the stream, which is never used for another stream
@@ -61,6 +61,7 @@ __all__ = [
 
 MAGIC = b"pubsub\r\n"
 VERSION = 1
+JOINED = NEWEST = 2
 CRC32 = 1
 
 #: A message.
@@ -151,8 +152,9 @@ def make_header(
 ) -> bytes:
     """Encode the header of a segment."""
     fields = (stream_id, number, last_number or number, first_entry, end_entry)
-    blank = _header.pack(MAGIC, VERSION, CRC32, 0, *fields)
-    return _header.pack(MAGIC, VERSION, CRC32, crc32(blank), *fields)
+    version = JOINED if end_entry else VERSION
+    blank = _header.pack(MAGIC, version, CRC32, 0, *fields)
+    return _header.pack(MAGIC, version, CRC32, crc32(blank), *fields)
 
 
 def parse_header(data: bytes) -> Header | None:
@@ -236,6 +238,11 @@ def size_group(start: bytes, group: bytes | memoryview, salt: int = 0) -> bytes:
     out = bytearray()
     add_record(out, kind, entry, crc32_of_group(group), len(group), flags=flags, salt=salt)
     return bytes(out)
+
+
+def ends_joined(record: Record) -> bool:
+    """Whether this is the last entry of a joined segment, in which numbers cannot show a cut."""
+    return record.kind == SKIPPED and bool(record.flags & CHECKPOINT_ENDS)
 
 
 def record_size(data: bytes, at: int) -> int:

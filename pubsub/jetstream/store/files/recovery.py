@@ -1,47 +1,70 @@
 """Reads the log of a stream after a restart, and handles damage.
 
-**Damage** is anything but an undamaged entry with the expected number. Some entries record how much
-of the log was on disk when they were written (``SYNCED``).
+**Damage** is anything but an undamaged entry with the expected number, and an end before the one in
+the ``manifest``. That and some entries (``SYNCED``) record how much of the log was on disk.
 
-- Damage after that place is the end of the log: the server or the machine stopped during a
-  write, and no commit that depends on it has succeeded. The log is truncated there.
+- Damage after that place is the end of the log if a crash can explain it (see ``torn``): no commit
+  that depends on it has succeeded. The log is truncated there. If that removes undamaged entries, a
+  copy of them stays beside the log.
 - Other damage is left as it is. Reading continues at the next undamaged entry, and the sequences
-  of the messages in between are reported as lost.
+  of the messages in between are reported as lost. After damage at the end, the log continues in a
+  new segment, so that each later start finds the same loss.
 
-Recovery changes nothing on disk except for a truncation. If that removes undamaged entries, a copy
-of them stays beside the log.
+``damage`` has the decision about each fault. The state and its reader are in one file since both
+decide together which sequences are lost.
 """
 
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
-
-from twisted.logger import Logger
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.checkpoint import RecoveredConsumers
+from pubsub.jetstream.store.files.damage import Fault, FileFindings, Finding
 from pubsub.jetstream.store.files.erase import Erased
+from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path, read_hint
 from pubsub.jetstream.store.files.log import Segment, remove_segments, segment_name
 from pubsub.jetstream.store.files.losses import Losses
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, place_at, segment_of
-from pubsub.store_interfaces import StoreFailed
+from pubsub.jetstream.store.files.ranges import SequenceRanges
+from pubsub.jetstream.store.files.torn import one_bit_away
 
 if COMPILED:
     from pubsub.jetstream.native.replay import apply_messages
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import OpenFiles
-    from pubsub.jetstream.store.files.records import Record
+    from pubsub.jetstream.store.files.manifest import KnownStream
+    from pubsub.jetstream.store.files.records import Header, Record
 
-__all__ = ["Contents", "read_log", "unsynced", "write_again"]
+__all__ = ["Contents", "Evidence", "read_log", "unsynced", "write_again"]
 
 _ENTRY_BITS = 0xFFFFFFFF
+#: The files in the directory of a stream: a segment, its hint, its new versions, the list of
+#: entries that are being erased, and what was cut.
+_OWN = re.compile(r"[0-9a-f]{8}\.(log|hint|new|pack|erase)|cut-[0-9a-f]{8}.*")
+#: The number of damaged places that are named for one segment.
+_MOST_FINDINGS = 20
+
+
+class Evidence(NamedTuple):
+    """What other files say about a log.
+
+    :ivar known: its entry in the manifest.
+    :ivar closed: whether the store was closed, so that no write was interrupted.
+    :ivar got_damage: whether a journal has written damaged bytes of a confirmed write to it.
+    """
+
+    known: KnownStream | None = None
+    closed: bool = False
+    got_damage: bool = False
 
 
 class Contents:
@@ -49,7 +72,10 @@ class Contents:
 
     :ivar name: the name of the stream; empty until an entry with the name was read.
     :ivar entry: the number of the next entry.
-    :ivar lost: the sequences of damaged messages.
+    :ivar losses: the damage that is not acknowledged.
+    :ivar new_segment: if the log must continue in a new segment, its lowest number; otherwise 0.
+    :ivar was_synced: whether anything says that a part of the log was on disk.
+    :ivar has_unknown_end: whether sequences after the last one may have been used.
     :ivar synced: the place up to which the log is known to have been on disk.
     :ivar marked: the place after the entry that says so, if nothing is between both.
     """
@@ -63,13 +89,19 @@ class Contents:
         self.consumers = RecoveredConsumers()
         self.segments: dict[int, Segment] = {}
         self.entry = 0
-        self.lost: set[int] = set()
         self.losses = Losses()
+        self.new_segment = 0
+        self.has_unknown_end = self.was_synced = False
         #: messages that still have to be overwritten
         self.erased: list[Erased] = []
         #: how many entries were missing since the last one with a new sequence
         self.missing = 0
-        self._floor = 0
+        #: the first sequence in the last entry that has one, and whether that message should exist
+        self.floor, self.floor_exists = 0, False
+        #: the last sequence before the first segment, if that was read
+        self.base = 0
+        #: the place of the last entry for the stream
+        self.state_place = 0
 
     def apply(self, record: Record, place: int, size: int) -> None:
         """Apply an entry.
@@ -91,11 +123,13 @@ class Contents:
             self._raise_floor(seq)
         elif kind == records.STREAM:
             self._apply_stream(record)
+            self.state_place = place
         elif kind == records.GROUP:
             # the reader has checked that the log contains the whole group
             return
         elif kind == records.SYNCED:
-            self._pass(records.unpack_number(record.payload))
+            if record.payload:
+                self._pass(records.unpack_number(record.payload))
             self.synced = place_at(seq, record.time)
             if place == self.synced:
                 self.marked = place + size + records.UNCOUNTED
@@ -110,7 +144,10 @@ class Contents:
                 if place:
                     self.erased.append(Erased(seq, place))
                 remove(seq)
-                self.lost.discard(seq)
+            if self.losses.lost:
+                self.losses.lost.discard(first, last)
+            if first <= self.floor <= last:
+                self.floor_exists = False
 
     def apply_messages(self, data: bytes, at: int, place: int, salt: int) -> int:
         """Apply a run of consecutive messages; return the offset of the first other entry.
@@ -144,7 +181,7 @@ class Contents:
         last = self.index.last_seq
         if seq > last:
             if self.missing:
-                self.lost.update(range(last + 1, seq + 1))
+                self.losses.lost.add(last + 1, seq)
             self.index.skip(seq - last)
         self.missing = 0
 
@@ -156,23 +193,17 @@ class Contents:
         is_partial = self.consumers.in_checkpoint and not self.consumers.had_checkpoint
         return any(hinted if is_partial else hinted[-1:])
 
-    def finish(self) -> None:
-        """Complete the state after the last entry."""
-        if self.segments:
-            self.index.live.pop(max(self.segments), None)
-        if self.missing:
-            # Each missing entry may have been a message, and no sequence may be used twice.
-            self._pass(self.index.last_seq + self.missing)
-        self.lost = {seq for seq in self.lost if seq >= self._floor}
-        for seq in self.lost:
-            self.losses.lost.add(seq, seq)
-            self.losses.add("messages are damaged", seq)
+    def lose_up_to(self, seq: int) -> None:
+        """Report the sequences after the last one as lost, up to this one."""
+        self.missing = 1
+        self._pass(seq)
 
     def _apply_stream(self, record: Record) -> None:
         first_seq, self.last_time, self.config = records.unpack_stream(record.payload)
         if not self.index.last_seq:
             # older segments were deleted, as all their messages had been removed
             self.index.skip(record.seq)
+            self.base = record.seq
         self.name = record.subject.decode()
         self.account = record.headers.decode()
         self.created = record.time
@@ -181,7 +212,7 @@ class Contents:
         self.consumers.apply_flags(record.flags)
 
     def _raise_floor(self, seq: int) -> None:
-        self._floor = seq
+        self.floor, self.floor_exists = seq, seq <= self.index.last_seq
         self.index.remove_before(seq)
         self.index.keep()
 
@@ -189,29 +220,67 @@ class Contents:
 class _Reader:
     """Applies the segments of one log to a :class:`Contents`."""
 
-    _log = Logger()
-
-    def __init__(self, files: OpenFiles, directory: str, salt: int, synced: int) -> None:
-        self.files = files
+    def __init__(
+        self,
+        files: OpenFiles,
+        directory: str,
+        stream_id: bytes,
+        synced: int,
+        evidence: Evidence,
+        findings: FileFindings,
+    ) -> None:
+        assert isinstance(files.disk, FramedDisk)
+        self.files, self._disk = files, files.disk
         self.directory = directory
-        self.salt = salt
-        self.synced = synced
+        self.stream_id = stream_id
+        self.salt = crc32(stream_id)
+        self.evidence = evidence
+        self.synced = max(synced, evidence.known.end if evidence.known else 0)
+        self.findings = findings
         self.contents = Contents()
-        self._synced_read = False
+        #: files with the name of a segment that contain nothing of this log
+        self.foreign: list[Segment] = []
+        #: the faults that cost entries, each with the last sequence before it
+        self._damage: dict[Finding, int] = {}
+        self._findings_in_segment = 0
+        #: where damage begins that reaches the end of the last segment that was read, and how many
+        #: messages may be in it
+        self._damaged_end: tuple[int, int] | None = None
+        self._hinted_loss = ""
+        #: the segments whose entries were searched for records of syncs
+        self._searched: set[int] = set()
         #: the subjects from hints, as long as every segment so far had a hint
         self._subjects: dict[int, bytes] | None = {}
 
-    def numbers(self) -> list[int]:
-        """The numbers of the existing segments.
+    def find_segments(self) -> list[Segment]:
+        """The existing segments.
 
         Also delete new versions of segments that have not replaced them yet.
+
+        :raises StoreFailed: a segment has a newer format. Then nothing was changed.
         """
-        names = self.files.disk.list(self.directory)
-        for name in names:
-            useless = name.endswith(".hint") and f"{name.removesuffix('.hint')}.log" not in names
+        names: list[str] = []
+        found: list[Segment] = []
+        for name in self.files.disk.list(self.directory):
+            path = f"{self.directory}/{name}"
+            if not _OWN.fullmatch(name) or self.files.disk.is_directory(path):
+                self.findings.add(Fault.STRAY, path)
+                continue
+            names.append(name)
+            if name.endswith(".log"):
+                segment = Segment(int(name[:8], 16), path)
+                start = self.files.disk.read(self.files.descriptor(path), records.HEADER_SIZE, 0)
+                header = records.parse_header(start)
+                if header and (header.version > records.NEWEST or header.checksum != records.CRC32):
+                    self.findings.add(Fault.SEGMENT_NEWER, path)
+                is_own = header is None or header[2:4] == (self.stream_id, segment.number)
+                (found if is_own else self.foreign).append(segment)
+        logs = {segment_name(each.number) for each in found}
+        for name in names if found else ():
+            useless = name.endswith(".hint") and f"{name.removesuffix('.hint')}.log" not in logs
             if useless or name.endswith((".new", ".pack")):
                 self.files.disk.remove(f"{self.directory}/{name}")
-        return [int(name[:8], 16) for name in names if len(name) == 12 and name.endswith(".log")]
+        return found
 
     def read(self, segment: Segment) -> bytes:
         """All bytes of a segment."""
@@ -227,7 +296,9 @@ class _Reader:
         """
         contents = self.contents
         subjects = self._subjects
-        hint = read_hint(self.files.disk, segment.path) if subjects is not None else None
+        # hints are not synced, so a crash can tear them
+        findings = self.findings if self.evidence.closed else None
+        hint = read_hint(self.files.disk, segment.path, findings) if subjects is not None else None
         if subjects is None or hint is None or contents.entry not in (0, hint.first_entry):
             return False
         subjects.update(hint.subjects)
@@ -238,7 +309,9 @@ class _Reader:
         for _, record in records.undamaged(hint.removals, 0, self.salt):
             contents.remove(record, contents.index.drop)
         contents.index.put_in(hint, segment.number)
-        contents.lost.update(hint.lost)
+        for seq in hint.lost:
+            contents.losses.lost.add(seq, seq)
+            self._hinted_loss = segment.path
         contents.entry = hint.end_entry
         segment.hinted = True
         return True
@@ -249,6 +322,7 @@ class _Reader:
         return subjects is None or self.contents.index.learn_subjects(subjects, self._read_subject)
 
     def _read_subject(self, place: int, size: int) -> bytes:
+        """The subject of a message; ``b""`` if the message is damaged."""
         segment = self.contents.segments[segment_of(place)]
         size += records.UNCOUNTED
         data = self.files.read(segment.path, size, offset_of(place), segment.size)
@@ -263,51 +337,28 @@ class _Reader:
     def apply(self, segment: Segment, data: bytes, later: list[Segment]) -> bool:
         """Apply the entries of a segment; return whether to continue with the next one."""
         contents = self.contents
-        header = records.parse_header(data)
-        complete = header is None or not header.end_entry
+        self._findings_in_segment = 0
+        header = records.parse_header(data) or self._mend_header(segment, data)
+        if header is None and self._is_foreign(segment, data, later):
+            self.foreign.append(contents.segments.pop(segment.number))
+            # nothing counts in a log whose very first write is incomplete
+            return bool(contents.segments or self.synced or segment.number != 1)
         first_entry = contents.entry
         if header is None or header.first_entry < contents.entry:
             at = self._pass_damage(segment, data, 0, later)
         else:
-            if header.version > records.VERSION or header.checksum != records.CRC32:
-                raise StoreFailed(f"{segment.path} was written by a newer version of this server")
             if contents.entry and header.first_entry > contents.entry:
-                if self._ended_before(segment, data, later):
+                if not contents.missing and self._ended_before(segment, data, later):
                     return False
+                self._report_gap(segment.number, place_at(segment.number, 0))
                 contents.missing += header.first_entry - contents.entry
             first_entry = contents.entry = header.first_entry
             segment.last_number = header.last_number
-            at = records.HEADER_SIZE
+            at, self._damaged_end = records.HEADER_SIZE, None
         segment.first_entry = first_entry
         segment.base, subjects = contents.index.last_seq, contents.index.subject_numbers
         segment.removals, segment.hinted = [], False
-        # whether there is nothing but a part of the state with which a segment begins
-        in_state, states = complete, 0
-        while 0 <= at < len(data):
-            start = at
-            at = contents.apply_messages(data, at, place_at(segment.number, 0), self.salt)
-            in_state &= at == start
-            if at == len(data):
-                break
-            record = records.read_record(data, at, self.salt)
-            if record is None and later and not data[at:].strip(b"\0"):
-                self._shorten(segment, at)
-                break
-            if record is None or (complete and record.entry != contents.entry & _ENTRY_BITS):
-                at = self._pass_damage(segment, data, at, later)
-                in_state &= at < 0
-                continue
-            size = records.record_size(data, at)
-            if record.kind == records.GROUP and self._cut_group(segment, data, at, record, later):
-                at = -1
-                break
-            if record.kind in (records.REMOVED, records.ERASED):
-                segment.removals.append(at)
-            states += record.kind == records.STREAM
-            in_state &= states < 2 and record.kind in records.STATE
-            contents.apply(record, place_at(segment.number, at), size - records.UNCOUNTED)
-            at += size
-            contents.entry += 1
+        at, in_state = self._apply_entries(segment, data, at, later, header)
         if header is not None and header.end_entry:
             contents.entry = header.end_entry
         contents.index.seal(segment.number)
@@ -321,6 +372,78 @@ class _Reader:
             self._remove(segment)
         return at >= 0
 
+    def _apply_entries(
+        self, segment: Segment, data: bytes, at: int, later: list[Segment], header: Header | None
+    ) -> tuple[int, bool]:
+        """Apply the entries from an offset on.
+
+        :return: -1 if the log was truncated; whether there is nothing but a part of the state with
+            which a segment begins.
+        """
+        contents = self.contents
+        complete = header is None or not header.end_entry
+        in_state, states = complete and not contents.missing, 0
+        record = None
+        while 0 <= at < len(data):
+            start = at
+            at = contents.apply_messages(data, at, place_at(segment.number, 0), self.salt)
+            in_state &= at == start
+            record = records.read_record(data, at, self.salt)
+            if at == len(data):
+                break
+            if record is None and later and complete and not data[at:].strip(b"\0"):
+                self._shorten(segment, at)
+                break
+            if record is None or (complete and record.entry != contents.entry & _ENTRY_BITS):
+                at = self._pass_damage(segment, data, at, later)
+                in_state &= at < 0
+                continue
+            size = records.record_size(data, at)
+            if record.kind == records.GROUP and self._cut_group(segment, data, at, record, later):
+                return -1, in_state
+            if record.kind in (records.REMOVED, records.ERASED):
+                segment.removals.append(at)
+            states += record.kind == records.STREAM
+            in_state &= states < 2 and record.kind in records.STATE
+            contents.apply(record, place_at(segment.number, at), size - records.UNCOUNTED)
+            at += size
+            contents.entry += 1
+        needs_end = header is not None and header.version == records.JOINED and at >= 0
+        if needs_end and not self._damaged_end and not (record and records.ends_joined(record)):
+            self._report(Fault.SEGMENT_CUT, segment.path, place_at(segment.number, at))
+            contents.missing += 1
+        return at, in_state
+
+    def _mend_header(self, segment: Segment, data: bytes) -> Header | None:
+        """Decode a header with one changed bit: without it, a joined segment is hard to read."""
+        headers = map(records.parse_header, one_bit_away(data[: records.HEADER_SIZE]))
+        header = next(filter(None, headers), None)
+        if header is None or header[2:4] != (self.stream_id, segment.number):
+            return None
+        self._report(Fault.SEGMENT_DAMAGED, segment.path, place_at(segment.number, 0), 0)
+        return header
+
+    def _is_foreign(self, segment: Segment, data: bytes, later: list[Segment]) -> bool:
+        """Whether a file without a header has no entry either, and is not just unwritten."""
+        if self._next_entry(data, 0) is not None:
+            return False
+        return self._was_synced(segment, data, 0, later) or bool(data.strip(b"\0"))
+
+    def _report(self, fault: Fault, path: str, place: int, detail: object = "") -> None:
+        """Note a fault that may cost entries."""
+        self._damage[Finding(fault, path, detail, place)] = self.contents.index.last_seq
+
+    def _report_gap(self, number: int, place: int) -> None:
+        """Note that the entries up to the segment with a number are missing."""
+        segments = self.contents.segments
+        previous = segments[max(each for each in segments if each < number)]
+        self.contents.consumers.damaged()
+        if previous.last_number + 1 < number:
+            path = f"{self.directory}/{segment_name(previous.last_number + 1)}"
+            self._report(Fault.SEGMENT_MISSING, path, place)
+        elif not self.contents.missing:
+            self._report(Fault.SEGMENT_CUT, previous.path, place)
+
     def _shorten(self, segment: Segment, size: int) -> None:
         """Remove zeros behind the entries: the server stopped before it could do that.
 
@@ -331,13 +454,14 @@ class _Reader:
 
     def _ended_before(self, segment: Segment, data: bytes, later: list[Segment]) -> bool:
         """Whether the log ends before this segment, as entries between both are missing."""
-        self._read_synced(segment, records.undamaged(data, 0, self.salt))
-        self._read_synced_from(later)
-        del self.contents.segments[segment.number]
-        previous = self.contents.segments[max(self.contents.segments)]
-        if place_at(previous.number, previous.size) < self.synced:
-            self.contents.segments[segment.number] = segment
+        segments = self.contents.segments
+        previous = segments[max(each for each in segments if each < segment.number)]
+        end = place_at(previous.number, previous.size)
+        if end >= self.synced:
+            self._search(segment, data, later)
+        if end < self.synced:
             return False
+        del segments[segment.number]
         self._cut(previous, b"", previous.size, False, [segment, *later])
         return True
 
@@ -362,56 +486,112 @@ class _Reader:
             number += 1
         else:
             return False
-        found = self._undamaged(segment, data, start, later)
-        if place_at(segment.number, at) < self.synced:
+        if self._was_synced(segment, data, at, later):
             return False
-        self._cut(segment, data, at, bool(found), later)
+        if end <= len(data) and not self._may_be_torn(segment, start, end, is_last=False):
+            return False
+        self._cut(segment, data, at, self._next_entry(data, start) is not None, later)
         return True
 
-    def _undamaged(
-        self, segment: Segment, data: bytes, at: int, later: list[Segment]
-    ) -> list[tuple[int, Record]]:
-        """The undamaged entries after damage; also read from them how much was on disk."""
-        found = [
-            (offset, record)
-            for offset, record in records.undamaged(data, at, self.salt)
-            if _distance(self.contents.entry, record.entry) < 2**31
-        ]
-        self._read_synced(segment, found)
-        self._read_synced_from(later)
-        return found
+    def _next_entry(self, data: bytes, at: int) -> tuple[int, Record] | None:
+        """The first undamaged entry from an offset on that does not precede the expected one."""
+        entry = self.contents.entry
+        for offset, record in records.undamaged(data, at, self.salt):
+            if not entry or _distance(entry, record.entry) < 2**31:
+                return offset, record
+        return None
 
     def _pass_damage(self, segment: Segment, data: bytes, at: int, later: list[Segment]) -> int:
         """Handle damage; return the offset to continue at, or -1 if the log ends there."""
         contents = self.contents
-        found = self._undamaged(segment, data, at, later)
-        if contents.name or later or records.parse_header(data) or not data.strip(b"\0"):
-            if place_at(segment.number, at) >= self.synced:
-                self._cut(segment, data, at, bool(found), later)
-                return -1
-        elif not found:
-            # without a valid header or any entry this may not be a log: leave the file as it is
-            return len(data)
-        self._log.error(
-            "{path} is damaged at {offset}; the messages there are lost",
-            path=segment.path,
-            offset=at,
-        )
+        found = self._next_entry(data, at)
+        # a log without a name is not changed, unless a crash may have interrupted its creation
+        may_be_new = not self.evidence.closed and (later or records.parse_header(data))
+        may_end = contents.name or may_be_new or not data.strip(b"\0")
+        if may_end and self._is_end(segment, data, at, found, later):
+            is_junk = self.evidence.closed and bool(data[at:].strip(b"\0"))
+            self._cut(segment, data, at, found is not None or is_junk, later)
+            return -1
+        self._findings_in_segment += 1
+        if self._findings_in_segment <= _MOST_FINDINGS:
+            self._report(Fault.SEGMENT_DAMAGED, segment.path, place_at(segment.number, at), at)
         contents.consumers.damaged()
-        if not found:
+        if found is None:
             contents.missing += 1
+            self._damaged_end = place_at(segment.number, at), self._most_messages(data, at)
             return len(data)
-        offset, record = found[0]
+        offset, record = found
         distance = _distance(contents.entry, record.entry)
         contents.missing += distance
         contents.entry += distance
+        self._damaged_end = None
         return offset
 
-    def _read_synced_from(self, later: list[Segment]) -> None:
-        if not self._synced_read:
-            self._synced_read = True
-            for other in later:
-                self._read_synced(other, records.undamaged(self.read(other), 0, self.salt))
+    def _is_end(
+        self,
+        segment: Segment,
+        data: bytes,
+        at: int,
+        found: tuple[int, Record] | None,
+        later: list[Segment],
+    ) -> bool:
+        """Whether no confirmed commit depends on damaged bytes.
+
+        :param found: the next undamaged entry in the segment.
+        """
+        if self._was_synced(segment, data, at, later):
+            return False
+        if found is not None:
+            return not self.evidence.got_damage and (
+                self._may_be_torn(segment, at, found[0], is_last=False)
+            )
+        if (self.evidence.closed and self.evidence.known) or not data[at:].strip(b"\0"):
+            return True
+        if self.evidence.got_damage:
+            return False
+        if self._begins_entry(data, at):
+            end = at + records.record_size(data, at)
+            return end > len(data) or self._may_be_torn(segment, at, end, is_last=True)
+        # only a frame shows how long it should be without that
+        is_plain = self._disk.is_plain(segment.path)
+        return is_plain or self._may_be_torn(segment, at, len(data), is_last=True)
+
+    def _begins_entry(self, data: bytes, at: int) -> bool:
+        """Whether damaged bytes begin like the expected entry."""
+        if len(data) - at < records.FIXED:
+            return False
+        length, _, _, _, _, entry, _, _ = records.unpack_record(data, at)
+        return bool(length >= records.FIXED and entry == self.contents.entry & _ENTRY_BITS)
+
+    def _most_messages(self, data: bytes, at: int) -> int:
+        """How many messages can be in the damaged end of a segment."""
+        size = len(data[at:].rstrip(b"\0"))
+        if self._begins_entry(data, at) and size <= records.record_size(data, at):
+            _, _, kind, _, _, _, seq, _ = records.unpack_record(data, at)
+            is_mark = kind == records.SYNCED and size <= records.FIXED + 8
+            is_next = not is_mark and seq == self.contents.index.last_seq + 1
+            return int(kind == records.MESSAGE or is_next)
+        return -(-size // records.FIXED)
+
+    def _may_be_torn(self, segment: Segment, start: int, end: int, *, is_last: bool) -> bool:
+        descriptor = self.files.descriptor(segment.path)
+        return self._disk.may_be_torn(descriptor, start, end, is_last=is_last)
+
+    def _was_synced(self, segment: Segment, data: bytes, at: int, later: list[Segment]) -> bool:
+        """Whether the manifest or any entry says that an offset was on disk."""
+        if place_at(segment.number, at) >= self.synced:
+            self._search(segment, data, later)
+        return place_at(segment.number, at) < self.synced
+
+    def _search(self, segment: Segment, data: bytes, later: list[Segment]) -> None:
+        """Read from the entries in a segment and in the later ones how much was on disk."""
+        for each in (segment, *later):
+            if each.number not in self._searched:
+                self._searched.add(each.number)
+                entries = records.undamaged(
+                    data if each is segment else self.read(each), 0, self.salt
+                )
+                self._read_synced(each, entries)
 
     def _read_synced(self, segment: Segment, entries: Iterable[tuple[int, Record]]) -> None:
         for offset, record in entries:
@@ -438,10 +618,9 @@ class _Reader:
             disk.write(copy, data[at:], 0)
             disk.sync(copy)
             disk.close(copy)
-            self._log.warn("the end of {path} is damaged; see {copy}", path=segment.path, copy=path)
+            self.findings.add(Fault.SEGMENT_TORN, segment.path, path)
         for other in reversed(later):
-            self.files.forget(other.path)
-            disk.rename(other.path, f"{self.directory}/cut-{other.number:08x}")
+            self._rename(other)
         if keep or later:
             # a later segment must not reappear after new entries were written before it
             disk.sync_directory(self.directory)
@@ -449,6 +628,133 @@ class _Reader:
         descriptor = self.files.descriptor(segment.path)
         disk.truncate(descriptor, at)
         disk.sync(descriptor)
+
+    def _rename(self, segment: Segment) -> str:
+        """Take a file out of the log; return its new path."""
+        names, name = self.files.disk.list(self.directory), f"cut-{segment.number:08x}"
+        while name in names:
+            name += "+"
+        self.files.forget(segment.path)
+        self.forget_hint(segment)
+        self.files.disk.rename(segment.path, f"{self.directory}/{name}")
+        return f"{self.directory}/{name}"
+
+    # after the last segment
+
+    @property
+    def needs_segments(self) -> bool:
+        """Whether the hints that were read are not enough, as later entries are lost."""
+        contents = self.contents
+        if contents.lacks_state or (self._damage and not contents.consumers.had_checkpoint):
+            return True
+        # old numbers remain if an entry that removes messages was lost
+        return contents.index.has_old_numbers or self._may_lack_start
+
+    @property
+    def _may_lack_start(self) -> bool:
+        """Whether the first message of the stream is neither there nor known to be lost."""
+        contents, known = self.contents, self.evidence.known
+        first = contents.floor
+        if not contents.floor_exists or first in contents.index or first in contents.losses.lost:
+            return False
+        return known is None or first not in SequenceRanges(known.description.lost)
+
+    def finish(self) -> None:
+        """Complete the state, and compare it with the manifest."""
+        contents, known = self.contents, self.evidence.known
+        if not contents.segments:
+            return
+        last = contents.segments[max(contents.segments)]
+        contents.index.live.pop(last.number, None)
+        if self._may_lack_start and contents.floor <= contents.base:
+            # segments are deleted only when the floor has passed their messages
+            number = min(contents.segments)
+            path = f"{self.directory}/{segment_name(number - 1)}"
+            self._damage[Finding(Fault.SEGMENT_MISSING, path, "", place_at(number, 0))] = 0
+            contents.losses.lost.add(contents.floor, contents.base)
+        self._check_end(last)
+        if known is not None:
+            self._check_state(known, last)
+        contents.losses.lost.discard(0, contents.floor - 1)
+        self._collect_losses()
+
+    def _check_end(self, last: Segment) -> None:
+        """Find the sequences that are lost at the end of the log."""
+        contents, (known, closed, _) = self.contents, self.evidence
+        end = place_at(last.number, last.size)
+        damaged_from, most = self._damaged_end or (end, 0)
+        last_seq, entry = contents.index.last_seq + most, contents.entry + max(most, 1)
+        number = last.last_number
+        if known is not None and damaged_from < known.end:
+            if end < known.end:
+                self._report_gap(segment_of(known.end) + 1, end)
+                # the manifest is not written for each commit
+                contents.has_unknown_end = not closed
+            is_all = closed or end <= known.end
+            last_seq = known.last_seq if is_all else max(known.last_seq, last_seq)
+            entry = max(known.entry, contents.entry + 1) if is_all else max(known.entry, entry)
+            number = max(number, segment_of(known.end))
+            if closed:
+                contents.floor = max(contents.floor, known.first_seq)
+        elif not contents.missing:
+            return
+        contents.lose_up_to(last_seq)
+        contents.entry, contents.new_segment = entry, number + 1
+
+    def _check_state(self, known: KnownStream, last: Segment) -> None:
+        """Take the configuration from the manifest if damage has cost the latest one."""
+        contents, description = self.contents, known.description
+        is_doubted = any(each.place >= contents.state_place for each in self._damage)
+        is_outdated = is_doubted and known.end > contents.state_place
+        if not contents.name or (is_outdated and contents.config != description.config):
+            if not contents.name:
+                contents.floor = max(contents.floor, known.first_seq)
+            contents.account, contents.name, contents.created, contents.config = description[:4]
+            contents.new_segment = max(contents.new_segment, last.last_number + 1)
+
+    def _collect_losses(self) -> None:
+        """Add the losses from earlier starts, and report the damage that is not acknowledged."""
+        losses, known = self.contents.losses, self.evidence.known
+        acknowledged = known.description.acknowledged if known and not losses.lost else 0
+        if known is not None and known.description.damage:
+            earlier = known.description
+            remaining = [each for each in earlier.lost if not self._is_restored(*each)]
+            for first, last in remaining:
+                losses.lost.add(first, last)
+            if remaining or not earlier.lost:
+                losses.add(earlier.damage, earlier.damaged_seq)
+        for finding, seq in self._damage.items():
+            if finding.place >= acknowledged:
+                self.findings.add(*finding)
+                losses.add(finding.text, seq)
+        if losses.lost:
+            text = Finding(Fault.SEGMENT_DAMAGED, self._hinted_loss, "some place").text
+            losses.add(text, losses.lost.pairs()[-1][1])
+
+    def _is_restored(self, first: int, last: int) -> bool:
+        """Whether lost messages can be read again. Hints still have those that were found to be
+        damaged later; remove them from the index."""
+        index, readable = self.contents.index, False
+        seq = index.next_seq(None, first)
+        while 0 < seq <= last:
+            place = index.place_of(seq)
+            is_hinted = self.contents.segments[segment_of(place)].hinted
+            if not is_hinted or self._read_subject(place, index.size_at(seq)):
+                readable = True
+            else:
+                index.remove(seq)
+                self.contents.losses.lost.add(seq, seq)
+                self._hinted_loss = self.contents.segments[segment_of(place)].path
+            seq = index.next_seq(None, seq + 1)
+        index.keep()
+        return readable
+
+    def remove_foreign(self) -> None:
+        """Move files away whose names the log may need, once the stream is known to open."""
+        for segment in self.foreign:
+            self.findings.add(Fault.SEGMENT_FOREIGN, segment.path, self._rename(segment))
+        if self.foreign:
+            self.files.disk.sync_directory(self.directory)
 
 
 def unsynced(contents: Contents) -> list[Segment]:
@@ -486,40 +792,44 @@ def read_log(
     segments: list[Segment] | None = None,
     synced: int = 0,
     hints: bool = True,
+    evidence: Evidence = Evidence(),  # noqa: B008  (it cannot be changed)
+    findings: FileFindings | None = None,
 ) -> Contents:
-    """Read the log in a directory.
+    """Read the log in a directory. If it has no entry for the stream, the result has no name.
 
     :param segments: the segments of the log with their sizes, if known.
     :param synced: the place up to which the log is known to have been on disk.
     :param hints: whether to use hints instead of reading their segments.
+    :param findings: gets the faults of the files.
     :raises OSError: a file cannot be read.
     :raises StoreFailed: the log has another format.
     """
-    reader = _Reader(files, directory, crc32(stream_id), synced)
-    given = segments
-    if segments is None:
-        segments = [
-            Segment(number, f"{directory}/{segment_name(number)}") for number in reader.numbers()
-        ]
-    replaced = 0
-    for at, segment in enumerate(segments):
+    findings = findings or FileFindings()
+    reader = _Reader(files, directory, stream_id, synced, evidence, findings)
+    listed = reader.find_segments() if segments is None else segments
+    contents, replaced, has_valid_hints = reader.contents, 0, True
+    for at, segment in enumerate(listed):
         if segment.number <= replaced:
+            files.forget(segment.path)
             remove_segments(files.disk, directory, [segment.path])
             continue
-        later = segments[at + 1 :]
+        later = listed[at + 1 :]
         if not (hints and later and reader.apply_hint(segment)):
-            if not reader.end_hints():
-                return read_log(files, directory, stream_id, given, synced, hints=False)
+            has_valid_hints = reader.end_hints()
+            if not has_valid_hints:
+                break
             if later:
                 reader.forget_hint(segment)
             data = reader.read(segment)
-            reader.contents.segments[segment.number] = segment
+            contents.segments[segment.number] = segment
             if not reader.apply(segment, data, later):
                 break
         replaced = segment.last_number
-    contents = reader.contents
-    if contents.lacks_state or contents.index.has_old_numbers:
-        # old numbers remain if an entry that removes messages was lost
-        return read_log(files, directory, stream_id, given, synced, hints=False)
-    contents.finish()
+    has_hints = any(each.hinted for each in contents.segments.values())
+    if not has_valid_hints or (has_hints and reader.needs_segments):
+        return read_log(files, directory, stream_id, segments, synced, False, evidence, findings)
+    reader.finish()
+    contents.was_synced = reader.synced > 0
+    if segments is None and contents.name and contents.segments:
+        reader.remove_foreign()
     return contents

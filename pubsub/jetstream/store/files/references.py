@@ -13,6 +13,7 @@ of frames (see ``frames``), so it is encrypted if the segment is:
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from struct import Struct
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
 from pubsub.jetstream.store.files import frames, records
+from pubsub.jetstream.store.files.torn import one_bit_away
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
@@ -28,14 +30,18 @@ if TYPE_CHECKING:
 __all__ = [
     "ENDS",
     "LARGEST",
+    "DamagedReference",
     "Reference",
     "is_reference",
     "make_reference",
     "parse_reference",
     "read_times",
+    "reference_version",
 ]
 
-_START = b"pubsub archived 1\n"
+VERSION = 1
+_START = b"pubsub archived %d\n" % VERSION
+_FORMAT = re.compile(rb"pubsub archived ([0-9]+)\n")
 #: the maximum size of the lines
 LARGEST = 200
 #: The number of bytes from the start and the end of a segment: more than its hint contains.
@@ -50,7 +56,15 @@ _TOGETHER = 64
 
 def is_reference(start: bytes) -> bool:
     """Whether a file that begins with these bytes refers to an archive."""
-    return start.startswith(_START)
+    return bool(reference_version(start))
+
+
+def reference_version(start: bytes) -> int:
+    """The format of a file that refers to an archive, even with a changed bit; 0 for any other."""
+    if named := _FORMAT.match(start):
+        return int(named[1]) or VERSION
+    changed = int.from_bytes(start[: len(_START)], "big") ^ int.from_bytes(_START, "big")
+    return VERSION if changed.bit_count() == 1 else 0
 
 
 def read_times(disk: Disk, segment: int, salt: int) -> bytes:
@@ -92,15 +106,12 @@ def make_reference(
         yield frame
 
 
-def _parse_lines(data: bytes, path: str) -> tuple[str, int, int, int]:
-    """Decode the lines: the name and size of the copy, the size of the index, and of the lines.
-
-    :raises OSError: they are damaged.
-    """
-    lines = data.split(b"\n", 5)[:5]
+def _parse_lines(data: bytes) -> tuple[str, int, int, int] | None:
+    """Decode the lines: the name and size of the copy, the size of the index, and of the lines."""
+    lines = data.split(b"\n", 5)
     text = b"\n".join(lines[:4]) + b"\n"
-    if len(lines) != 5 or lines[4] != b"%08x" % crc32(text):
-        raise OSError(None, f"{path} should refer to an archive, but is damaged")
+    if len(lines) != 6 or lines[4] != b"%08x" % crc32(text):
+        return None
     return lines[2].decode(), int(lines[1]), int(lines[3]), len(text) + 9
 
 
@@ -141,6 +152,10 @@ class _Pairs(Sequence[int]):
         return self.pair(number)[0]
 
 
+class DamagedReference(OSError):
+    """A file does not say to which copy in the archive it refers."""
+
+
 class Reference(NamedTuple):
     """What a file says about a copy in the archive.
 
@@ -154,6 +169,8 @@ class Reference(NamedTuple):
     last: bytes
     #: where the times are in the file
     times: int
+    #: whether the file is damaged; then the parts of the segment may be empty
+    damaged: bool = False
 
     def known(self, size: int, offset: int, end: int) -> bytes | None:
         """Return a part of the segment, if it is known without the archive.
@@ -167,6 +184,8 @@ class Reference(NamedTuple):
 
     def time_of(self, seq: int, disk: Disk, descriptor: int, framing: Framing) -> int:
         """The time when a message of the segment was stored; 0 if it is unknown."""
+        if self.damaged:
+            return 0
         pairs = _Pairs(disk, descriptor, framing, self.times)
         number = bisect_left(pairs, seq)
         found, time = pairs.pair(number) if number < len(pairs) else (0, 0)
@@ -176,14 +195,19 @@ class Reference(NamedTuple):
 def parse_reference(disk: Disk, descriptor: int, path: str, framing: Framing) -> Reference:
     """Read a file that refers to an archive.
 
-    :raises OSError: the file is damaged.
+    :raises DamagedReference: not even the name of the copy can be read.
     """
-    name, size, length, start = _parse_lines(disk.read(descriptor, LARGEST, 0), path)
+    data = disk.read(descriptor, LARGEST, 0)
+    intact = _parse_lines(data)
+    lines = intact or next(filter(None, map(_parse_lines, one_bit_away(data))), None)
+    if lines is None:
+        raise DamagedReference(None, f"{path} should refer to an archive, but is damaged")
+    name, size, length, start = lines
     index = disk.read(descriptor, length, start)
     place = start + length
     head = frames.parse_head(disk.read(descriptor, frames.HEAD, place), 0, framing.salt)
     ends = framing.decode(disk.read(descriptor, head.length, place), 0) if head else None
     if head is None or ends is None:
-        raise OSError(None, f"{path} should refer to an archive, but is damaged")
+        return Reference(name, size, index, b"", b"", 0, damaged=True)
     first, last = ends[: len(ends) // 2], ends[len(ends) // 2 :]
-    return Reference(name, size, index, first, last, place + head.length)
+    return Reference(name, size, index, first, last, place + head.length, damaged=not intact)

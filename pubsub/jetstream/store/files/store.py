@@ -1,14 +1,16 @@
 """The directory of all streams in files::
 
     pubsub-store                            the format, and a lock against a second server
+    manifest                                the streams and their ends, see ``manifest``
     keys                                    only if the files are encrypted, see ``keys``
     streams/ACCOUNT/NAME.ID/00000001.log    the log of a stream, see ``log``
     journal/00000001.journal                recent writes of the streams, see ``journal``
     deleted/ID/                             a deleted stream, until its files are removed
-    lost+found/                             directories that are not valid streams
+    lost+found/                             replaced streams, and acknowledged damage
 
 Account and stream names are quoted to be valid file names; the log contains the original names. The
-ID is random: a stream that is deleted and created again gets another directory.
+ID is random: a stream that is deleted and created again gets another directory. ``damage`` lists
+what happens if any of these files is not as it should be.
 """
 
 from __future__ import annotations
@@ -16,9 +18,10 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import unquote
+from zlib import crc32
 
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
@@ -28,15 +31,33 @@ from zope.interface import implementer
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.commit import GroupCommit
+from pubsub.jetstream.store.files.damage import Decision, Fault, FileFindings, Finding, Unusable
 from pubsub.jetstream.store.files.disk import Disk, OpenFiles, store_failed, sync_paths
+from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
-from pubsub.jetstream.store.files.journal import Journal, replay_journals
-from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
+from pubsub.jetstream.store.files.journal import (
+    Journal,
+    Replayed,
+    check_journals,
+    damaged_journals,
+    replay_journals,
+)
+from pubsub.jetstream.store.files.keys import StoreKeys, encrypted_framing, plain_framing
 from pubsub.jetstream.store.files.log import StreamLog
+from pubsub.jetstream.store.files.manifest import NAME, Manifest
 from pubsub.jetstream.store.files.marker import Marker
+from pubsub.jetstream.store.files.open_streams import DIRECTORY, OpenStreams
 from pubsub.jetstream.store.files.placed import PlacedIndex
-from pubsub.jetstream.store.files.recovery import Contents, read_log, unsynced, write_again
+from pubsub.jetstream.store.files.recovery import (
+    Contents,
+    Evidence,
+    read_log,
+    unsynced,
+    write_again,
+)
 from pubsub.jetstream.store.files.stream import FileStream
+from pubsub.jetstream.store.files.unencrypted import find_unencrypted
+from pubsub.jetstream.store.files.unsalted import add_salt
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import (
     ICompressingStore,
@@ -64,7 +85,13 @@ __all__ = ["FileBackend", "FileStore", "quote"]
 _LONGEST_NAME = 200
 #: The number of threads that read from a distant archive, and of those that write to it.
 _PATIENT = 4
+_STREAM_ID = re.compile(r"[0-9a-f]{16}")
 _STREAM_DIRECTORY = re.compile(r".*\.([0-9a-f]{16})")
+#: The number of sequences that a stream skips if it cannot know its last one. The manifest is
+#: behind by one segment at most, which has far fewer.
+UNKNOWN_SEQUENCES = 1_000_000
+#: the faults that :meth:`FileStore.acknowledge` ends
+ACKNOWLEDGEABLE = (Fault.JOURNAL_DAMAGED, Fault.STREAM_MISSING)
 
 
 def quote(name: str) -> str:
@@ -77,8 +104,15 @@ def _quote_character(character: str) -> str:
     return "".join(f"%{byte:02x}" for byte in character.encode())
 
 
+def _id_of(directory: str) -> bytes:
+    return bytes.fromhex(directory[-16:])
+
+
 def _remove_stream(disk: Disk, directory: str, stream_id: bytes, trash: str) -> None:
-    """Delete the directory of a stream if it still contains that stream. Runs in a thread."""
+    """Delete the files of a stream if its directory still contains that stream. Runs in a thread.
+
+    The empty directory in ``trash`` is the record of the deletion until the manifest has one.
+    """
     first = next((name for name in disk.list(directory) if name.endswith(".log")), None)
     if first is not None:
         descriptor = disk.open(f"{directory}/{first}")
@@ -92,18 +126,25 @@ def _remove_stream(disk: Disk, directory: str, stream_id: bytes, trash: str) -> 
     disk.rename(directory, path)
     disk.sync_directory(trash)
     disk.sync_directory(os.path.dirname(directory))
-    _remove_directory(disk, path)
+    _remove_files(disk, path)
 
 
-def _remove_directory(disk: Disk, path: str) -> None:
+def _remove_files(disk: Disk, path: str) -> None:
     for name in disk.list(path):
         each = f"{path}/{name}"
         with contextlib.suppress(FileNotFoundError):
+            if disk.is_directory(each):
+                _remove_directory(disk, each)
+                continue
             if name.endswith(".pack"):
                 # it may refer to a copy in the archive, like a segment
                 disk.rename(each, f"{each}.log")
                 each += ".log"
             disk.remove(each)
+
+
+def _remove_directory(disk: Disk, path: str) -> None:
+    _remove_files(disk, path)
     disk.remove_directory(path)
     disk.sync_directory(os.path.dirname(path))
 
@@ -136,8 +177,14 @@ class FileStore:
         self._in_thread = in_thread
         self._new_id = new_id
         self._kept = extras.kept
-        #: the streams that were not opened, by directory
-        self._unopened: dict[str, StoreProblem] = {}
+        self._findings = FileFindings()
+        #: what was wrong at the start
+        self.faults: list[Finding] = []
+        #: the streams that were not opened, and the damaged journals, by path
+        self._problems: dict[str, StoreProblem] = {}
+        self._keys: StoreKeys | None = None
+        #: whether all streams were checked for the remains of a crash
+        self._is_recovered = False
         self._journals = f"{directory}/journal"
         journal = Journal(disk, self._journals) if disk.needs_journal else None
         self._group = GroupCommit(disk, clock, in_thread, sync_interval, journal)
@@ -152,8 +199,11 @@ class FileStore:
         self._trash = f"{directory}/deleted"
         self._lost = f"{directory}/lost+found"
         try:
-            self._marker = Marker(disk, directory)
+            self._marker = Marker(disk, directory, self._findings)
             try:
+                if disk.is_directory(self._journals):
+                    check_journals(disk, self._journals, self._findings)
+                self._manifest = Manifest(disk, directory, self._findings)
                 self._framed = self._open_files(extras.keys, archive)
             except (OSError, StoreFailed):
                 self._marker.release()
@@ -166,6 +216,9 @@ class FileStore:
             disk.sync_directory(directory)
         except OSError as error:
             raise store_failed(f"open the store in {directory}", error) from error
+        self._open = OpenStreams(self._manifest, in_thread)
+        self._group.note_ends = self._open.note_ends
+        self._log_findings()
 
     def _patient_threads(self, clock: IReactorTime) -> Callable[..., Deferred[Any]]:
         """Return a function that runs others in threads of their own."""
@@ -182,77 +235,173 @@ class FileStore:
 
         :raises StoreFailed: they are encrypted with another key. Then nothing was changed.
         """
-        marker = self._marker
+        marker, manifest, plain = self._marker, self._manifest, plain_framing(NAME)
+        was_encrypted = bool(manifest.cipher(plain.salt))
+        marker.encrypted |= was_encrypted
         if keys is None:
             if marker.encrypted:
                 raise StoreFailed("its streams are encrypted; set encryption_key")
+            manifest.load(plain, plain)
             files = FramedDisk(
-                self._disk, plain_framing, prepare=marker.use_frames, archive=archive
+                self._disk,
+                plain_framing,
+                prepare=marker.use_frames,
+                archive=archive,
+                findings=self._findings,
             )
             files.active = marker.framed
             return files
-        secret = load_secret(self._disk, self._directory, keys, create=not marker.encrypted)
+        self._keys = StoreKeys(
+            self._disk, self._directory, keys, self._findings, create=not marker.encrypted
+        )
         if not marker.encrypted:
             marker.encrypted = True
             marker.use_frames()
-        framing = encrypted_framing(secret, keys.cipher)
-        return FramedDisk(self._disk, framing, encrypted=True, archive=archive)
+        framing = encrypted_framing(self._keys.secret, keys.cipher)
+        reading = framing(NAME)
+        reading.accepts_plain = self._keys.is_mixed and not was_encrypted
+        manifest.load(reading, framing(NAME))
+        return FramedDisk(
+            self._disk, framing, encrypted=True, archive=archive, findings=self._findings
+        )
 
-    def recover(self) -> Iterable[tuple[str, IStreamStore]]:
-        """Recover the existing streams."""
-        disk = self._disk
-        for name in disk.list(self._trash):
-            _remove_directory(self._framed, f"{self._trash}/{name}")
-        directories = [
-            f"{self._streams}/{account}/{name}"
-            for account in disk.list(self._streams)
-            for name in disk.list(f"{self._streams}/{account}")
-        ]
-        names = [_STREAM_DIRECTORY.fullmatch(directory) for directory in directories]
-        by_id = {bytes.fromhex(name[1]): name[0] for name in names if name}
-        try:
-            replay_journals(disk, self._journals, by_id)
-        except OSError as error:
-            raise store_failed(f"replay the journals in {self._journals}", error) from error
-        found = {directory: self._read(directory) for directory in directories}
+    # the start
+
+    def recover(self) -> list[tuple[str, FileStream]]:
+        """Recover the existing streams; :meth:`problems` names those that cannot be opened."""
+        disk, manifest = self._disk, self._manifest
+        deleted = self._find_deleted()
+        directories = self._find_streams()
+        by_id = {_id_of(directory): directory for directory in directories}
+        is_missing = not manifest.exists and self._marker.version not in (1, 2)
+        # a crash can tear its end, as it is not synced
+        is_cut = manifest.exists and not manifest.is_whole and not self._marker.crashed
+        if directories and (is_missing or is_cut or manifest.is_damaged):
+            self._findings.add(Fault.MANIFEST_DAMAGED, manifest.path)
+        replayed = self._replay_journals(by_id)
+        self._accept_unencrypted(directories)
+        self._log_findings()
+        found = {directory: self._read(directory, replayed) for directory in directories}
         if self._marker.crashed:
             # after a crash, readable data may be only in the system's cache, not on disk
             disk.sync_all()
             for directory, contents in found.items():
                 if contents is not None and not self._sync(directory, contents):
                     found[directory] = None
-        newest: dict[tuple[str, str], int] = {}
-        for read in filter(None, found.values()):
-            place = read.account, read.name
-            newest[place] = max(newest.get(place, 0), read.created)
+        current = self._choose({path: each for path, each in found.items() if each is not None})
+        self._check_manifest(by_id, {(each.account, each.name) for each in current.values()})
         streams = []
-        for directory, contents in found.items():
-            if contents is None:
-                continue
-            if contents.created < newest[contents.account, contents.name]:
-                # the crash interrupted the deletion of this stream, which another one has replaced
-                self._put_aside(directory)
-            else:
-                streams.append((contents.account, self._open_stream(directory, contents)))
+        for directory, contents in current.items():
+            contents.has_unknown_end |= replayed.is_incomplete and self._marker.crashed
+            streams.append((contents.account, self._open_stream(directory, contents)))
+        self._is_recovered = self._problems.keys().isdisjoint(found)
+        if self._write_manifest(sync=bool(deleted or self.faults)):
+            for path in deleted:
+                _remove_directory(self._framed, path)
         return streams
 
-    def _read(self, directory: str) -> Contents | None:
-        """Read the log of a stream; ``None`` if that is not possible."""
-        name = _STREAM_DIRECTORY.fullmatch(directory)
+    def _log_findings(self) -> list[Finding]:
+        found = self._findings.take()
+        for finding in found:
+            finding.log()
+        self.faults += found
+        return found
+
+    def _find_deleted(self) -> list[str]:
+        """Remove the files of deleted streams; return their directories."""
+        found = []
+        for name in self._disk.list(self._trash):
+            path = f"{self._trash}/{name}"
+            if _STREAM_ID.fullmatch(name) and self._disk.is_directory(path):
+                _remove_files(self._framed, path)
+                self._manifest.discard(bytes.fromhex(name))
+                found.append(path)
+            else:
+                self._findings.add(Fault.STRAY, path)
+        return found
+
+    def _find_streams(self) -> list[str]:
+        """The directories of the streams.
+
+        :raises StoreFailed: those of an account cannot be listed, so no name is known to be free.
+        """
+        disk, found = self._disk, []
+        for account in disk.list(self._streams):
+            parent = f"{self._streams}/{account}"
+            try:
+                names = disk.list(parent) if disk.is_directory(parent) else None
+            except OSError as error:
+                raise store_failed(f"list {parent}", error) from error
+            for path in [parent] if names is None else (f"{parent}/{name}" for name in names):
+                if _STREAM_DIRECTORY.fullmatch(path) and disk.is_directory(path):
+                    found.append(path)
+                else:
+                    self._findings.add(Fault.STRAY, path)
+        return found
+
+    def _replay_journals(self, directories: dict[bytes, str]) -> Replayed:
         try:
-            stream_id = bytes.fromhex(name[1]) if name else b""
+            replayed = replay_journals(self._disk, self._journals, directories, self._findings)
+        except OSError as error:
+            raise store_failed(f"replay the journals in {self._journals}", error) from error
+        for path in damaged_journals(self._disk, self._journals):
+            self._findings.add(Fault.JOURNAL_DAMAGED, path)
+            text = Finding(Fault.JOURNAL_DAMAGED, path).text
+            self._problems[path] = StoreProblem(
+                f"{text}; acknowledge this with pubsub-admin repair"
+            )
+        return replayed
+
+    def _accept_unencrypted(self, directories: Iterable[str]) -> None:
+        """Find the segments from before the store had a key."""
+        if self._keys is None or not self._keys.is_mixed:
+            return
+        is_first = self._manifest.unencrypted is None
+        find_unencrypted(self._framed, self._manifest, directories)
+        if is_first and self._framed.unencrypted:
+            self._log.warn(
+                "{count} files in {path} were written without the key; they are encrypted now",
+                count=len(self._framed.unencrypted),
+                path=self._streams,
+            )
+
+    def _read(self, directory: str, replayed: Replayed) -> Contents | None:
+        """Read the log of a stream; ``None`` if that is not possible."""
+        stream_id, crashed = _id_of(directory), self._marker.crashed
+        known = self._manifest.streams.get(stream_id)
+        evidence = Evidence(known, not crashed, stream_id in replayed.damaged)
+        try:
             if self._framed.active:
                 self._framed.redo(directory)
-            contents = read_log(self._files, directory, stream_id) if name else None
-            if contents is None or not contents.name:
+            finish_erasing(self._disk, directory, crc32(stream_id))
+            if known is None:
+                add_salt(self._framed, directory, stream_id)
+            contents = read_log(
+                self._files, directory, stream_id, evidence=evidence, findings=self._findings
+            )
+            if not contents.name or not contents.segments:
+                if contents.was_synced or not self._may_be_unfinished(directory):
+                    self._findings.add(Fault.STREAM_WITHOUT_ENTRIES, directory)
                 self._put_aside(directory)
                 return None
-            if self._marker.crashed:
+            if crashed:
                 write_again(self._files, contents)
         except (OSError, StoreFailed) as error:
             self._keep_closed(directory, error)
             return None
+        finally:
+            logged = self._log_findings()
+        losses = contents.losses
+        losses.text = losses.text.replace(DIRECTORY, directory)
+        if losses.text and not any(each.text == losses.text for each in logged):
+            self._log.error("{text}", text=losses.text, path=directory)
         return contents
+
+    def _may_be_unfinished(self, directory: str) -> bool:
+        """Whether a directory without a readable log may be left from a failed creation."""
+        unsure = (Fault.MARKER_DAMAGED, Fault.MANIFEST_DAMAGED)
+        was_interrupted = self._marker.crashed and not any(f.fault in unsure for f in self.faults)
+        return was_interrupted or not self._disk.list(directory)
 
     def _sync(self, directory: str, contents: Contents) -> bool:
         """Sync the end of a log that was written again; return whether that succeeded."""
@@ -264,46 +413,160 @@ class FileStore:
         return True
 
     def _keep_closed(self, directory: str, error: Exception) -> None:
-        self._log.error("cannot recover {path}: {error}", path=directory, error=error)
+        """Report a stream that cannot be opened."""
+        if isinstance(error, Unusable):
+            finding = error.finding
+        else:
+            finding = Finding(Fault.STREAM_UNREADABLE, directory, str(error))
+        assert finding.fault.decision is Decision.KEEP_CLOSED
+        finding.log()
+        self.faults.append(finding)
+        known = self._manifest.streams.get(_id_of(directory))
         account, name = (unquote(each) for each in directory[:-17].split("/")[-2:])
-        text = f"cannot recover {directory}: {error}"
-        self._unopened[directory] = StoreProblem(text, account, name, unopened=True)
+        if known is not None:
+            account, name = known.description[:2]
+            if finding.fault is not Fault.STREAM_MISSING:
+                description = known.description._replace(kept_closed=True)
+                self._manifest.put(_id_of(directory), known._replace(description=description))
+        self._problems[directory] = StoreProblem(finding.text, account, name, unopened=True)
 
-    def problems(self) -> Sequence[StoreProblem]:
-        """The streams that could not be opened."""
-        return [*self._unopened.values()]
+    def _choose(self, found: dict[str, Contents]) -> dict[str, Contents]:
+        """Keep the latest of the streams with one name: a crash has interrupted the deletion of the
+        others, or they were repaired. Of copies, keep the one at its original place."""
+
+        def rank(directory: str) -> tuple[int, bool]:
+            each = found[directory]
+            return each.created, directory == self._path(each.account, each.name, _id_of(directory))
+
+        latest = {(found[each].account, found[each].name): each for each in sorted(found, key=rank)}
+        current = {path: found[path] for path in sorted(latest.values())}
+        ids = {_id_of(directory) for directory in current}
+        for directory in sorted(found.keys() - current.keys()):
+            self._put_aside(directory)
+            if _id_of(directory) not in ids:
+                self._manifest.discard(_id_of(directory))
+        self._log_findings()
+        return current
+
+    def _check_manifest(self, existing: Container[bytes], names: set[tuple[str, str]]) -> None:
+        """Report the streams whose directory is missing.
+
+        :param names: the accounts and names of the streams that are opened.
+        """
+        for stream_id, known in [*self._manifest.streams.items()]:
+            account, name = known.description[:2]
+            if stream_id in existing:
+                continue
+            # An operator has reacted to a report; or the record of a deletion is not readable.
+            is_wanted = known.description.kept_closed or (account, name) in names
+            if is_wanted or not self._manifest.is_whole:
+                self._manifest.discard(stream_id)
+            else:
+                path = self._path(account, name, stream_id)
+                self._keep_closed(path, Unusable(Finding(Fault.STREAM_MISSING, path)))
+        for path, problem in self._problems.items():
+            if (problem.account, problem.stream) in names:
+                self._problems[path] = problem._replace(unopened=False)
 
     def _open_stream(self, directory: str, contents: Contents) -> FileStream:
-        log = StreamLog(self._files, directory, bytes.fromhex(directory[-16:]))
+        log = StreamLog(self._files, directory, _id_of(directory))
         log.resume(contents.segments, contents.entry)
         log.all_synced(contents.synced, contents.marked)
+        log.least_number = contents.new_segment
         if not contents.consumers.in_checkpoint:
             log.checkpoint = log.active.number
         stream = FileStream(log, self._group, contents, self._remove, self._kept)
-        if self._framed.active and not self._framed.grows(log.active.path):
+        self._open.add(stream)
+        if contents.new_segment or (
+            self._framed.active and not self._framed.grows(log.active.path)
+        ):
             stream.renew()
+        if contents.has_unknown_end:
+            self._log.warn(
+                "Stream {account} > {stream} skips {count} sequences, which may have been used",
+                account=stream.account,
+                stream=stream.name,
+                count=UNKNOWN_SEQUENCES,
+            )
+            stream.skip(UNKNOWN_SEQUENCES)
+        if contents.new_segment or contents.has_unknown_end:
+            # a disk that fails is reported by the group commit
+            stream.commit().addErrback(lambda failure: failure.trap(StoreFailed))
         return stream
 
     def _put_aside(self, directory: str) -> None:
-        """Move an invalid stream directory to ``lost+found``, or delete it if it is empty."""
-        if self._disk.is_directory(directory) and not self._disk.list(directory):
+        """Move a directory without a current stream to ``lost+found``; delete it if it is empty."""
+        for name in self._disk.list(directory):
+            self._files.forget(f"{directory}/{name}")
+        if not self._disk.list(directory):
             self._disk.remove_directory(directory)
-            return
-        path = f"{self._lost}/{os.path.basename(directory)}"
-        self._disk.rename(directory, path)
-        self._log.error(
-            "{directory} is not a valid stream; moved it to {path}", directory=directory, path=path
-        )
+        else:
+            self._findings.add(Fault.STREAM_SUPERSEDED, directory, self._move_to_lost(directory))
+
+    def _move_to_lost(self, path: str) -> str:
+        names, name = self._disk.list(self._lost), os.path.basename(path)
+        while name in names:
+            name = f"+{name}"
+        self._framed.rename(path, f"{self._lost}/{name}")
+        return f"{self._lost}/{name}"
+
+    def _write_manifest(self, *, sync: bool, close: bool = False) -> bool:
+        """Write the manifest in this thread; return whether that succeeded."""
+        try:
+            self._manifest.write(sync=sync, close=close)
+            if self._keys and self._keys.is_mixed and self._manifest.unencrypted == frozenset():
+                self._keys.all_encrypted()
+        except OSError as error:
+            # a full disk must not prevent the start, after which streams can be purged
+            self._log.warn("cannot write {path}: {error}", path=self._manifest.path, error=error)
+            return False
+        return True
+
+    # problems
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """The streams that could not be opened, the damage, and what fails at present."""
+        return [*self._problems.values(), *self._open.problems(), *self._group.problems()]
+
+    def acknowledge(self) -> list[str]:
+        """Accept the losses that belong to no open stream; return what they were.
+
+        :raises OSError: they are still reported.
+        """
+        accepted = []
+        for fault, path, *_ in self.faults:
+            if fault not in ACKNOWLEDGEABLE:
+                continue
+            if fault is Fault.JOURNAL_DAMAGED:
+                accepted.append(f"the damaged journal is in {self._move_to_lost(path)}")
+            else:
+                self._manifest.discard(_id_of(path))
+                problem = self._problems[path]
+                accepted.append(f"{problem.account} > {problem.stream} is given up")
+            del self._problems[path]
+        self._disk.sync_directory(self._journals)
+        self._manifest.write(sync=True)
+        return accepted
+
+    # streams
+
+    def _path(self, account: str, name: str, stream_id: bytes) -> str:
+        return f"{self._streams}/{quote(account)}/{quote(name)}.{stream_id.hex()}"
 
     def create(
         self, account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> FileStream:
         """Create a stream without messages."""
         stream_id = self._new_id()
-        parent = f"{self._streams}/{quote(account)}"
-        directory = f"{parent}/{quote(name)}.{stream_id.hex()}"
-        for other, problem in self._unopened.items():
-            if other[:-16] == directory[:-16]:
+        directory = self._path(account, name, stream_id)
+        parent = os.path.dirname(directory)
+        for other, problem in self._problems.items():
+            # the manifest has the whole name, the directory at most its beginning
+            is_same = (problem.account, problem.stream) == (account, name)
+            is_alike = (
+                other[:-16] == directory[:-16] and _id_of(other) not in self._manifest.streams
+            )
+            if problem.unopened and (is_same or is_alike):
                 raise StoreFailed(problem.text)
         log = StreamLog(self._files, directory, stream_id)
         try:
@@ -320,6 +583,7 @@ class FileStore:
         contents.config, contents.created = config, created
         stream = FileStream(log, self._group, contents, self._remove, self._kept)
         stream.begin()
+        self._open.add(stream)
         return stream
 
     def compress(self, stream: IStreamStore, enabled: bool) -> None:
@@ -328,10 +592,20 @@ class FileStore:
         stream.compress(enabled)
 
     def _remove(self, log: StreamLog) -> Deferred[None]:
-        removed = self._in_thread(
-            _remove_stream, self._framed, log.directory, log.stream_id, self._trash
-        )
+        self._open.remove(log)
+        removed = self._in_thread(self._remove_in_thread, log.directory, log.stream_id)
         return removed.addErrback(_failed_to_remove, log.directory).addCallback(lambda _: None)
+
+    def _remove_in_thread(self, directory: str, stream_id: bytes) -> None:
+        _remove_stream(self._framed, directory, stream_id, self._trash)
+        try:
+            if self._manifest.discard(stream_id):
+                self._manifest.write(sync=True)
+        except OSError:
+            # the next start finds the empty directory
+            return
+        with contextlib.suppress(FileNotFoundError):
+            _remove_directory(self._framed, f"{self._trash}/{stream_id.hex()}")
 
     def free_bytes(self) -> int:
         """The free space in the file system."""
@@ -347,7 +621,12 @@ class FileStore:
         self._files.close()
         for threads in self._patient:
             threads.close()
-        if not self._group.failed:
+        self._open.note_all()
+        if self._framed.unencrypted:
+            with contextlib.suppress(StoreFailed):
+                self._accept_unencrypted(self._find_streams())
+        is_noted = self._write_manifest(sync=True, close=True)
+        if is_noted and not self._group.failed and (self._is_recovered or not self._marker.crashed):
             self._marker.write(closed=True)
         self._marker.release()
 

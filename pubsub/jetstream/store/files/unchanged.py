@@ -32,7 +32,7 @@ class UnchangedDisk(Disk):
     ) -> None:
         #: the names in each directory, with the original path of each file; "" for directories
         self._names: dict[str, dict[str, str]] = {}
-        for path, directories, files in os.walk(directory):
+        for path, directories, files in os.walk(directory, followlinks=True):
             self._names[path] = dict.fromkeys(directories, "") | {
                 name: f"{path}/{name}"
                 for name in files
@@ -113,11 +113,14 @@ class UnchangedDisk(Disk):
 
     def list(self, path: str) -> list[str]:
         """The names in a directory, sorted."""
+        if path not in self._names:
+            raise PermissionError(errno.EACCES, "Cannot read the directory", path)
         return sorted(self._names[path])
 
     def is_directory(self, path: str) -> bool:
         """Whether the path is a directory."""
-        return path in self._names
+        directory, _, name = path.rpartition("/")
+        return path in self._names or self._names.get(directory, {}).get(name) == ""
 
     def make_directory(self, path: str) -> None:
         """Remember a new directory."""

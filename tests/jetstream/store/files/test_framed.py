@@ -97,11 +97,13 @@ def test_damage_affects_one_frame_only() -> None:
     assert read_all(disk) == whole
 
 
-def test_plain_files_stay_readable() -> None:
+def test_only_known_plain_files_stay_readable() -> None:
     inner = TestDisk()
     inner.make_directory(PATH)
     inner.replace(LOG, b"pubsub\r\nrest")
+    assert read_all(make_disk(inner)) == b"\xff" * 12
     disk = make_disk(inner)
+    disk.unencrypted.add(file_id(LOG))
     assert read_all(disk) == disk.map(LOG) == b"pubsub\r\nrest"
     plain = FramedDisk(inner, plain_framing)
     plain.replace(f"{PATH}/new", b"data")

@@ -116,7 +116,7 @@ def test_streams_are_synced_when_the_journal_fails() -> None:
 
 @pytest.mark.parametrize("operation", ["open", "write", "sync"])
 def test_failed_journal_is_replaced(operation: str) -> None:
-    """A start reads a journal up to the first damage, so nothing may be written after a failure."""
+    """A mark after a failed write would say that this write is on disk."""
     files = make_streams()
     files.disk.on_call = _fail_once(operation)
     for _ in range(3):
@@ -173,7 +173,7 @@ def test_end_of_a_journal_may_be_missing() -> None:
     used.add([Write(b"12345678", 1, 0, b"first"), Write(b"12345678", 1, 5, b"second")], [])
     file = disk.tree[used.path]
     assert file is not None
-    file.data[used.size - 1] ^= 1
+    file.data[used.size - 1] = 0
     replay_journals(disk, "/store/journal", {b"12345678": "/store/s"})
     log = disk.tree["/store/s/00000001.log"]
     assert log is not None

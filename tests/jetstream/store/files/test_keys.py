@@ -71,8 +71,8 @@ def test_damaged_copy_is_replaced(disk: TestDisk, at: int) -> None:
 
 
 def test_unknown_file_is_no_wrong_key(disk: TestDisk) -> None:
-    disk.replace("/store/keys", b"pubsub keys 2\n")
-    with pytest.raises(StoreFailed, match="damaged, or was written by a newer version"):
+    disk.replace("/store/keys", b"pubsub keys 3\n")
+    with pytest.raises(StoreFailed, match="written by a newer version"):
         load_secret(disk, "/store", ONE, create=False)
 
 

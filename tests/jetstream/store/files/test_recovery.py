@@ -12,6 +12,7 @@ from twisted.logger import capturedLogs
 
 from pubsub.jetstream.store.files import commit, log, reclaim, records, rollover, store
 from pubsub.jetstream.store.files import stream as stream_module
+from pubsub.jetstream.store.files.journal import Replayed
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.store.files.crashes import Life, check, contents
@@ -135,7 +136,7 @@ def test_crash_at_any_call_with_a_journal(seed: int) -> None:
 @pytest.mark.usefixtures("_journal")
 def test_a_journal_that_is_not_read_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     """This fault shows that the test above can fail."""
-    monkeypatch.setattr(store, "replay_journals", lambda disk, directory, streams: None)
+    monkeypatch.setattr(store, "replay_journals", lambda *arguments: Replayed())
     with pytest.raises((AssertionError, KeyError)):
         all(check_all_crashes(seed) for seed in range(12))
 
@@ -626,7 +627,11 @@ def test_incomplete_state_at_the_beginning_of_a_segment(monkeypatch: pytest.Monk
     assert whole.settle(stream.commit()) is None
     for _ in range(10):
         whole.clock.advance(0)
-    assert whole.disk.list(stream.log.directory) == ["00000001.hint", "00000001.log"]
+    assert whole.disk.list(stream.log.directory) == [
+        "00000001.hint",
+        "00000001.log",
+        "00000002.log",
+    ]
     stream.append(1, b"a", b"", b"")
     assert whole.settle(stream.commit()) is None
     path, size = stream.log.active.path, stream.log.active.size

@@ -93,8 +93,9 @@ def test_any_damage_is_noticed() -> None:
     disk = TestDisk()
     for at in {*range(len(data))} - {*range(data.index(b"the"), data.index(b"index") + 5)}:
         damaged = data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]
-        with pytest.raises(OSError, match="x should refer to an archive"):
-            parse_reference(disk, write(disk, damaged), "x", PLAIN)
+        found = parse_reference(disk, write(disk, damaged), "x", PLAIN)
+        assert (found.name, found.size, found.damaged) == ("name", 5, True)
+        assert (found.first, found.last) in ((b"a", b"b"), (b"", b""))
     with pytest.raises(OSError, match="damaged"):
         parse_reference(disk, write(disk, data[:20]), "x", PLAIN)
 

@@ -62,7 +62,7 @@ def test_one_server_at_a_time(tmp_path: Path) -> None:
 
 
 def test_newer_format_is_not_changed(tmp_path: Path) -> None:
-    (tmp_path / "pubsub-store").write_bytes(b"pubsub store 3\n")
+    (tmp_path / "pubsub-store").write_bytes(b"pubsub store 4\n")
     with pytest.raises(StoreFailed, match="newer version"):
         open_store(tmp_path)
     assert os.listdir(tmp_path) == ["pubsub-store"]
@@ -120,7 +120,7 @@ def test_crash_during_a_replacement_leaves_one_stream() -> None:
 def test_crash_leaves_a_stream_whole_or_removes_it() -> None:
     chance = Random(1)
     fates = set()
-    for call in range(1, 12):
+    for call in range(1, 20):
         files = Files()
         stream = files.create()
         stream.append(1, b"a", b"", b"")
@@ -134,7 +134,7 @@ def test_crash_leaves_a_stream_whole_or_removes_it() -> None:
         open_again(files)
         left = files.streams.get("S")
         assert left is None or (left.messages == 1 and not done)
-        assert files.disk.list("/store/lost+found") == []
+        assert files.disk.list("/store/lost+found") == files.store.problems() == []
         fates.add((left is None, bool(done)))
     assert fates == {(False, False), (True, False), (True, True)}
 
@@ -154,7 +154,7 @@ def test_only_the_stream_that_was_opened_is_removed() -> None:
     assert mine in files.disk.tree
 
 
-def test_damaged_stream_directory_is_put_aside() -> None:
+def test_stream_without_a_readable_entry_stays_where_it_is() -> None:
     files = Files()
     stream = files.create()
     assert files.settle(stream.commit()) is None
@@ -167,11 +167,13 @@ def test_damaged_stream_directory_is_put_aside() -> None:
     files.disk.kill()
     open_again(files)
     assert files.streams == {}
-    assert files.disk.list("/store/lost+found") == ["S.0000000000000001"]
-    assert files.disk.list("/store/streams/A") == []
+    assert files.disk.list("/store/lost+found") == []
+    assert files.disk.list("/store/streams/A") == ["S.0000000000000001", "strange"]
+    assert files.disk.copy_of(stream.log.active.path) == b"nothing of ours"
+    assert [each[1:] for each in files.store.problems()] == [("A", "S", True)]
 
 
-def test_log_without_a_name_is_put_aside_as_it_is() -> None:
+def test_log_without_a_name_gets_it_from_the_manifest() -> None:
     """Some entries of the log are still readable, the last one only in part."""
     files = Files()
     stream = files.create()
@@ -185,10 +187,10 @@ def test_log_without_a_name_is_put_aside_as_it_is() -> None:
     file.sync()
     files.disk.kill()
     open_again(files)
-    assert files.streams == {}
-    (path,) = (path for path in files.disk.tree if path.endswith(".log"))
-    assert path.startswith("/store/lost+found/")
-    assert bytes(files.disk.tree[path].data) == remains
+    found = files.streams["S"]
+    assert (found.config, found.created, found.messages) == (b"{}", CREATED, 1)
+    assert (found.load(4).payload, list(found.lost)) == (b"3", [1, 2, 3, 5])
+    assert bytes(file.data) == remains
 
 
 def test_killed_server_keeps_what_it_has_confirmed(tmp_path: Path) -> None:

@@ -1,0 +1,154 @@
+"""Keeps the manifest up to date with the open streams, and knows which of them are damaged."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from pubsub.jetstream.store.files.manifest import Description, KnownStream
+from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
+from pubsub.store_interfaces import StoreProblem
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+    from twisted.python.failure import Failure
+
+    from pubsub.jetstream.store.files.interfaces import Committed
+    from pubsub.jetstream.store.files.log import StreamLog
+    from pubsub.jetstream.store.files.manifest import Manifest
+    from pubsub.jetstream.store.files.stream import FileStream
+
+__all__ = ["DIRECTORY", "OpenStreams"]
+
+#: Stands for the directory of a stream in stored texts, as a store can be moved.
+DIRECTORY = "{directory}"
+
+
+def _synced_end(log: StreamLog) -> int:
+    """The end of the last entry that is on disk."""
+    if offset_of(log.synced):
+        return log.synced
+    # the file of that segment may not exist yet
+    number = segment_of(log.synced) - 1
+    before = log.segments.get(number)
+    return 0 if before is None else place_at(number, before.size)
+
+
+class OpenStreams:
+    """The streams that were opened or created, and not deleted.
+
+    :param in_thread: runs a function in a thread; returns a Deferred with the result.
+    """
+
+    _log = Logger()
+
+    def __init__(self, manifest: Manifest, in_thread: Callable[..., Deferred[object]]) -> None:
+        self._manifest = manifest
+        self._in_thread = in_thread
+        self._streams: dict[StreamLog, FileStream] = {}
+        self._damaged: dict[StreamLog, FileStream] = {}
+        #: whether a thread writes the manifest; whether another write is due, and a sync with it
+        self._writing = self._due = self._sync = False
+        self._failing = False
+
+    def add(self, stream: FileStream) -> None:
+        """Begin to follow a stream. The caller writes the manifest."""
+        self._streams[stream.log] = stream
+        stream.log.segment_synced = partial(self.note_ends, [stream])
+        stream.losses.changed = partial(self._losses_changed, stream)
+        if stream.losses.text or stream.losses.unreadable:
+            self._damaged[stream.log] = stream
+        self._note(stream, losses=True)
+
+    def remove(self, log: StreamLog) -> None:
+        """Stop following a stream that is being deleted."""
+        self._streams.pop(log, None)
+        self._damaged.pop(log, None)
+
+    def note_ends(self, streams: Iterable[Committed]) -> None:
+        """Record how much of some logs is on disk."""
+        found = filter(None, (self._streams.get(each.log) for each in streams))
+        if sum(self._note(stream) for stream in found):
+            self._write()
+
+    def note_all(self) -> None:
+        """Record the ends of all streams, which are closed. The caller writes the manifest."""
+        for stream in self._streams.values():
+            self._note(stream)
+        self._streams.clear()
+        self._due = False
+
+    def _losses_changed(self, stream: FileStream) -> None:
+        if stream.log not in self._streams:
+            return
+        if stream.losses.text or stream.losses.unreadable:
+            self._damaged[stream.log] = stream
+        else:
+            self._damaged.pop(stream.log, None)
+        if self._note(stream, losses=True):
+            self._sync = True
+            self._write()
+
+    def _note(self, stream: FileStream, *, losses: bool = False) -> bool:
+        """Put the state of a stream into the manifest; return whether it has changed."""
+        log, end = stream.log, _synced_end(stream.log)
+        known = self._manifest.streams.get(log.stream_id)
+        if known is None and not end:
+            return False
+        old = known.description if known else Description(stream.account, stream.name, 0, b"")
+        new = old
+        if stream.config != old.config or stream.created != old.created:
+            new = old._replace(created=stream.created, config=stream.config)
+        if losses or known is None:
+            found = stream.losses
+            is_over = old.damage and not found.text
+            new = new._replace(
+                lost=(*found.lost.pairs(),),
+                damage=found.text.replace(log.directory, DIRECTORY),
+                damaged_seq=found.last_seq,
+                acknowledged=place_at(log.active.number, log.active.size + 1)
+                if is_over
+                else old.acknowledged,
+                kept_closed=False,
+            )
+        if known is not None and end <= known.end:
+            # After a loss at the end, these numbers are all that remains of it.
+            return self._manifest.put(log.stream_id, known._replace(description=new))
+        now = KnownStream(end, log.entry, stream.first_seq, stream.last_seq, new)
+        return self._manifest.put(log.stream_id, now)
+
+    def _write(self) -> None:
+        self._due = True
+        if not self._writing:
+            write = partial(self._manifest.write, sync=self._sync)
+            self._writing, self._due, self._sync = True, False, False
+            self._in_thread(write).addCallbacks(self._written, self._failed)
+
+    def _written(self, _: object, *, failing: bool = False) -> None:
+        self._writing, self._failing = False, failing
+        if self._due:
+            self._write()
+
+    def _failed(self, failure: Failure) -> None:
+        failure.trap(OSError)
+        if self._streams and not self._failing:
+            self._log.warn(
+                "cannot write {path}, will try again: {error}",
+                path=self._manifest.path,
+                error=failure.getErrorMessage(),
+            )
+        self._written(None, failing=True)
+
+    def problems(self) -> Iterator[StoreProblem]:
+        """The damage of the streams."""
+        for stream in self._damaged.values():
+            losses = stream.losses
+            if losses.text:
+                advice = "acknowledge this with pubsub-admin repair, or purge the stream up to"
+                text = f"{losses.text} (lost: {len(losses.lost)}); {advice} {losses.last_seq + 1}"
+                yield StoreProblem(text, stream.account, stream.name)
+            for text in losses.unreadable.values():
+                yield StoreProblem(text, stream.account, stream.name)
