@@ -3,6 +3,7 @@
     pubsub-store                            the format, and a lock against a second server
     manifest                                the streams and their ends, see ``manifest``
     keys                                    only if the files are encrypted, see ``keys``
+    reserve                                 space for removals on a full disk, see ``reserve``
     streams/ACCOUNT/NAME.ID/00000001.log    the log of a stream, see ``log``
     journal/00000001.journal                recent writes of the streams, see ``journal``
     deleted/ID/                             a deleted stream, until its files are removed
@@ -216,6 +217,7 @@ class FileStore:
             disk.sync_directory(directory)
         except OSError as error:
             raise store_failed(f"open the store in {directory}", error) from error
+        self._group.reserve.open(directory)
         self._open = OpenStreams(self._manifest, in_thread)
         self._group.note_ends = self._open.note_ends
         self._log_findings()
@@ -606,6 +608,11 @@ class FileStore:
             return
         with contextlib.suppress(FileNotFoundError):
             _remove_directory(self._framed, f"{self._trash}/{stream_id.hex()}")
+
+    def is_full(self) -> bool:
+        """Whether messages have to be refused."""
+        reserve = self._group.reserve
+        return reserve.is_short and reserve.is_full()
 
     def free_bytes(self) -> int:
         """The free space in the file system."""
