@@ -4,6 +4,10 @@ Every account imports ``$SYS.REQ.ACCOUNT.PING.CONNZ`` and similar services autom
 subject in the system account contains the name of the importing account, so each account can only
 request information about itself. Configured exports and imports take precedence (nats-server:
 ``events.go``, ``addSystemAccountExports`` and ``registerSystemImports``).
+
+nats-server receives requests to JetStream's API only in the system account, with a description of
+the requester. So on a server without JetStream, the accounts that have it elsewhere import the API.
+Our own servers subscribe in each account instead, and need no import.
 """
 
 from __future__ import annotations
@@ -19,8 +23,9 @@ from pubsub.values.accounts import (
     ServiceExport,
     ServiceImport,
 )
+from pubsub.values.jetstream import API_SUBJECTS
 
-__all__ = ["automatic_exports", "automatic_imports"]
+__all__ = ["automatic_exports", "automatic_imports", "jetstream_imports"]
 
 _CONNZ = "$SYS.REQ.ACCOUNT.%s.CONNZ"
 _STATZ = "$SYS.REQ.ACCOUNT.%s.STATZ"
@@ -69,4 +74,16 @@ def automatic_imports(account: AccountOptions, system_account: str) -> Sequence[
         ServiceImport(system_account, there % account.name, here, share)
         for here, there, share in imports
         if here not in own
+    ]
+
+
+def jetstream_imports(system_account: str, imported: Sequence[bytes]) -> Sequence[ServiceImport]:
+    """Return the imports that pass requests to JetStream's API on to nats-server.
+
+    :param imported: the subjects on which the account imports services; these take precedence.
+    """
+    return [
+        ServiceImport(system_account, subject, subject, True)
+        for subject in API_SUBJECTS
+        if not any(is_subset(encode(subject), own) for own in imported)
     ]

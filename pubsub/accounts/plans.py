@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from pubsub.accounts.automatic import automatic_exports, automatic_imports
+from pubsub.accounts.automatic import automatic_exports, automatic_imports, jetstream_imports
 from pubsub.accounts.cycles import Edge, check_service_cycle, check_stream_cycle
 from pubsub.accounts.exports import (
     ActivationCheck,
@@ -49,12 +49,17 @@ class Plan:
     until: float = 0.0
 
 
+def _never(account: AccountOptions) -> bool:
+    return False
+
+
 class Planner:
     """Creates the plans of accounts one by one, and refuses imports that close a cycle.
 
     :param accounts: all known accounts.
     :param plans: the existing plans of all accounts, which may change in the meantime.
     :param system_account: its name, ``""`` without one.
+    :param passes_api: whether an account's requests to JetStream are passed on to other servers.
     """
 
     def __init__(
@@ -63,7 +68,9 @@ class Planner:
         plans: Mapping[str, Plan],
         system_account: str,
         check_activation: ActivationCheck | None = None,
+        passes_api: Callable[[AccountOptions], bool] = _never,
     ) -> None:
+        self._passes_api = passes_api
         self._accounts = accounts
         self._plans = plans
         self._system_account = system_account
@@ -157,6 +164,10 @@ class Planner:
     def _add_automatic(self, account: AccountOptions, making: _Making) -> None:
         if self._system_account not in self._accounts:
             return
+        if self._passes_api(account):
+            imported = [spec.local for spec in making.services]
+            api = jetstream_imports(self._system_account, imported)
+            making.services += [service_spec(import_, None) for import_ in api]
         exports = self.exports(self._system_account)
         for import_ in automatic_imports(account, self._system_account):
             export = find_export(exports, import_.subject, ServiceExport)
@@ -213,6 +224,7 @@ def plan_all(
     accounts: Mapping[str, AccountOptions],
     system_account: str,
     check_activation: ActivationCheck | None = None,
+    passes_api: Callable[[AccountOptions], bool] = _never,
 ) -> dict[str, Plan]:
     """Create the plans of all accounts, by name.
 
@@ -223,7 +235,7 @@ def plan_all(
         if account.claims is None:
             check_exports(account)
     plans: dict[str, Plan] = {}
-    planner = Planner(accounts, plans, system_account, check_activation)
+    planner = Planner(accounts, plans, system_account, check_activation, passes_api)
     for account in accounts.values():
         plans[account.name] = planner.plan(account, strict=account.claims is None)
     return plans

@@ -116,6 +116,7 @@ class Accounts:
         self.settling: Callable[[str], Deferred[None]] | None = None
         self.refused_by_list = 0
         self.global_jetstream = True
+        self._passes_jetstream = False
         self._router = router
         self._clock = clock
         self._wall = wall
@@ -161,11 +162,24 @@ class Accounts:
     def jetstream_limits(self, name: str) -> JetStreamLimits | None:
         """Return the limits of the account's streams; ``None`` if it may have none at present."""
         options = self._options.get(name)
-        if options is None or name == self.system_account or name in self._ended:
+        return None if options is None or name in self._ended else self._granted(options)
+
+    def _granted(self, options: AccountOptions) -> JetStreamLimits | None:
+        if options.name == self.system_account:
             return None
-        if options.jetstream is None and name == GLOBAL_ACCOUNT and self.global_jetstream:
+        if options.jetstream is None and options.name == GLOBAL_ACCOUNT and self.global_jetstream:
             return NO_LIMITS
         return options.jetstream
+
+    def pass_on_jetstream(self, enabled: bool) -> None:
+        """Pass requests to JetStream's API on to other servers from now on, or no longer."""
+        if enabled != self._passes_jetstream:
+            self._passes_jetstream = enabled
+            for name in list(self._options):
+                self._plan_again(name)
+
+    def _passes_api(self, options: AccountOptions) -> bool:
+        return self._passes_jetstream and self._granted(options) is not None
 
     def imported_services(self, name: str) -> Sequence[bytes]:
         """Return the subjects in the account on which it imports services of other accounts."""
@@ -326,7 +340,8 @@ class Accounts:
         if self._domain:
             after = {name: self._with_domain(account) for name, account in after.items()}
         mappers = {name: self._mapper(account) for name, account in after.items()}
-        return after, mappers, plan_all(after, self.system_account, self.check_activation)
+        plans = plan_all(after, self.system_account, self.check_activation, self._passes_api)
+        return after, mappers, plans
 
     def update(self, options: AccountOptions) -> None:
         """Add the account, or change it: its clients are updated or disconnected at once.
@@ -502,7 +517,9 @@ class Accounts:
         self._apply(name, plan, self._mapper_of(options, strict=False))
 
     def _planner(self) -> Planner:
-        return Planner(self._options, self._plans, self.system_account, self.check_activation)
+        return Planner(
+            self._options, self._plans, self.system_account, self.check_activation, self._passes_api
+        )
 
     def _index(self, before: AccountOptions | None, after: AccountOptions | None) -> None:
         """Update the index of accounts that import from others."""

@@ -27,6 +27,7 @@ def validate(options: Options, source: Places | None = None) -> None:
     _sizes(options, source)
     _names(options, source)
     validate_security(options, source)
+    _system_account(options, source)
     validate_leafnodes(options, source)
     validate_gateway(options, source)
     _monitoring(options, source)
@@ -74,6 +75,16 @@ def _names(options: Options, source: Places) -> None:
                 f"invalid client_advertise {advertise!r}; write host or host:port",
                 "client_advertise",
             ) from None
+
+
+def _system_account(options: Options, source: Places) -> None:
+    name = "" if options.no_system_account else options.system_account
+    if options.jetstream.enabled and any(
+        account.name == name and account.jetstream is not None for account in options.accounts
+    ):
+        raise source.error(
+            "Not allowed to enable JetStream on the system account", "system_account"
+        )
 
 
 def _monitoring(options: Options, source: Places) -> None:

@@ -153,7 +153,7 @@ class JetStreamAccount:
         :raises ApiError: the server or the account has reached its limit.
         """
         own, server = self._usages
-        self._check_tier()
+        self.check_tier()
         if size > server.free_space(storage):
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
         if size > own.free_space(storage):
@@ -279,13 +279,17 @@ class JetStreamAccount:
         """The number of streams on this server, including those that are offline."""
         return len(self.streams) + len(self.unserved)
 
-    def _check_tier(self) -> None:
+    def check_tier(self) -> None:
+        """Check that the account has limits for streams with one replica.
+
+        :raises ApiError: its JWT has only other tiers.
+        """
         if self.limits.lacks_tier:
             raise ApiError(errors.NO_LIMITS)
 
     def _check_limits(self, config: StreamConfig) -> None:
         """Check a new or changed configuration against the limits of the account."""
-        self._check_tier()
+        self.check_tier()
         if 0 < self.limits.max_consumers < config.max_consumers:
             raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
 
@@ -389,9 +393,12 @@ class JetStreamAccount:
         """
         config = StreamConfig.from_json(decode_object(store.config), unknown=lambda name: None)
         _check_stored(config, store.name)
-        self._pending.discard(config.name)
         hosted = self._host(config, store)
         count_reserved(self._usages, config)
+        if config.name in self._pending:
+            # it was restored
+            self._pending.remove(config.name)
+            self._advise("CREATED", "create", config.name)
         return hosted
 
     def resume(self, hosted: HostedStream) -> Steps[None]:
@@ -498,7 +505,7 @@ class JetStreamAccount:
         pedantic: bool = False,
     ) -> Steps[Consumer]:
         """Create a consumer, or update the existing one: :meth:`AccountConsumers.create`."""
-        self._check_tier()
+        self.check_tier()
         return self.consumers.create(hosted, requested, action=action, pedantic=pedantic)
 
     def delete_consumer(

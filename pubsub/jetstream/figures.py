@@ -30,7 +30,9 @@ def jetstream_block(
     config = settings(service, options)
     if not with_directory:
         del config["store_dir"]
-    return {"config": config, "stats": stats(service), "limits": limits(options)}
+    # other servers compare the database, see pubsub.parts.jetstream_peers
+    shared = omit_empty(database=service.database)
+    return {"config": config, "stats": stats(service), "limits": limits(options), **shared}
 
 
 def no_stats(level: int) -> dict[str, Any]:

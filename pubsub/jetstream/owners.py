@@ -32,6 +32,7 @@ class StreamOwners:
     """Fetches accounts again and again, as long as they are wanted.
 
     :param wanted: returns the accounts that have streams, and are unknown or have expired.
+    :param has_streams: whether an account has any.
     :ivar ended: the accounts that are known to have expired, or to be deleted.
     :ivar errors: why the last attempt has failed, by account.
     """
@@ -39,24 +40,44 @@ class StreamOwners:
     _log = Logger()
 
     def __init__(
-        self, accounts: IAccounts, clock: IReactorTime, wanted: Callable[[], Iterable[str]]
+        self,
+        accounts: IAccounts,
+        clock: IReactorTime,
+        wanted: Callable[[], Iterable[str]],
+        has_streams: Callable[[str], bool],
     ) -> None:
         self.ended: set[str] = set()
         self.errors: dict[str, str] = {}
         self._accounts = accounts
         self._clock = clock
         self._wanted = wanted
+        self._has_streams = has_streams
         self._pause = _FIRST_PAUSE
         self._timer: IDelayedCall | None = None
         #: the rest of this round, and the accounts that are being fetched
         self._queue: list[str] = []
         self._fetching: set[str] = set()
+        #: the accounts of :meth:`fetch_once`, and when they may be fetched again
+        self._tried: set[str] = set()
+        self._tried_until = 0.0
         self._closed = False
 
     def fetch(self) -> None:
         """Fetch the wanted accounts now, if the server has a resolver."""
         self._pause = _FIRST_PAUSE
         self._round()
+
+    def fetch_once(self, name: str) -> None:
+        """Fetch an unknown account with clients on another server, unless that was just tried."""
+        if self._accounts.missing is None or self._accounts.find(name) is not None:
+            return
+        if self._clock.seconds() >= self._tried_until:
+            self._tried.clear()
+            self._tried_until = self._clock.seconds() + _LONGEST_PAUSE
+        if name not in self._tried and name not in self._fetching:
+            self._tried.add(name)
+            self._queue.append(name)
+            self._go_on()
 
     def forget(self, name: str) -> None:
         """The account is there."""
@@ -65,7 +86,8 @@ class StreamOwners:
 
     def _round(self) -> None:
         self._cancel()
-        self._queue = [name for name in self._wanted() if name not in self._fetching]
+        names = dict.fromkeys([*self._wanted(), *self._queue])
+        self._queue = [name for name in names if name not in self._fetching]
         self._go_on()
 
     def _go_on(self) -> None:
@@ -83,7 +105,7 @@ class StreamOwners:
             self._pause = min(2 * self._pause, _LONGEST_PAUSE)
 
     def _failed(self, failure: Failure, name: str) -> None:
-        if self._closed:
+        if self._closed or not self._has_streams(name):
             return
         if failure.check(AccountEnded):
             self.ended.add(name)

@@ -35,6 +35,7 @@ from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
 from pubsub.jetstream.usage import Usage
 from pubsub.long_json import prepare_decoding
+from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices, complete
 from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem
 
@@ -66,6 +67,8 @@ class JetStream:
     :param hook: returns the current message hook, ``None`` if there is none.
     :param shards: the shards of a database of which this server has some; ``None`` if it has all
         streams.
+    :ivar is_addressed: whether a request from a link's handler is for this server's JetStream.
+    :ivar database: identifies the database that this server shares with others, if it has one.
     :ivar stores: the same as the argument.
     :ivar directory: the directory of ``storage: file``, for monitoring pages.
     """
@@ -89,8 +92,16 @@ class JetStream:
         self.accounts: dict[str, JetStreamAccount] = {}
         #: by account, also for those that are unknown or have no JetStream
         self._unserved: dict[str, UnservedStreams] = {}
-        self._owners = StreamOwners(server.accounts, server.clock, self._absent_owners)
+        self._owners = StreamOwners(
+            server.accounts,
+            server.clock,
+            self._absent_owners,
+            lambda name: bool(self._unserved.get(name)),
+        )
         self.directory = ""
+        self.is_addressed: Callable[[object], bool] = lambda requester: True
+        self.database = ""
+        self._is_silent = False
         self.api_level = API_LEVEL
         self._refusals: dict[str, Refusals] = {}
         self._dispatchers: dict[str, Dispatcher] = {}
@@ -153,6 +164,8 @@ class JetStream:
         for name in dict.fromkeys(name for name, _ in found):
             if name in self.accounts:
                 self._serve(name)
+            elif self._is_silent:
+                continue
             elif self._server.accounts.missing is None or self._server.accounts.find(name):
                 self._report_waiting(name)
         self._owners.fetch()
@@ -323,24 +336,39 @@ class JetStream:
 
     def account_changed(self, name: str) -> None:
         """Give an account what it may have now, after it was added, changed or removed."""
-        limits = self._limits(name)
+        limits = None if self._is_silent else self._limits(name)
         known = self.accounts.get(name)
         exists = self._server.accounts.find(name) is not None
         if exists:
             self._owners.forget(name)
         elif self._unserved.get(name) or known is not None:
             self._owners.ended.add(name)
-        if name in self._refusals and (limits is not None or not exists):
+        refuses = exists and limits is None and self._may_refuse(name)
+        if name in self._refusals and not refuses:
             self._refusals.pop(name).close()
+        if refuses and name not in self._refusals:
+            self._refuse(name)
         if limits is None:
             if known is not None:
                 self._disable(known)
-            if exists and name not in self._refusals:
-                self._refuse(name)
         elif known is not None:
             known.change_limits(limits)
         else:
             self._enable(name, limits)
+
+    def keep_silent(self, silent: bool) -> None:
+        """Serve no streams and answer no requests, since another JetStream does; or go on."""
+        if silent != self._is_silent:
+            self._is_silent = silent
+            for name in self._server.accounts.names() if self._is_open else ():
+                self.account_changed(name)
+
+    def _is_addressed(self, account: str, subject: bytes) -> bool:
+        """Whether to answer the current request. The exporter answers one that is imported."""
+        imported = self._server.accounts.imported_services(account)
+        if any(is_subset(subject, pattern) for pattern in imported):
+            return False
+        return self.is_addressed(self._server.router.requester())
 
     def _disable(self, account: JetStreamAccount) -> None:
         """Stop the streams of an account, which keep their messages and consumers."""
@@ -355,13 +383,13 @@ class JetStream:
             self._serve(account.name)
 
         account.suspend().addCallback(stopped)
-        if account.unserved:
+        if account.unserved and not self._is_silent:
             self._report_waiting(account.name)
             self._owners.fetch()
 
     def _enable(self, name: str, limits: JetStreamLimits) -> None:
         client = self._server.internal_client(name)
-        advisories = Advisories(client, self.domain, self._now)
+        advisories = Advisories(client, self.domain, self._now, name)
         account = JetStreamAccount(
             name,
             self._server.server_name,
@@ -384,7 +412,9 @@ class JetStream:
             account.catalog = ShardedCatalog(account, self._shards, self._members)
         account.unserved = self._unserved_of(name)
         self.accounts[name] = account
-        self._dispatchers[name] = Dispatcher(account, advisories, strict=self._strict)
+        self._dispatchers[name] = Dispatcher(
+            account, advisories, strict=self._strict, is_addressed=partial(self._is_addressed, name)
+        )
         self._serve(name)
 
     def change_server_limits(self, limits: ServerLimits, most: Mapping[str, int]) -> None:
@@ -397,15 +427,22 @@ class JetStream:
         for account in self.accounts.values():
             account.server_limits = limits
 
+    def _may_refuse(self, name: str) -> bool:
+        """Whether an account without JetStream is told so. Clients of one that imports
+        ``$JS.API.INFO`` take "no responders" to mean that they may skip a request."""
+        if self._is_silent or name == self._server.system_account:
+            return False
+        imported = self._server.accounts.imported_services(name)
+        return not any(is_subset(b"$JS.API.INFO", pattern) for pattern in imported)
+
     def _refuse(self, name: str) -> None:
         """Answer the requests of an account without JetStream with an error."""
         accounts = self._server.accounts
-        if name == self._server.system_account:
-            return
-        client = self._server.internal_client(name)
-        # a server behind a leaf node may have the account's streams
         self._refusals[name] = Refusals(
-            client, lambda: bool(accounts.leafnodes(name)) or not self._answers_for_all()
+            self._server.internal_client(name),
+            # a server behind a leaf node may have the account's streams
+            lambda: bool(accounts.leafnodes(name)) or not self._answers_for_all(),
+            partial(self._is_addressed, name),
         )
 
     def subscription_changed(
@@ -417,10 +454,12 @@ class JetStream:
         change: int,
         origin: bytes,
     ) -> None:
-        """Notify the account."""
+        """Notify the account, or fetch it if it has clients only on other servers."""
         known = self.accounts.get(account)
         if known is not None and self._is_open:
             known.interest.subscriptions_changed(subject.decode(errors="replace"), change)
+        elif change > 0 and account != self._server.system_account:
+            self._owners.fetch_once(account)
 
     def close(self) -> Deferred[None]:
         """Answer no more requests, and stop all streams. The Deferred fires when everything is on

@@ -106,7 +106,7 @@ def healthz(state: IServerState, options: HealthzOptions) -> Health:
 def _concerns(problem: StoreProblem, options: HealthzOptions) -> bool:
     """Whether a problem affects the account and the stream of a request."""
     pairs = ((problem.account, options.account), (problem.stream, options.stream))
-    return all(not (affected and asked) or affected == asked for affected, asked in pairs)
+    return all(not (affected and wanted) or affected == wanted for affected, wanted in pairs)
 
 
 def _error(problem: StoreProblem) -> dict[str, str]:

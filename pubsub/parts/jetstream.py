@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.part_interfaces import Reload
     from pubsub.parts.access import ServerAccess
+    from pubsub.parts.account_announcements import AccountAnnouncements
+    from pubsub.parts.jetstream_peers import JetStreamPeers
     from pubsub.parts.shared_shards import SharedShards
     from pubsub.parts.shared_streams import SharedStreams
     from pubsub.server_interfaces import IServerState
@@ -35,16 +37,57 @@ if TYPE_CHECKING:
 __all__ = ["NoStreams", "Streams"]
 
 
-class Streams(ServerPart):
+_RIVALS = (
+    "JetStream is suspended: it cannot form one system with that of {names} in the same domain. "
+    "Enable JetStream on only one of the servers, give them the same PostgreSQL database, or give "
+    "each its own domain and connect them as leaf nodes"
+)
+
+
+def _is_clustered(options: Options) -> bool:
+    return bool(options.cluster.port or options.gateway.port)
+
+
+class _JetStreamPart(ServerPart):
+    """What each process does for JetStream, wherever that runs."""
+
+    name = "jetstream"
+
+    def __init__(self, options: Options, access: ServerAccess) -> None:
+        self._options = options
+        self._access = access
+        self._announcements: AccountAnnouncements | None = None
+        self._pass_on_requests()
+
+    def _pass_on_requests(self, suspended: bool = False) -> None:
+        is_off = suspended or not self._options.jetstream.enabled
+        self._access.accounts.pass_on_jetstream(is_off and _is_clustered(self._options))
+
+    def _announce_accounts(self) -> None:
+        options, access = self._options, self._access
+        has_others = _is_clustered(options) or options.workers != 1
+        if has_others and access.system_account and access.accounts.missing is not None:
+            from pubsub.parts.account_announcements import AccountAnnouncements
+
+            self._announcements = AccountAnnouncements(access)
+
+    def close(self) -> None:
+        """Announce no more accounts."""
+        if self._announcements is not None:
+            self._announcements.close()
+            self._announcements = None
+
+
+class Streams(_JetStreamPart):
     """The streams of a server.
 
     :param hook: gives the current hook for messages, if there is one.
+    :param state: has the routes and gateways, behind which there may be other JetStreams.
     :ivar service: ``None`` without JetStream, until the server opens, and while another server has
         the streams.
     :raises ConfigError: the store plugin is not installed, or has invalid options.
     """
 
-    name = "jetstream"
     _log = Logger()
 
     def __init__(
@@ -54,9 +97,12 @@ class Streams(ServerPart):
         hook: Callable[[], IStreamHook | None],
         state: IServerState | None = None,
     ) -> None:
+        super().__init__(options, access)
         self.service: JetStream | None = None
-        self._options = options
-        self._access = access
+        self._state = state
+        self._peers: JetStreamPeers | None = None
+        #: the names of the servers because of which JetStream is suspended
+        self._rivals: Sequence[str] = ()
         self._hook = hook
         #: fires when the streams that were closed last are on disk
         self._closed: Deferred[None] = succeed(None)
@@ -76,24 +122,72 @@ class Streams(ServerPart):
 
         :raises ConfigError: their directory is not usable.
         """
+        self._announce_accounts()
+        if not self._options.jetstream.enabled:
+            return None
+        from pubsub.parts.stores import check_other_stores, recover_streams
+
+        check_other_stores(self._options.jetstream)
+        self._follow_others()
         if self._shared is not None:
             return self._shared.start().addErrback(self._refuse)
-        if self._options.jetstream.enabled:
-            from pubsub.parts.stores import recover_streams
-
-            self.service = self._create(self._options)
-            recover_streams(self.service, self._options.jetstream)
+        self.service = self._create(self._options)
+        recover_streams(self.service, self._options.jetstream)
         return None
+
+    # other servers
+
+    def _follow_others(self) -> None:
+        """Follow their JetStreams and their accounts while JetStream is enabled."""
+        enabled = self._options.jetstream.enabled
+        if self._announcements is not None:
+            self._announcements.listen(enabled)
+        if not enabled and self._peers is not None:
+            self._peers.close()
+            self._peers, self._rivals = None, ()
+        if enabled and self._peers is None and self._state and _is_clustered(self._options):
+            from pubsub.parts.jetstream_peers import JetStreamPeers
+
+            self._peers = JetStreamPeers(self._access, self._state, self._database, self._give_way)
+        self._pass_on_requests(bool(self._rivals))
+
+    def _database(self) -> str | None:
+        return None if self._shared is None else self._shared.identity
+
+    def _is_addressed(self, requester: object) -> bool:
+        return self._peers is None or self._peers.is_addressed(requester)
+
+    def _give_way(self) -> None:
+        """Suspend JetStream while there is another one that it cannot join."""
+        rivals = self._peers.rivals() if self._peers is not None else []
+        if rivals == list(self._rivals):
+            return
+        if not rivals:
+            self._log.info("JetStream resumes: there is no other one in its domain any more")
+        elif not set(rivals) <= set(self._rivals):
+            self._log.error(_RIVALS, names=", ".join(rivals))
+        self._rivals = rivals
+        if self.service is not None:
+            self.service.keep_silent(bool(rivals))
+        self._pass_on_requests(bool(rivals))
+
+    def tick(self) -> None:
+        """Look for other JetStreams."""
+        if self._peers is not None:
+            self._peers.tick()
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
-        problems = [*self.service.problems()] if self.service is not None else []
-        if self._shared is not None:
-            from pubsub.store_interfaces import IReportingStore
+        problems = [*self._failure]
+        if self._peers is not None and (rivals := self._peers.rivals()):
+            from pubsub.store_interfaces import StoreProblem
 
-            reporting: IReportingStore | None = IReportingStore(self._shared, None)
-            problems += reporting.problems() if reporting is not None else ()
-        return [*problems, *self._failure]
+            problems.append(StoreProblem(_RIVALS.format(names=", ".join(rivals))))
+        for part in (self._shared, self.service):
+            problems += part.problems() if part is not None else ()
+        return problems
+
+    # the streams
 
     def _refuse(self, failure: Failure) -> None:
         raise ConfigError(f"jetstream: {failure.getErrorMessage()}")
@@ -104,7 +198,13 @@ class Streams(ServerPart):
         from pubsub.parts.stores import create_jetstream
 
         flags = options.feature_flags
-        return create_jetstream(options.jetstream, self._access, self._hook, shared, flags, shards)
+        service = create_jetstream(
+            options.jetstream, self._access, self._hook, shared, flags, shards
+        )
+        service.is_addressed = self._is_addressed
+        service.database = self._database() or ""
+        service.keep_silent(bool(self._rivals))
+        return service
 
     def _share(self, options: Options) -> SharedStreams | SharedShards | None:
         """Prepare for streams that other servers have, too; ``None`` if the store has none.
@@ -174,6 +274,9 @@ class Streams(ServerPart):
             return None
         if not self._closed.called:
             raise ConfigError("jetstream: it is still being turned off; reload again in a moment")
+        from pubsub.parts.stores import check_other_stores
+
+        check_other_stores(options.jetstream)
         return self._share(options) or self._create(options)
 
     def discard(self, prepared: _Prepared | None) -> None:
@@ -185,6 +288,7 @@ class Streams(ServerPart):
         """Turn JetStream on or off, or apply new limits to later requests and messages."""
         self._options = reload.new
         self._failure = ()
+        self._follow_others()
         options = reload.new.jetstream
         if prepared is not None:
             self._turn_on(prepared, reload.new)
@@ -233,17 +337,19 @@ class Streams(ServerPart):
 
         The Deferred fires when all data is on disk.
         """
+        if self._peers is not None:
+            self._peers.close()
+            self._peers = None
         service = self._shared or self.service
         return service.close() if service is not None else self._closed
 
 
-class NoStreams(ServerPart):
+class NoStreams(_JetStreamPart):
     """Replaces :class:`Streams` in a process whose server has its streams in another one.
 
-    The parameters are the same, and have no effect.
+    The parameters are the same.
     """
 
-    name = "jetstream"
     service = None
 
     def __init__(
@@ -253,7 +359,16 @@ class NoStreams(ServerPart):
         hook: Callable[[], IStreamHook | None],
         state: IServerState | None = None,
     ) -> None:
-        pass
+        super().__init__(options, access)
+
+    def open(self) -> None:
+        """Begin to announce accounts."""
+        self._announce_accounts()
+
+    def apply(self, reload: Reload, prepared: None) -> None:
+        """Pass requests on to other servers if JetStream is off."""
+        self._options = reload.new
+        self._pass_on_requests()
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return none: the process with the streams reports them."""

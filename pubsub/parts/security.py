@@ -131,5 +131,7 @@ def _has_only_global_account(options: Options) -> bool:
 
 
 def _domain(options: Options) -> str:
-    """Return the JetStream domain of the server, ``""`` without one."""
-    return options.jetstream.domain if options.jetstream.enabled else ""
+    """Return the JetStream domain of the server, ``""`` without one. Its JetStream may be on
+    another server of the cluster."""
+    served = options.jetstream.enabled or options.cluster.port or options.gateway.port
+    return options.jetstream.domain if served else ""

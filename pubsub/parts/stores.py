@@ -13,6 +13,7 @@ from twisted.logger import Logger
 from pubsub.config.feature_flags import effective
 from pubsub.errors import ConfigError
 from pubsub.jetstream.limits import ServerLimits
+from pubsub.jetstream.other_stores import has_store, other_stores
 from pubsub.jetstream.service import JetStream
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.memory import MemoryStore
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import ISharedStore, IStore
 
 __all__ = [
+    "check_other_stores",
     "check_store_directory",
     "create_jetstream",
     "find_store",
@@ -84,6 +86,25 @@ def check_store_directory(options: JetStreamOptions) -> None:
         check_directory(directory)
     except OSError as error:
         raise _unusable(directory, error) from error
+
+
+def check_other_stores(options: JetStreamOptions) -> None:
+    """Name streams in ``store_dir`` that the store does not read.
+
+    :raises ConfigError: there are some, and the store would be created empty beside them.
+    """
+    directory = store_directory(options)
+    try:
+        others = [*other_stores(directory, options.backend)]
+        # the directory of temporary files is shared with any program
+        is_new = bool(options.store_dir) and not has_store(directory, options.backend)
+    except OSError as error:
+        raise _unusable(directory, error) from error
+    if others and is_new:
+        with concerning("jetstream", "store_dir"):
+            raise ConfigError(f"jetstream: {others[0]}")
+    for other in others:
+        _log.warn("{store}", store=str(other))
 
 
 def find_store(name: str) -> IStoreBackend:

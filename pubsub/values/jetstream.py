@@ -1,10 +1,31 @@
-"""The limits of an account for JetStream."""
+"""What accounts have to know about JetStream: their limits, and the subjects of its API."""
 
 from __future__ import annotations
 
 from pubsub.dataclass import dataclass
 
-__all__ = ["NO_LIMITS", "TIER", "JetStreamLimits"]
+__all__ = ["API_SUBJECTS", "NO_LIMITS", "TIER", "JetStreamLimits"]
+
+#: The requests that are about a whole account. ``CONSUMER.MSG.NEXT`` and ``DIRECT.GET`` are not
+#: listed: each consumer and stream subscribes to its own, so that a client gets "no responders" at
+#: once if the consumer or stream does not exist.
+API_SUBJECTS = tuple(
+    f"$JS.API.{subject}"
+    for subject in (
+        "INFO",
+        "STREAM.>",
+        "CONSUMER.CREATE.>",
+        "CONSUMER.DURABLE.>",
+        "CONSUMER.NAMES.*",
+        "CONSUMER.LIST.*",
+        "CONSUMER.INFO.*.*",
+        "CONSUMER.DELETE.*.*",
+        "CONSUMER.PAUSE.*.*",
+        "CONSUMER.UNPIN.*.*",
+        "CONSUMER.RESET.*.*",
+        "CONSUMER.LEADER.>",
+    )
+)
 
 #: the tier of streams with one replica, which all streams of this server are
 TIER = "R1"

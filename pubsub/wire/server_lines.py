@@ -256,7 +256,7 @@ class _Info(ServerLine):
 class RouteInfo(_Info):
     """INFO on a route: a server introduces itself or a third server."""
 
-    UNREAD = "git_commit go tls_verify max_payload"
+    UNREAD = "git_commit go tls_verify max_payload nonce"
 
     ip: str = _text("ip", "URL of the server, ``nats-route://host:port/``.")
     client_id: int = _number("client_id", "Only the INFO for clients has it: the port is wrong.")
@@ -311,6 +311,7 @@ class RouteInfo(_Info):
     leafnode_urls: tuple[str, ...] = _texts(
         "leafnode_urls", "``host:port`` of the server for leaf nodes."
     )
+    nonce: str = _text("nonce", "Random text in the first INFO of a route; nothing signs it.")
     #: all members of the line, for servers that know more fields
     members: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 

@@ -105,6 +105,9 @@ class _Accounts:
     def stop_listening(self, changed: Callable[[str], None]) -> None:
         self.listeners.remove(changed)
 
+    def imported_services(self, name: str) -> Sequence[bytes]:
+        return ()
+
     def leafnodes(self, name: str) -> int:
         return self.leafs
 

@@ -111,7 +111,8 @@ def account_options(claims: AccountClaims) -> AccountOptions:
 
 
 def _jetstream(limits: AccountLimitClaims) -> JetStreamLimits | None:
-    """Return the limits for streams, ``None`` if the claims grant no storage."""
+    """Return the limits for streams, ``None`` if the claims grant no storage. Tiers take
+    precedence over plain limits."""
     if not limits.tiers:
         return _stream_limits(limits.streams) if limits.streams.has_storage else None
     if not any(tier.has_storage for tier in limits.tiers.values()):

@@ -220,8 +220,12 @@ class AccountBook:
         except Exception:  # noqa: BLE001 - a third party's resolver
             fetched = fail(Failure())
         installed: Deferred[AccountOptions] = fetched.addCallback(then, name)
-        installed.addBoth(self._answer, name)
+        installed.addCallback(self._settle).addBoth(self._answer, name)
         return waiter
+
+    def _settle(self, options: AccountOptions) -> Deferred[AccountOptions]:
+        settled: Deferred[None] = self._accounts.settled(options.name)
+        return settled.addCallback(lambda _: options)
 
     def _alone(self, token: str, name: str) -> AccountOptions:
         return self._install(name, token, self._verified(name, token))

@@ -19,7 +19,6 @@ from pubsub.credentials.account_claims import (
     ExportClaims,
     ExternalAuthorization,
     ImportClaims,
-    JetStreamClaims,
     WeightedMapping,
 )
 from pubsub.credentials.algorithms import Algorithm
@@ -71,8 +70,6 @@ def account_problems(claims: AccountClaims) -> list[str]:
     problems = [*_imports(claims), *_exports(claims.exports)]
     if "" in claims.limits.tiers:
         problems.append("tiered JetStream limits cannot have a tier without a name")
-    if claims.limits.tiers and claims.limits.streams != JetStreamClaims():
-        problems.append("JetStream limits and tiered JetStream limits exclude each other")
     problems += _permissions(claims.default_permissions)
     for source, destinations in claims.mappings.items():
         problems += _mapping(source, destinations)

@@ -28,6 +28,7 @@ def server_info_line(
     gossip_mode: int = 0,
     ldm: bool = False,
     compression: str = "",
+    nonce: str = "",
 ) -> bytes:
     """Return the INFO line.
 
@@ -37,6 +38,7 @@ def server_info_line(
     :param account: the connection is for this account only.
     :param pool_idx: the index of the connection in its pool.
     :param compression: the mode for this connection.
+    :param nonce: for the first INFO of a connection.
     """
     options, cluster = context.options, context.options.cluster
     tls = cluster.tls is not None
@@ -56,8 +58,11 @@ def server_info_line(
         auth_required=bool(cluster.user),
         tls_required=tls,
         tls_verify=tls,
+        jetstream=options.jetstream.enabled,
         max_payload=options.max_payload,
         ip=ip,
+        nonce=nonce,
+        domain=options.jetstream.domain,
         cluster=context.name.value,
         cluster_dynamic=context.name.dynamic,
         connect_urls=() if cluster.no_advertise else urls,

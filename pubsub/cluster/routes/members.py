@@ -27,6 +27,7 @@ from pubsub.cluster.urls import ClientUrls
 from pubsub.config.options import ClusterOptions, RouteUrl
 from pubsub.connection.keepalive import send_ping
 from pubsub.errors import ClosedState, LinkRefused
+from pubsub.wire.info import new_nonce
 from pubsub.wire.server_lines import RouteInfo
 
 if TYPE_CHECKING:
@@ -86,6 +87,7 @@ class ClusterMembers(RouteTable):
             pool_idx=pool_idx,
             gossip_mode=route.gossip_mode,
             compression=route.announced_mode(),
+            nonce=new_nonce(),
         )
 
     def _info_line(self, **details: Any) -> bytes:

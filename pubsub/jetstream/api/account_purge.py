@@ -11,6 +11,7 @@ from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -51,6 +52,9 @@ class AccountPurge:
 
     def received(self, message: InternalMessage) -> None:
         """Delete the streams of the account in the subject."""
+        # nats-server imports the whole API into each account, and describes the requester
+        if get_header(message.headers, b"Nats-Request-Info") is not None:
+            return
         name = message.subject.rpartition(b".")[2].decode(errors="replace")
         done: Deferred[Any] = maybeDeferred(self._purge, name)
         done.addCallbacks(lambda _: {"initiated": True}, _refuse)

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from twisted.logger import Logger
 
-from pubsub.gojson import InvalidJson, go_json
+from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
+from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
@@ -18,6 +19,7 @@ from pubsub.jetstream.streams.work import StreamWork
 from pubsub.slow_operations import report_operation
 from pubsub.steps import result_of
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.jetstream import API_SUBJECTS
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -33,24 +35,6 @@ __all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals"]
 PREFIX = "$JS.API."
 #: all requests that this server answers
 ROWS: tuple[Row, ...] = (*account_api.ROWS, *streams.ROWS, *backups.ROWS, *consumers.ROWS)
-
-#: The subjects that the dispatcher subscribes to. ``CONSUMER.MSG.NEXT`` and ``DIRECT.GET`` are
-#: not listed: each consumer and stream subscribes to its own, so that a client gets "no responders"
-#: at once if the consumer or stream does not exist.
-_SUBJECTS = (
-    "INFO",
-    "STREAM.>",
-    "CONSUMER.CREATE.>",
-    "CONSUMER.DURABLE.>",
-    "CONSUMER.NAMES.*",
-    "CONSUMER.LIST.*",
-    "CONSUMER.INFO.*.*",
-    "CONSUMER.DELETE.*.*",
-    "CONSUMER.PAUSE.*.*",
-    "CONSUMER.UNPIN.*.*",
-    "CONSUMER.RESET.*.*",
-    "CONSUMER.LEADER.>",
-)
 
 #: The maximum number of bytes of a request that its advisory contains. A megabyte that JSON has to
 #: escape takes tens of milliseconds.
@@ -91,18 +75,27 @@ class Refusals:
     """Refuses the API requests of an account without JetStream.
 
     :param is_silent: whether requests get no answer from here, as another server may answer them.
+    :param is_addressed: whether the current request, with this subject, is for this JetStream.
     """
 
-    def __init__(self, client: IInternalClient, is_silent: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        client: IInternalClient,
+        is_silent: Callable[[], bool],
+        is_addressed: Callable[[bytes], bool] = bool,
+    ) -> None:
         self._client = client
         self._is_silent = is_silent
-        for subject in ("INFO", "STREAM.>", "CONSUMER.>"):
-            client.subscribe(f"{PREFIX}{subject}".encode(), self.received)
+        self._is_addressed = is_addressed
+        for subject in API_SUBJECTS:
+            client.subscribe(subject.encode(), self.received)
 
     def received(self, message: InternalMessage) -> None:
         """Refuse a request."""
         found = _find(message.subject)
         if found is None or not message.reply or self._is_silent():
+            return
+        if not self._is_addressed(message.subject):
             return
         error = ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
         self._client.publish(message.reply, _refusal(found[0], error))
@@ -116,13 +109,20 @@ class Dispatcher:
     """Answers the API requests of one account.
 
     :param strict: refuse requests with unknown fields.
+    :param is_addressed: whether the current request, with this subject, is for this JetStream.
     """
 
     _log = Logger()
 
     def __init__(
-        self, account: JetStreamAccount, advisories: IAdvisories, *, strict: bool = True
+        self,
+        account: JetStreamAccount,
+        advisories: IAdvisories,
+        *,
+        strict: bool = True,
+        is_addressed: Callable[[bytes], bool] = bool,
     ) -> None:
+        self._is_addressed = is_addressed
         self._account = account
         self._advisories = advisories
         self._strict = strict
@@ -131,8 +131,7 @@ class Dispatcher:
         #: the requests without an answer
         self._open: dict[ApiRequest, InternalMessage] = {}
         self._sids = [
-            account.client.subscribe(f"{PREFIX}{subject}".encode(), self.received)
-            for subject in _SUBJECTS
+            account.client.subscribe(subject.encode(), self.received) for subject in API_SUBJECTS
         ]
 
     def close(self) -> None:
@@ -152,7 +151,7 @@ class Dispatcher:
     def received(self, message: InternalMessage) -> None:
         """Answer a request."""
         found = _find(message.subject)
-        if found is None:
+        if found is None or not self._is_addressed(message.subject):
             return
         row, names = found
         try:
@@ -230,7 +229,9 @@ class Dispatcher:
         else:
             answer = go_json({"type": request.row.full_type, **fields})
         headers = request.error_headers if "error" in fields else request.answer_headers
-        send = partial(self._send_answer, message, request, answer, headers)
+        # A client that reads a stream of advisories must not cause one with each message.
+        audited = "error" in fields or request.row.type != "stream_msg_get"
+        send = partial(self._send_answer, message, request, answer, headers, audited=audited)
         if request.hosted is None:
             send()
         else:
@@ -245,25 +246,36 @@ class Dispatcher:
         self._send_answer(message, request, _refusal(request.row, errors.not_stored(failure)))
 
     def _send_answer(
-        self, message: InternalMessage, request: ApiRequest, answer: bytes, headers: bytes = b""
+        self,
+        message: InternalMessage,
+        request: ApiRequest,
+        answer: bytes,
+        headers: bytes = b"",
+        *,
+        audited: bool = True,
     ) -> None:
         self._open.pop(request, None)
-        self._account.requests += 1
+        self._account.requests += audited
         subject = message.subject.decode(errors="replace")
         seconds = self._account.clock.seconds() - request.began
         report_operation("JetStream request", seconds, subject=subject)
         if message.reply:
             self._account.client.publish(message.reply, answer, headers=headers)
-        if not self._advisories.is_wanted("API"):
+        if not (audited and self._advisories.is_wanted("API")):
             return
         self._advisories.publish(
             "api_audit",
             "API",
             {
                 "server": self._account.server_name,
-                "client": request.describe_requester(),
+                "client": describe_client(
+                    request.requester,
+                    message.headers,
+                    self._account.name,
+                    self._account.server_name,
+                ),
                 "subject": subject,
-                "request": message.payload[:_AUDITED].decode(errors="replace"),
+                **omit_empty(request=message.payload[:_AUDITED].decode(errors="replace")),
                 "response": answer.decode(),
             },
         )

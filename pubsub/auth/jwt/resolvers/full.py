@@ -125,7 +125,7 @@ class DirectoryResolver:
             return token
         assert self._lookups is not None
         found = self._lookups.find(account)
-        return found.addCallbacks(self._found, self._not_found, (account,), None, (account,))
+        return found.addCallbacks(self._found, self._not_found, (account,), errbackArgs=(account,))
 
     def _not_found(self, failure: Failure, account: str) -> Deferred[str]:
         """Say if the account was deleted: then the server does not miss its streams."""

@@ -15,6 +15,7 @@ from pubsub.config.blocks.jetstream.options import (
     JetStreamOptions,
     KeySourceOptions,
 )
+from pubsub.config.blocks.jetstream.rows import WITHOUT_EFFECT
 from pubsub.config.reading import Problems, Read, Settings, entries
 from pubsub.config.row import Option
 from pubsub.config.tokens import Token
@@ -45,8 +46,12 @@ _BATCH_LIMITS = {
 _TAKEN = ("API", "ACK", "FC", "SNAPSHOT", "EVENT")
 
 
+def _keyword(token: Token) -> object:
+    return token.value.lower() if isinstance(token.value, str) else token.value
+
+
 def _jetstream(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
-    value = token.value
+    value = _keyword(token)
     if isinstance(value, dict):
         settings["jetstream"] = _block(row, token, warn)
     elif value in _ON:
@@ -68,6 +73,9 @@ def _block(row: Option, token: Token, warn: Warn) -> JetStreamOptions:
                 fields["archive"] = ArchiveOptions(**_plugin(inner, element, warn))
             elif inner.name == "key_source":
                 fields["key_source"] = KeySourceOptions(**_plugin(inner, element, warn))
+            elif inner.name in WITHOUT_EFFECT:
+                convert(inner, element, warn)
+                warn(element, f"{inner.name} has no effect: this server has no such queue")
             else:
                 fields[inner.name] = _value(inner, element, warn)
     problems.raise_all()
@@ -154,7 +162,7 @@ def read_account_limits(row: Option, token: Token, warn: Warn) -> JetStreamLimit
 
     :raises ConfigError: a limit is not valid.
     """
-    value = token.value
+    value = _keyword(token)
     if value in _ON:
         return JetStreamLimits()
     if value in _OFF:

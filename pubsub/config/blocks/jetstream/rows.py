@@ -6,10 +6,20 @@ from pubsub.config.blocks.jetstream.reload import LIMITS
 from pubsub.config.row import Flag, Option
 from pubsub.config.row import ValueKind as K
 
-__all__ = ["ROWS"]
+__all__ = ["ROWS", "WITHOUT_EFFECT"]
 
 #: the name of missing features in error messages
 _MISSING = "This part of JetStream"
+#: These limit the queues between the threads of nats-server, which drops what does not fit. This
+#: server has no such queues: it stops reading from publishers instead.
+WITHOUT_EFFECT = (
+    "max_buffered_size",
+    "max_buffered_msgs",
+    "request_queue_limit",
+    "info_queue_limit",
+    "max_concurrent_io",
+)
+_TUNING = "Tunes a queue of nats-server; has no effect here, and is logged"
 
 
 def _stream(
@@ -22,9 +32,9 @@ def _stream(
     unit: str = "",
     choices: tuple[str, ...] = (),
 ) -> Option:
+    reloadable = name.startswith("limits") or name in LIMITS or name in WITHOUT_EFFECT
     return Option(f"jetstream.{name}", kind, description, aliases, default, secret=secret,
-                  unit=unit, choices=choices, attribute=None,
-                  reloadable=name.startswith("limits") or name in LIMITS)  # fmt: skip
+                  unit=unit, choices=choices, attribute=None, reloadable=reloadable)  # fmt: skip
 
 
 def _own(
@@ -93,16 +103,14 @@ ROWS = (
     _missing("extension_hint", K.STRING, "Whether leaf nodes extend it"),
     _missing("unique_tag", K.STRING, "Replicas on servers that differ in this tag"),
     _missing("max_outstanding_catchup", K.SIZE, "Bytes of catching up in flight"),
-    _missing("max_buffered_size", K.SIZE, "Bytes queued for a stream"),
-    _missing("max_buffered_msgs", K.INTEGER, "Messages queued for a stream"),
-    _missing("request_queue_limit", K.INTEGER, "API requests queued",
-            default=10_000),
-    _missing("info_queue_limit", K.INTEGER, "Info requests queued"),
+    _stream("max_buffered_size", K.SIZE, _TUNING),
+    _stream("max_buffered_msgs", K.INTEGER, _TUNING),
+    _stream("request_queue_limit", K.INTEGER, _TUNING),
+    _stream("info_queue_limit", K.INTEGER, _TUNING),
+    _stream("max_concurrent_io", K.INTEGER, _TUNING),
     _missing("meta_compact", K.INTEGER, "Entries between two snapshots"),
     _missing("meta_compact_size", K.SIZE, "Bytes between two snapshots"),
     _missing("meta_compact_sync", K.BOOL, "Snapshot without a thread"),
-    _missing("max_concurrent_io", K.INTEGER, "File operations at the same time",
-            default=4096),
     _stream("limits", K.BLOCK, "Limits of this server"),
     _stream("limits.max_ack_pending", K.INTEGER, "Maximum max_ack_pending of a consumer",
             default=0),

@@ -1,0 +1,164 @@
+"""JetStream beside other servers of a cluster or a supercluster."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster.processes import free_port
+from tests.jetstream.processes.clients import NO_RESPONDERS, Client, Site, code
+from tests.patience import wait_for
+
+ACCOUNTS = """
+accounts {
+  A { users: [{user: a, password: p}], jetstream: true }
+  B { users: [{user: b, password: p}], jetstream: true }
+  SYS { users: [{user: sys, password: p}] }
+}
+system_account: SYS
+"""
+SUSPENDED = "JetStream is suspended"
+
+
+def link(site: Site, how: str, name: str, kind: str, config: str, *others: str) -> None:
+    """Start a server with a route, or a gateway, to others."""
+    if how == "route":
+        site.join(name, kind, *others, top=config)
+        wait_for(lambda: site.page(name, "routez")["num_routes"] >= 4 * len(others), "the routes")
+        return
+    port = site.ports.setdefault(f"gateway {name}", free_port())
+    remotes = ", ".join(
+        f'{{name: {other}, url: "nats://127.0.0.1:{site.ports[f"gateway {other}"]}"}}'
+        for other in others
+    )
+    gateway = f'gateway {{ name: {name}, listen: "127.0.0.1:{port}", gateways: [{remotes}] }}'
+    site.start(name, kind, f"{config}\n{gateway}")
+    for direction in ("inbound_gateways", "outbound_gateways") if others else ():
+        wait_for(lambda: site.page(name, "gatewayz").get(direction), "the gateways")  # noqa: B023
+
+
+def nats_cluster(site: Site, how: str, config: str = ACCOUNTS) -> None:
+    """Start two nats-servers, n and m, with the stream S of one message."""
+    site.ports |= {name: free_port() for name in ("n", "m", "gateway C", "gateway m")}
+    for name, port in (("n", site.ports["gateway C"]), ("m", site.ports["gateway m"])):
+        gateway = f'gateway {{ name: C, listen: "127.0.0.1:{port}" }}' if how == "gateway" else ""
+        site.join(name, "newer", "n", "m", top=site.jetstream(name) + config + gateway)
+    wait_for(lambda: not site.health("n") and not site.health("m"), "the election")
+    client = site.client("a" if config else "", "n")
+    wait_for(lambda: client.create() == 0, "the stream")
+    assert client.request("S")["seq"] == 1
+
+
+def uses_stream(client: Client) -> None:
+    """Use the stream S, which has one message, and get one answer to each request."""
+    wait_for(lambda: client.stored() == 1, "an answer")
+    wait_for(lambda: client.request("S").get("seq") == 2, "an acknowledgement")
+    assert client.consumer() == 0
+    assert client.api("CONSUMER.INFO.S.c")["num_pending"] == 2
+    assert client.stored("T") == -10059
+    assert client.stored() == 2
+    assert client.messages == []
+
+
+@pytest.mark.interop
+@pytest.mark.parametrize("how", ["route", "gateway"])
+def test_requests_are_passed_to_nats_server_with_and_without_own_jetstream(
+    site: Site, how: str
+) -> None:
+    nats_cluster(site, how)
+    seed = "n" if how == "route" else "C"
+    link(site, how, "a", "native", site.jetstream(more="enabled: false") + ACCOUNTS, seed)
+    client = site.client("a")
+    uses_stream(client)
+    assert site.client("b").stored() == -10059
+    assert site.health() == ""
+
+    site.reload("a", "enabled: false", "enabled: true")
+    wait_for(lambda: SUSPENDED in site.servers["a"].log, "the log line")
+    assert SUSPENDED in site.health()
+    for each in (client, site.client("a", "n")):
+        assert [each.stored(), each.stored()] == [2, 2]
+        assert each.messages == []
+
+
+@pytest.mark.interop
+def test_requests_of_the_global_account_are_passed_on_with_their_domain(site: Site) -> None:
+    site.ports |= {name: free_port() for name in "nm"}
+    for name in "nm":
+        site.join(name, "newer", "n", "m", top=site.jetstream(name, "domain: hub"))
+    site.join("a", "python", "n", top="jetstream { enabled: false, domain: hub }")
+    wait_for(lambda: not site.health("n") and not site.health("m"), "the election")
+    client = site.client()
+    wait_for(lambda: client.request("$JS.hub.API.INFO").get("domain") == "hub", "an answer")
+    assert client.create() == 0
+
+
+@pytest.mark.parametrize("how", ["route", "gateway"])
+def test_one_server_has_jetstream_for_those_without(site: Site, kind: str, how: str) -> None:
+    link(site, how, "a", "native", site.jetstream() + ACCOUNTS)
+    site.client("a").create()
+    site.client("a").request("S")
+    link(site, how, "b", kind, ACCOUNTS, "a")
+    uses_stream(site.client("a", "b"))
+    # nats-server passes this request to the system account, too
+    other = site.client("b", "b")
+    other.send("PUB $JS.API.ACCOUNT.PURGE.A x 0\r\n")
+    admin = site.client("sys", "b")
+    wait_for(lambda: admin.api("ACCOUNT.PURGE.B").get("initiated"), "the answer")
+    assert (site.client("a").stored(), site.health()) == (2, "")
+
+
+@pytest.mark.parametrize("how", ["route", "gateway"])
+def test_two_servers_with_their_own_files_are_suspended_until_one_gives_up(
+    site: Site, how: str
+) -> None:
+    link(site, how, "a", "native", site.jetstream() + ACCOUNTS)
+    client = site.client("a")
+    client.create()
+    client.request("S")
+    link(site, how, "b", "python", site.jetstream("b", "enabled: true") + ACCOUNTS, "a")
+    for name, other in ("ab", "ba"):
+        text = f"cannot form one system with that of {other} "
+        wait_for(lambda: text in site.servers[name].log, "the log line")  # noqa: B023
+        assert text in site.health(name)
+    assert code(client.request("S")) == NO_RESPONDERS
+    site.reload("b", "enabled: true", "enabled: false")
+    wait_for(lambda: "JetStream resumes" in site.servers["a"].log, "the log line")
+    assert site.health() == site.health("b") == ""
+    uses_stream(site.client("a", "b"))
+
+    site.reload("b", "enabled: false", "enabled: true")
+    wait_for(site.health, "the suspension")
+    site.servers["b"].stop()
+    wait_for(lambda: client.stored() == 2, "the stream")
+
+
+@pytest.mark.parametrize("how", ["route", "gateway"])
+def test_servers_of_different_domains_answer_only_their_own_clients(site: Site, how: str) -> None:
+    link(site, how, "a", "native", site.jetstream("a", "domain: one") + ACCOUNTS)
+    link(site, how, "b", "native", site.jetstream("b", "domain: two") + ACCOUNTS, "a")
+    for name in "ab":
+        admin = site.client("sys", name)
+        admin.send("SUB $SYS.SERVER.*.STATSZ 1")
+        while len({subject for subject, _ in admin.messages}) < 2:
+            admin.read()
+    first, second = site.client("a"), site.client("a", "b")
+    assert (first.create("S"), second.create("T")) == (0, 0)
+    # the requests have reached the other server when this message has
+    second.send("SUB done 1")
+    wait_for(lambda: first.send("PUB done 0\r\n") or second.send() or second.messages, "a message")
+    assert [each.api("STREAM.NAMES")["streams"] for each in (first, second)] == [["S"], ["T"]]
+    assert site.health() == site.health("b") == ""
+
+
+def test_a_leaf_node_with_the_same_domain_and_system_account_is_no_rival(site: Site) -> None:
+    port = free_port()
+    site.join(
+        "a", "native", top=f'{site.jetstream()}{ACCOUNTS}leafnodes {{ listen: "127.0.0.1:{port}" }}'
+    )
+    admin = site.client("sys")
+    admin.send("SUB $SYS.SERVER.*.STATSZ 1")
+    remote = f'leafnodes {{ remotes: [{{url: "nats://sys:p@127.0.0.1:{port}", account: SYS}}] }}'
+    site.start("b", "native", site.jetstream("b") + ACCOUNTS + remote)
+    while len({subject for subject, _ in admin.messages}) < 2:
+        admin.read()
+    assert (site.health(), site.client("a").create()) == ("", 0)
