@@ -171,7 +171,8 @@ def _list(request: ApiRequest) -> Steps[Deferred[EncodedAnswer]]:
 
 def _described(request: ApiRequest, part: Page) -> Steps[EncodedAnswer]:
     streams, missing = yield from request.account.catalog.infos(part.items)
-    answer = {**part.fields, "streams": streams, **omit_empty(missing=missing)}
+    offline = request.account.unserved.reasons(missing)
+    answer = {**part.fields, "streams": streams, **omit_empty(missing=missing, offline=offline)}
     return (yield from request.encode(answer))
 
 
@@ -197,21 +198,30 @@ def _detailed_info(
     request: ApiRequest, body: _InfoRequest, hosted: HostedStream
 ) -> Steps[EncodedAnswer]:
     """The answer with the subjects, deleted messages or many sources of a stream, in steps."""
-    store, fields = hosted.stream.store, NO_PAGE
+    store = hosted.stream.store
+    answer: dict[str, Any] = {}
     missing: Collected[int] = Collected()
     if body.deleted_details:
         missing = yield from deleted(store)
     found: Collected[tuple[bytes, int]] = Collected()
     subjects: dict[str, int] = {}
+
+    def describe() -> None:
+        answer.update(_full_info(request, hosted, NO_PAGE, deleted=missing, subjects=subjects))
+
     if body.subjects_filter:
-        found = yield from count_subjects(store, make_filter([body.subjects_filter]))
+        # the state has to be that of the moment at which the subjects were counted
+        found = yield from count_subjects(store, make_filter([body.subjects_filter]), describe)
         part = page(found, body.offset, _MOST_SUBJECTS)
         for number, (subject, messages) in enumerate(part.items, 1):
             subjects[subject.decode(errors="replace")] = messages
             if number % 256 == 0:
                 yield
-        fields = part.fields if found else NO_PAGE
-    answer = _full_info(request, hosted, fields, deleted=missing, subjects=subjects)
+        answer.update(part.fields if found else NO_PAGE)
+    else:
+        describe()
+    if not subjects:
+        del answer["state"]["subjects"]
     encoded = yield from request.encode(answer)
     yield from discard([found, missing])
     request.account.slices.empty(subjects)
@@ -224,6 +234,7 @@ def _purge(request: ApiRequest) -> Steps[dict[str, Any]]:
         raise ApiError(errors.BAD_REQUEST)
     stream = request.stream().stream
     purged = yield from stream.purge(body.filter, body.seq, body.keep)
+    yield from request.stream().follow_purge(body.filter)
     return {"success": True, "purged": purged}
 
 
@@ -232,8 +243,8 @@ def _get_message(request: ApiRequest) -> Steps[dict[str, Any]]:
     by_subject = bool(body.last_by_subj) + bool(body.next_by_subj)
     if (
         not (body.seq or by_subject or body.start_time)
-        or body.batch
-        or body.max_bytes
+        or body.batch > 0
+        or body.max_bytes > 0
         or by_subject > 1
         or (body.seq and (body.last_by_subj or body.start_time))
         or (body.start_time and body.last_by_subj)

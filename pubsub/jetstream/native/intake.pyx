@@ -9,12 +9,12 @@ log.
 
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.streams.config import INTEREST, NEW
-from pubsub.jetstream.streams.duplicates import KnownId
 from pubsub.jetstream.streams.headers import MSG_ID
 
+from cpython.array cimport array, resize_smart
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from libc.stdint cimport int64_t, uint64_t
-from libc.string cimport memcmp, memcpy
+from libc.string cimport memchr, memcmp, memcpy
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
 from pubsub.jetstream.native.atomic_batches cimport AtomicTail
@@ -23,7 +23,6 @@ from pubsub.jetstream.native.headers cimport Wishes, read_wishes
 from pubsub.jetstream.native.index_parts cimport IndexedSubject
 from pubsub.jetstream.native.index_tail cimport IndexTail
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
-from pubsub.jetstream.native.named_pairs cimport named_pair
 from pubsub.jetstream.native.records cimport UNCOUNTED, Record
 from pubsub.jetstream.native.republishing cimport RepublishedMessages
 from pubsub.jetstream.native.subject_cache cimport SubjectCache
@@ -59,6 +58,14 @@ cdef inline dict given_of(message):
     return (<tuple>message)[3]
 
 
+cdef inline int append_number(array numbers, uint64_t number) except -1:
+    """Append to an array of the type ``Q``."""
+    cdef Py_ssize_t at = len(numbers)
+    resize_smart(numbers, at + 1)
+    numbers.data.as_ulonglongs[at] = number
+    return 0
+
+
 cdef class CompiledIntake:
     """Stores the messages of one stream, in files or in memory.
 
@@ -78,18 +85,23 @@ cdef class CompiledIntake:
     cdef bint running
     # the last sequence before the run
     cdef uint64_t before
-    # when the messages arrived, also as a Python object
+    # when the messages arrived
     cdef uint64_t now
-    cdef object time
     # limits; -1 stands for no limit
     cdef int64_t max_msg_size
     cdef int64_t max_msgs
     cdef int64_t max_bytes
     cdef int64_t max_msgs_per_subject
+    # the size of the stream above which the intake has to check the limits of the account
+    cdef int64_t ceiling
+    # the bytes up to that at the start of the turn
     cdef int64_t free_space
     # the Duplicates of the intake; None until a message of the turn has an id
     cdef object duplicates
     cdef HashParts known_ids
+    cdef array id_seqs
+    cdef array id_times
+    cdef list ids
     # whether new messages are discarded at a limit of the stream, instead of old ones
     cdef bint refuses
     # whether they are discarded at ``max_msgs_per_subject``, instead of replacing the oldest one
@@ -117,6 +129,7 @@ cdef class CompiledIntake:
     cdef bytearray text
     # whether messages can be schedules
     cdef bint scheduled
+    cdef object schedules
     # the id of the last message of the run
     cdef bytes last_id
     cdef bytes name
@@ -166,11 +179,8 @@ cdef class CompiledIntake:
         cdef bint fast
         seconds = self.stream.clock.seconds
         self.now = now
-        self.time = self.batches.time = self.waiting.time = now
-        self.free_space = self.stream.account.free_space(self.stream.config.storage)
-        if self.wanted is not None and self.selection != self.stream.selection:
-            self.wanted.clear()
-            self.selection = self.stream.selection
+        self.batches.time = self.waiting.time = now
+        self.load_state()
         try:
             while messages.count:
                 at = messages.data + messages.start
@@ -205,7 +215,7 @@ cdef class CompiledIntake:
                     text = self.leave_to_intake(entry)
                     if entry.rlen and text:
                         answers.add(reply, entry.rlen, 0, text, len(text))
-                    if seconds() >= end:
+                    if self.intake.held is not None or seconds() >= end:
                         break
         finally:
             self.end_run()
@@ -213,6 +223,17 @@ cdef class CompiledIntake:
             self.waiting.release()
             self.forget_duplicates()
         return answers
+
+    cdef int load_state(self) except -1:
+        """Read what may have changed since the last turn."""
+        self.ceiling = self.intake.space.ceiling()
+        self.free_space = self.ceiling - <int64_t>self.stream.counted
+        if self.scheduled:
+            self.schedules = self.intake.scheduler.subjects
+        if self.wanted is not None and self.selection != self.stream.selection:
+            self.wanted.clear()
+            self.selection = self.stream.selection
+        return 0
 
     cdef const char* look_ahead(self, const char* at, const char* end) except NULL:
         """Load what the index has about the subjects of the next messages; return their end."""
@@ -287,7 +308,7 @@ cdef class CompiledIntake:
 
     cdef int forget_duplicates(self) except -1:
         """Drop the references, as other code may change the ids."""
-        self.duplicates = self.known_ids = None
+        self.duplicates = self.known_ids = self.id_seqs = self.id_times = self.ids = None
         return 0
 
     cdef int find_duplicates(self) except -1:
@@ -296,6 +317,8 @@ cdef class CompiledIntake:
         self.duplicates = self.intake.known_ids()
         self.duplicates.forget(self.now)
         self.known_ids = self.duplicates._known
+        self.id_seqs, self.id_times = self.duplicates._seqs, self.duplicates._times
+        self.ids = self.duplicates._ids
         return 0
 
     cdef int convert(self, const char* subject, int length) except -1:
@@ -322,7 +345,7 @@ cdef class CompiledIntake:
         self.wanted.add(subject)
         return True
 
-    cdef bint is_fulfilled(self, Wishes* wishes, IndexedSubject known) except -1:
+    cdef bint is_fulfilled(self, Record* record, Wishes* wishes, IndexedSubject known) except -1:
         """Whether the stream meets the conditions in the headers."""
         if wishes.stream_length and (
             wishes.stream_length != len(self.name)
@@ -331,8 +354,11 @@ cdef class CompiledIntake:
             return False
         if wishes.has_last_seq and wishes.last_seq != self.index.last_seq:
             return False
+        # the intake handles subjects with wildcards
         return not wishes.has_last_subject_seq or (
             wishes.last_subject_seq == (0 if known is None else known.last)
+            and memchr(record.subject, c'*', record.slen) == NULL
+            and memchr(record.subject, c'>', record.slen) == NULL
         )
 
     cdef bint read(self, Entry* entry, Record* record, Wishes* wishes) except -1:
@@ -386,9 +412,11 @@ cdef class CompiledIntake:
         if not self.running:
             self.begin_run(left)
         counted = self.log.counted(&record)
-        if <int64_t>counted > self.free_space:
+        if <int64_t>(self.index.size + counted) > self.ceiling:
             return False
         known = self.index.find(record.subject, record.slen, h if self.transform is None else 0)
+        if self.ends_schedule(known):
+            return False
         limits = self.reached(counted, known)
         # in a fast batch, a message must not replace an older one of its subject
         if self.refuses and (
@@ -396,12 +424,16 @@ cdef class CompiledIntake:
             or (fast and limits.any)
         ):
             return False
-        if record.hlen and not self.is_fulfilled(&wishes, known):
+        if record.hlen and not self.is_fulfilled(&record, &wishes, known):
             return False
         if self.wanted is not None and not self.is_wanted(&record, known):
             return False
         self.put(&record, known, counted, limits, message_id)
         return True
+
+    cdef inline bint ends_schedule(self, IndexedSubject known) except -1:
+        """Whether the subject of a message has a schedule."""
+        return self.scheduled and known is not None and known.text in self.schedules
 
     cdef bint is_new(self, bytes message_id) except -1:
         """Whether no recent message has this id."""
@@ -451,17 +483,24 @@ cdef class CompiledIntake:
         if limits.of_subject:
             self.crowded[known.text] = None
         if message_id:
-            self.known_ids.put(message_id, named_pair(KnownId, record.seq, self.time))
-            self.duplicates._order.append(message_id)
+            self.known_ids.put(message_id, record.seq)
+            append_number(self.id_seqs, record.seq)
+            append_number(self.id_times, self.now)
+            self.ids.append(message_id)
         return 0
 
     # atomic batches
 
-    def store_together(self, list messages not None):
+    def store_together(self, list messages not None, uint64_t now=0):
         """Store the messages of an atomic batch if all are ordinary; return whether they are.
 
         :param messages: each a ``WaitingMessage``.
+        :param now: nanoseconds since 1970; by default the time of the last turn.
         """
+        # the intake also calls this outside of ``store_all``, for a message that had to wait
+        if now:
+            self.now = now
+        self.load_state()
         cdef Py_ssize_t size = self.check_together(messages)
         cdef IndexedSubject known
         cdef Record record
@@ -507,6 +546,8 @@ cdef class CompiledIntake:
             if not self.load(message, &record):
                 return 0
             known = self.index.find(record.subject, record.slen)
+            if self.ends_schedule(known):
+                return 0
             if given_of(message) and not self.meets(&record, known, subjects, ids):
                 return 0
             if self.wanted is not None and not self.is_wanted(&record, known):
@@ -531,7 +572,7 @@ cdef class CompiledIntake:
                 return 0
             if 0 <= self.max_bytes < <int64_t>(self.index.size + total):
                 return 0
-        return total if <int64_t>total <= self.free_space else 0
+        return total if <int64_t>(self.index.size + total) <= self.ceiling else 0
 
     cdef bint load(self, message, Record* record) except -1:
         """Load a ``WaitingMessage``; return whether it is small enough.
@@ -576,4 +617,4 @@ cdef class CompiledIntake:
             wishes.has_last_subject_seq and record.subject[:record.slen] in subjects
         ):
             return False
-        return self.is_fulfilled(&wishes, known)
+        return self.is_fulfilled(record, &wishes, known)

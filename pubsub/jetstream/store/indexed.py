@@ -74,6 +74,10 @@ class IndexedStream:
         found = self._index.find(seq)
         return b"" if found is None else found[0]
 
+    def size_at(self, seq: int) -> int:
+        """The bytes that an existing message adds to the stream."""
+        return self._index.size_at(seq)
+
     def remove_each(self, seqs: Sequence[int], firsts: bool = True) -> None:
         """Remove several existing messages one by one with compiled code.
 

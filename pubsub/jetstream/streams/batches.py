@@ -20,6 +20,7 @@ from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.open_batches import LONGEST_ID, BatchTable, OpenBatch
+from pubsub.jetstream.streams.space import NewMessage, Space
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -132,10 +133,13 @@ class AtomicBatches(BatchTable[_Batch]):
 
         :raises ApiError: the message is refused, but its batch continues.
         """
-        config, account = self._stream.config, self._stream.account
+        config, space = self._stream.config, Space(self._stream)
         if config.sealed:
             raise ApiError(errors.STREAM_SEALED)
-        account.check_space(config.storage, self._stream.store.size_of(subject, headers, payload))
+        if not space.can_be_freed:
+            # otherwise only the whole batch shows whether it fits
+            size = self._stream.store.size_of(subject, headers, payload)
+            space.check([NewMessage(subject, size, {})])
         if 0 <= config.max_msg_size < len(headers) + len(payload):
             raise ApiError(errors.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
         if not config.allow_atomic:

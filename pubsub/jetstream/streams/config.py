@@ -133,7 +133,7 @@ class StreamConfig(JsonFields):
     no_ack: bool = f.flag("no_ack")
     #: how long to detect duplicates by ``Nats-Msg-Id``; not longer than ``max_age``
     duplicate_window: int = f.duration("duplicate_window")
-    #: stored, but without effect on a single server
+    #: selects servers for replicas; a stream with one replica stays on this server
     placement: Placement | None = f.optional("placement", Placement)
     #: the stream whose messages this one has, with the same sequences and times
     mirror: StreamSource | None = f.optional("mirror", StreamSource)
@@ -175,7 +175,7 @@ class StreamConfig(JsonFields):
     allow_atomic: bool = f.flag("allow_atomic")
     #: allow schedules: messages that the stream publishes later; cannot be unset
     allow_msg_schedules: bool = f.flag("allow_msg_schedules")
-    #: ``default`` or ``async``; cannot be changed
+    #: ``default`` or ``async``; cannot be changed. Acknowledgements wait for the disk with both
     persist_mode: str = f.choice("persist_mode", (DEFAULT, ASYNC, ""), always=False)
     #: allow fast batches: many messages with few acknowledgements
     allow_batched: bool = f.flag("allow_batched")

@@ -8,6 +8,7 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.streams.commits import Commits
+from pubsub.jetstream.streams.ids import MessageIds
 from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.work import StreamWork
 from pubsub.values.links import TURN
@@ -24,8 +25,8 @@ if TYPE_CHECKING:
 __all__ = ["BY_INTEREST", "BY_LIMITS", "BY_REQUEST", "StreamContext"]
 
 #: The reason for the removal of an unacknowledged message, in the words of the advisory.
-BY_LIMITS = "Message deleted by stream limits"
-BY_REQUEST = "Unacknowledged message was deleted"
+#: nats-server has the same ones for a limit of the stream as for a request.
+BY_LIMITS = BY_REQUEST = "Unacknowledged message was deleted"
 #: All consumers have acknowledged the message.
 BY_INTEREST = ""
 
@@ -71,7 +72,14 @@ class StreamContext:
         self.closed = self._announcing = False
         #: whether :meth:`_announce_purge` is waiting to begin
         self._purged = False
-        self._counted = 0
+        #: the size of the stream as its account knows it
+        self.counted = 0
+        #: Called with sequences in the order of the stream, before their messages are removed. Some
+        #: may have no message: the argument can be a huge ``range``.
+        self.watchers: dict[Callable[[Sequence[int]], object], None] = {}
+        #: the number of tasks in ``work`` that have removed only a part of their messages so far
+        self.purges = self.rollups = 0
+        self.ids = MessageIds(self)
         self.count()
 
     def add_reader(self, name: str, reader: IStreamReader, *, listed: bool = True) -> None:
@@ -106,9 +114,9 @@ class StreamContext:
     def count(self) -> None:
         """Report the change of the stored bytes to the account."""
         size = self.store.size
-        if size != self._counted:
-            self.account.stored(self.config.storage, size - self._counted)
-            self._counted = size
+        if size != self.counted:
+            self.account.stored(self.config.storage, size - self.counted)
+            self.counted = size
 
     def appended(self) -> None:
         """Notify consumers of new messages when these are durable."""
@@ -140,8 +148,15 @@ class StreamContext:
         finally:
             self._announcing = False
 
+    def _warn_watchers(self, seqs: Sequence[int]) -> None:
+        # a copy, since the garbage collector can end a reader at any time
+        for watcher in [*self.watchers]:
+            watcher(seqs)
+
     def remove(self, seq: int, reason: str = BY_LIMITS, *, erase: bool = False) -> bool:
         """Remove a message; return whether it existed."""
+        if self.watchers and self.store.subject_of(seq):
+            self._warn_watchers((seq,))
         subject = self.store.remove(seq, erase)
         if not subject:
             return False
@@ -160,6 +175,8 @@ class StreamContext:
         subjects: dict[bytes, list[int]] = {}
 
         def remove(seq: int) -> None:
+            if self.watchers:
+                self._warn_watchers((seq,))
             subjects.setdefault(self.store.remove(seq), []).append(seq)
 
         try:
@@ -185,6 +202,8 @@ class StreamContext:
         """
         if not seqs:
             return
+        if self.watchers:
+            self._warn_watchers(seqs)
         found: dict[bytes, list[int]] = {}
 
         def subjects() -> dict[bytes, list[int]]:
@@ -204,6 +223,8 @@ class StreamContext:
     def remove_before(self, seq: int) -> int:
         """Remove all messages below a sequence, and return their number. Only a few messages may
         stay."""
+        if self.watchers and self.store.first_seq < seq:
+            self._warn_watchers(range(self.store.first_seq, seq))
         removed = self.store.remove_before(seq)
         if removed:
             self.commits.changed()
@@ -226,5 +247,5 @@ class StreamContext:
         """Stop waiting for commits, and release the storage of the account."""
         self.closed = True
         self.commits.stop()
-        self.account.stored(self.config.storage, -self._counted)
-        self._counted = 0
+        self.account.stored(self.config.storage, -self.counted)
+        self.counted = 0

@@ -13,6 +13,7 @@ from pubsub.jetstream.compiled import compiled_copies
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.counters import add_copied
+from pubsub.jetstream.streams.space import NewMessage
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -53,14 +54,12 @@ class Copies:
         if config.allow_msg_counter:
             headers, payload = add_copied(stream.store, subject, headers, payload, given)
         h.check_limits(headers, payload, config)
-        interest = self._retention.has_interest(subject)
+        interest, allowed = self._retention.has_interest(subject), self._allowed(given)
         if interest:
             size = stream.store.size_of(subject, headers, payload)
-            stream.account.check_space(config.storage, size)
+            self._intake.space.check([NewMessage(subject, size, allowed)])
             self._retention.admit(subject, size, rollup=bool(given.get(h.ROLLUP)))
-        return self._intake.keep(
-            subject, headers, payload, time, self._allowed(given), interest=interest
-        )
+        return self._intake.keep(subject, headers, payload, time, allowed, interest=interest)
 
     def compile(self, transforms: OriginTransforms) -> Any:
         """The compiled code for ordinary messages; ``None`` if it cannot be used.
@@ -91,15 +90,7 @@ class Copies:
             allowed[h.MSG_ID] = given.get(h.MSG_ID, b"")
         if config.allow_rollup_hdrs and not config.deny_purge:
             allowed[h.ROLLUP] = given.get(h.ROLLUP, b"")
-        if config.allow_msg_ttl and h.TTL in given and _is_ttl(given[h.TTL]):
+        # an origin without TTLs does not check the header
+        if config.allow_msg_ttl and h.is_ttl(given.get(h.TTL, b"")):
             allowed[h.TTL] = given[h.TTL]
         return allowed
-
-
-def _is_ttl(value: bytes) -> bool:
-    """Whether a TTL is valid: an origin without TTLs does not check it."""
-    try:
-        h.read_ttl(value)
-    except ApiError:
-        return False
-    return True

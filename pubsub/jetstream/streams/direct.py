@@ -2,6 +2,9 @@
 
 The answer is the stored message itself, not JSON; headers contain its subject and sequence. Clients
 of key-value stores read with these requests.
+
+A request reads the latest changes, and its answers wait until these are durable. It does not see a
+part of a change: it waits for purges and rollups, and selects its messages within one step.
 """
 
 from __future__ import annotations
@@ -18,10 +21,19 @@ from pubsub.jetstream import fields as f
 from pubsub.jetstream.compiled import compiled_pages
 from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.filters import SubjectFilter, make_filter
+from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.status import status
+from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import fetch, fetched
 from pubsub.jetstream.streams.pages import Answer, AnswerPage, place_headers
-from pubsub.jetstream.streams.search import count, each_subject, last_message, next_message
+from pubsub.jetstream.streams.search import (
+    count,
+    each_new_message,
+    each_subject,
+    last_message,
+    next_message,
+)
+from pubsub.jetstream.streams.snapshots import Snapshot
 from pubsub.long_json import read_payload
 from pubsub.router.subjects import has_wildcard
 from pubsub.store_interfaces import StoredMessage, StoreFailed
@@ -38,6 +50,12 @@ _MOST_SUBJECTS = 1024
 _MOST_BYTES = 64 * 1024 * 1024
 #: The number of subjects that are read in one step.
 _MANY = 1000
+#: The same for subjects whose older messages have to be searched.
+_FEW = 16
+#: How often a request is answered again because the changes that it has read were lost.
+_ATTEMPTS = 3
+#: above all sequences
+_NO_LIMIT = 2**64
 #: The number of messages that are sent in one step: by Python code, and by compiled code.
 _TOGETHER, _TOGETHER_COMPILED = 32, 512
 
@@ -98,41 +116,75 @@ class DirectGet:
         self._reader = compiled_pages(stream)
         self._together = _TOGETHER if self._reader is None else _TOGETHER_COMPILED
 
-    def answer(self, subject: bytes, reply: bytes, body: bytes) -> None:
+    def answer(self, subject: bytes, reply: bytes, body: bytes, headers: bytes = b"") -> None:
         """Answer a request.
 
         :param subject: the rest of the request's subject after the name of the stream.
         """
-        if reply and not (subject and not body and self._answer_last(subject, reply)):
-            text = subject.decode(errors="replace")
-            self._stream.account.slices.begin(self._answer(text, reply, body))
+        if not reply:
+            return
+        level = h.read_headers(headers).get(h.REQUIRED_API_LEVEL) if headers else None
+        if level and h.read_number(level) > API_LEVEL:
+            self._stream.outlet.publish(reply, b"", headers=status(412, "Required Api Level"))
+        elif not (subject and not body and self._answer_last(subject, reply)):
+            self._begin(subject, reply, body, _ATTEMPTS)
+
+    def _begin(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> None:
+        self._stream.account.slices.begin(self._answer(subject, reply, body, attempts))
 
     def _answer_last(self, subject: bytes, reply: bytes) -> bool:
         """Answer the most frequent request, for the last message of a subject, if there is one.
 
         This has the same result as :meth:`_answer`, but takes a quarter of its time.
         """
-        store = self._stream.store
+        stream, store = self._stream, self._stream.store
         state = store.subject_state(subject)
-        if state is None or fetch(store, state.last) is not None:
+        if state is None or stream.rollups or has_wildcard(subject):
             return False
         try:
-            message = store.load(state.last)
+            message = store.load(state.last) if fetch(store, state.last) is None else None
         except StoreFailed:
             return False
-        if message is not None:
-            headers = place_headers(self._name, message)
-            self._stream.commits.after(
-                partial(self._stream.outlet.publish, reply, message.payload, headers=headers)
-            )
-        return message is not None
+        if message is None:
+            return False
+        headers = place_headers(self._name, message)
+        send = partial(stream.outlet.publish, reply, message.payload, headers=headers)
+        is_durable = message.seq <= stream.visible
 
-    def _answer(self, subject: str, reply: bytes, body: bytes) -> Steps[None]:
+        def lost(failure: StoreFailed) -> None:
+            # on a full disk, each commit may fail: the answer must not depend on those of others
+            now = store.subject_state(subject) if is_durable and not stream.closed else None
+            if now is not None and now.last == state.last:
+                send()
+            else:
+                self._begin(subject, reply, b"", _ATTEMPTS)
+
+        stream.commits.after(send, lost)
+        return True
+
+    def _answer(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> Steps[None]:
         """Send the answers when the messages are durable, some of them in each step."""
+        stream = self._stream
         answers: list[Answer | Sender] = []
+        has_sent = has_failed = False
+
+        def send(some: list[Answer | Sender]) -> None:
+            nonlocal has_sent
+            if not has_failed:
+                has_sent = True
+                self._send(reply, some)
+
+        def lost(failure: StoreFailed) -> None:
+            nonlocal has_failed
+            if not has_failed and (has_sent or attempts == 1):
+                self._send(reply, [(b"", status(500, str(failure)))])
+            elif not has_failed:
+                self._begin(subject, reply, body, attempts - 1)
+            has_failed = True
+
         try:
-            request = yield from _read(subject, body)
-            for answer in self._find(request):
+            request = yield from _read(subject.decode(errors="replace"), body)
+            for answer in () if stream.closed else self._find(request):
                 waiting = None
                 if answer is None or isinstance(answer, Deferred):
                     waiting = answer
@@ -140,18 +192,18 @@ class DirectGet:
                     answers.append(answer)
                     if len(answers) < _TOGETHER:
                         continue
-                self._send_later(reply, answers)
+                if answers:
+                    stream.commits.after(partial(send, answers), lost)
                 answers = []
                 yield waiting
+                if has_failed or stream.closed:
+                    return
         except _Refused as refused:
             answers.append((b"", refused.headers))
         except StoreFailed as error:
             answers.append((b"", status(500, str(error))))
-        self._send_later(reply, answers)
-
-    def _send_later(self, reply: bytes, answers: list[Answer | Sender]) -> None:
-        if answers and not self._stream.closed:
-            self._stream.commits.after(partial(self._send, reply, answers))
+        if answers and not stream.closed:
+            stream.commits.after(partial(send, answers), lost)
 
     def _send(self, reply: bytes, answers: list[Answer | Sender]) -> None:
         for answer in answers:
@@ -163,6 +215,7 @@ class DirectGet:
 
     def _find(self, request: GetRequest) -> Found:
         """The payloads and headers of the answers."""
+        yield from self._wait_for_removals(request.last_by_subj.encode())
         if request.multi_last:
             yield from self._last_of_each(request)
         elif request.batch:
@@ -173,6 +226,16 @@ class DirectGet:
                 raise _Refused(404, "Message Not Found")
             headers = b"" if request.no_hdr else place_headers(self._name, message)
             yield message.payload, headers
+
+    def _wait_for_removals(self, subject: bytes = b"") -> Steps[None]:
+        """Wait for the purges and rollups that have begun.
+
+        :param subject: the one whose last message is requested. A purge removes that message after
+            the others, so a key does not have to wait: it has its value, or none.
+        """
+        stream = self._stream
+        if stream.rollups or (stream.purges and (not subject or has_wildcard(subject))):
+            yield self._stream.work.run(tuple)
 
     def _one(self, request: GetRequest) -> Steps[StoredMessage | None]:
         store = self._stream.store
@@ -191,17 +254,20 @@ class DirectGet:
     def _batch(self, request: GetRequest) -> Found:
         """Several messages in order, then a status with the number of remaining ones."""
         store, selected = self._stream.store, make_filter([request.next_by_subj])
-        first = yield from next_message(store, selected, self._start(request))
-        if first is None:
-            raise _Refused(404, "Message Not Found")
-        left = yield from count(store, selected, first.seq)
-        page, seq = self._page(request, request.batch, left, plain=request.no_hdr), first.seq
+        start, last_seq = self._start(request), store.last_seq
+        left = yield from count(store, selected, start)
+        page, seq = self._page(request, request.batch, left, plain=request.no_hdr), max(start, 1)
         while seq and not page.is_full:
             found, seq = store.search(selected, seq, min(self._together, page.wanted))
+            page.left = max(page.left, len(found))
             yield from self._load(page, list(found), skip_lost=True)
             if seq and not page.is_full:
                 # it can take many searches to find the next message
                 yield None
+        if not (page.last or left):
+            raise _Refused(404, "Message Not Found")
+        if store.last_seq != last_seq:
+            page.left = yield from count(store, selected, max(page.last + 1, start))
         yield page.end()
 
     def _page(self, request: GetRequest, wanted: int, left: int, *, plain: bool) -> AnswerPage:
@@ -210,11 +276,18 @@ class DirectGet:
         return AnswerPage(self._name, wanted, room, left, plain=plain)
 
     def _load(self, page: AnswerPage, seqs: list[int], *, skip_lost: bool = False) -> Found:
-        """The answers with these messages, until the page is full.
+        """The answers with these messages, until the page is full. They exist at the call, and are
+        sent even if they are removed in the meantime.
 
         :param skip_lost: leave damaged messages out.
         :raises StoreFailed: a message cannot be read.
         """
+        with Snapshot(self._stream, seqs, _MOST_BYTES) as snapshot:
+            yield from self._load_from(snapshot, page, seqs, skip_lost)
+
+    def _load_from(
+        self, snapshot: Snapshot, page: AnswerPage, seqs: list[int], skip_lost: bool
+    ) -> Found:
         store, number = self._stream.store, 0
         while number < len(seqs) and not page.is_full:
             some = seqs[number : number + self._together]
@@ -228,7 +301,7 @@ class DirectGet:
             # perhaps a message that was removed or damaged, or has to be fetched
             yield from fetched(store, seqs[number])
             try:
-                message = store.load(seqs[number])
+                message = snapshot.load(seqs[number])
             except StoreFailed:
                 if not skip_lost or seqs[number] not in store.lost:
                     raise
@@ -237,8 +310,10 @@ class DirectGet:
                 yield page.add(message)
             number += 1
 
-    def _subjects(self, patterns: Sequence[str]) -> Generator[None, None, Iterable[bytes]]:
-        """The subjects that match one of the patterns."""
+    def _subjects(
+        self, patterns: Sequence[str], selected: SubjectFilter | None
+    ) -> Steps[Iterable[bytes]]:
+        """The subjects that match one of the patterns, which ``selected`` consists of."""
         literals: dict[bytes, None] = {}
         for number, pattern in enumerate(map(str.encode, patterns), 1):
             if not pattern or has_wildcard(pattern):
@@ -248,34 +323,54 @@ class DirectGet:
                 yield
         else:
             return literals
-        selected = make_filter(patterns)
-        if selected is not None:
-            yield from selected.prepare()
         found: list[bytes] = []
         yield from each_subject(
             self._stream.store, selected, lambda subject, state: found.append(subject)
         )
         return found
 
-    def _last_of_each(self, request: GetRequest) -> Found:
-        """The last message of each subject, up to an optional sequence or time."""
-        store = self._stream.store
-        limit = request.up_to_seq or store.last_seq
-        if request.up_to_time:
-            limit = store.seq_at(request.up_to_time) - 1
-        found = []
-        for subject in (yield from self._subjects(request.multi_last)):
+    def _lasts(self, patterns: Sequence[str], limit: int) -> Steps[list[int]]:
+        """The last message up to a sequence of each matching subject, as it is in the last step."""
+        store, selected = self._stream.store, make_filter(patterns)
+        if selected is not None:
+            yield from selected.prepare()
+        lasts: dict[bytes, int] = {}
+
+        def add(subject: bytes) -> None:
             state = store.subject_state(subject)
             last = state.last if state is not None else 0
             if last > limit:
                 older = store.last_message(SubjectFilter([subject]), limit)
                 last = older.seq if older is not None else 0
-            if last:
-                found.append(last)
-            if len(found) > _MOST_SUBJECTS:
+            lasts[subject] = last
+            if not last:
+                del lasts[subject]
+            if len(lasts) > _MOST_SUBJECTS:
                 raise _Refused(413, "Too Many Results")
-            yield None
-        found = sorted(seq for seq in found if seq >= request.seq)
+
+        start, together = store.last_seq, _MANY if limit > store.last_seq else _FEW
+        for number, subject in enumerate((yield from self._subjects(patterns, selected)), 1):
+            add(subject)
+            if number % together == 0:
+                yield
+        yield from self._wait_for_removals()
+        if limit > start:
+            yield from each_new_message(
+                store, selected, start, lambda seq: add(store.subject_of(seq))
+            )
+        for subject, seq in [*lasts.items()]:
+            if not store.subject_of(seq) or (store.last_seq != start and limit > store.last_seq):
+                add(subject)
+        return sorted(lasts.values())
+
+    def _last_of_each(self, request: GetRequest) -> Found:
+        """The last message of each subject, up to an optional sequence or time."""
+        store, limit = self._stream.store, request.up_to_seq or _NO_LIMIT
+        if request.up_to_time and (end := store.seq_at(request.up_to_time)) <= store.last_seq:
+            limit = end - 1
+        lasts = yield from self._lasts(request.multi_last, limit)
+        found = [seq for seq in lasts if seq >= request.seq]
+        limit = store.last_seq if limit == _NO_LIMIT else limit
         if not found:
             raise _Refused(404, "No Results")
         wanted = request.batch if request.batch > 0 else len(found)
@@ -296,7 +391,7 @@ def _read(subject: str, body: bytes) -> Steps[GetRequest]:
             body or b"null", lambda value: GetRequest.from_json(value, unknown=lambda name: None)
         )
         if subject:
-            if not request.is_empty or request.batch:
+            if not request.is_empty or request.batch or request.up_to_seq or request.up_to_time:
                 raise _Refused(408, "Bad Request")
             return GetRequest.from_json({"last_by_subj": subject, "no_hdr": request.no_hdr})
     except (InvalidJson, InvalidField):

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from collections import deque
-from operator import itemgetter
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from functools import partial
+from itertools import compress
+from operator import eq
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.router.large_dicts import BytesDict
@@ -11,23 +15,24 @@ from pubsub.router.large_dicts import BytesDict
 if TYPE_CHECKING:
     from pubsub.steps import Steps
 
-__all__ = ["Duplicates", "KnownId"]
+__all__ = ["Duplicates", "IdColumns"]
 
 #: number of expired ids to remove at a time, which takes 1 ms
 _MOST = 2_000
 #: a time after all others
-_END = 2**64
+_END = 2**65
 
 
-class KnownId(NamedTuple):
-    """The sequence and time of the message with an id."""
+class IdColumns(NamedTuple):
+    """The ids of some messages, in the order of the stream."""
 
-    seq: int
-    time: int
+    seqs: Sequence[int]
+    times: Sequence[int]
+    ids: Sequence[bytes]
 
 
 class Duplicates:
-    """The values of ``Nats-Msg-Id`` of one stream.
+    """The values of ``Nats-Msg-Id`` of one stream, in memory.
 
     Ids that are older than the window do not count. They are removed a few at a time, since a
     stream may have millions of them.
@@ -39,71 +44,97 @@ class Duplicates:
     def __init__(self, window: int) -> None:
         self.window = window
         self.last = b""
-        self._known: BytesDict[bytes, KnownId] = BytesDict()
-        #: one entry for each use of an id, the oldest first
-        self._order: deque[bytes] = deque()
-        #: the number of earlier uses in ``_order``, for ids that were used again
-        self._earlier: BytesDict[bytes, int] = BytesDict()
-        #: the length of ``_order`` after the last removal
+        #: the sequence of the last use of each id; it is in the columns, at or after ``_start``
+        self._known: BytesDict[bytes, int] = BytesDict()
+        #: Columns with one row for each use of an id, by ascending sequence. Compiled code appends
+        #: rows, too.
+        self._seqs, self._times = array("Q"), array("Q")
+        self._ids: list[bytes] = []
+        #: the rows before this one have expired
+        self._start = 0
+        #: the number of rows after the last removal
         self._length = 0
 
     def find(self, message_id: bytes, now: int) -> int:
         """The sequence of the message with this id; 0 if there is none within the window."""
         self.forget(now)
-        known = self._known.get(message_id)
-        return 0 if known is None or known.time <= now - self.window else known.seq
+        seq = self._known.get(message_id, 0)
+        return seq if seq and self._times[bisect_left(self._seqs, seq)] > now - self.window else 0
 
     def add(self, message_id: bytes, seq: int, now: int) -> None:
-        """Add the id of a stored message."""
+        """Add the id of a stored message, which follows all earlier ones."""
         self.last = message_id
         if message_id:
-            self._add(message_id, KnownId(seq, now))
-
-    def _add(self, message_id: bytes, use: KnownId) -> None:
-        if self._known.pop(message_id, None) is not None:
-            self._earlier[message_id] = self._earlier.get(message_id, 0) + 1
-        self._known[message_id] = use
-        self._order.append(message_id)
+            self._known[message_id] = seq
+            self._seqs.append(seq)
+            self._times.append(now)
+            self._ids.append(message_id)
 
     def extend(self, later: Duplicates) -> None:
         """Add the ids of later messages."""
-        for message_id, use in sorted(later._known.items(), key=itemgetter(1)):
-            self._add(message_id, use)
+        for seq, time, message_id in zip(*later.between(0, _END), strict=True):
+            self.add(message_id, seq, time)
         self.last = later.last
+
+    def between(self, first: int, end: int, most: int = _END) -> IdColumns:
+        """The ids of the messages from the sequence ``first`` up to the one before ``end``.
+
+        :param most: return only the first ones.
+        """
+        start = bisect_left(self._seqs, first, self._start)
+        rows = slice(start, min(bisect_left(self._seqs, end, start), start + most))
+        return IdColumns(self._seqs[rows], self._times[rows], self._ids[rows])
+
+    def select(self, seqs: Sequence[int]) -> IdColumns:
+        """The ids of these messages, which are in the order of the stream.
+
+        Each acknowledgement in a work queue leads here, so there is no Python code per message.
+        """
+        own = self._seqs
+        if self._start == len(own) or seqs[-1] < own[self._start]:
+            return IdColumns((), (), ())
+        if seqs[-1] - seqs[0] == len(seqs) - 1:
+            return self.between(seqs[0], seqs[-1] + 1)
+        seqs = seqs[bisect_left(seqs, own[self._start]) : bisect_right(seqs, own[-1])]
+        rows = [*map(partial(bisect_left, own), seqs)]
+        rows = [*compress(rows, map(eq, seqs, map(own.__getitem__, rows)))]
+        return IdColumns(
+            [*map(own.__getitem__, rows)],
+            [*map(self._times.__getitem__, rows)],
+            [*map(self._ids.__getitem__, rows)],
+        )
 
     def revert(self, last_seq: int, last: bytes) -> None:
         """Remove the ids of messages after a sequence, as they were not stored.
 
         :param last: the id of the last message that remains.
         """
-        known, order = self._known, self._order
-        # an earlier use of a removed id has expired, and so have all before it
-        while order and order[-1] in known and known[order[-1]].seq > last_seq:
-            del known[order.pop()]
+        end = bisect_right(self._seqs, last_seq)
+        # an earlier use of a removed id has expired
+        for message_id in self._ids[end:]:
+            self._known.pop(message_id, None)
+        del self._seqs[end:], self._times[end:], self._ids[end:]
+        self._start = min(self._start, end)
         self.last = last
 
     def forget(self, now: int) -> None:
         """Remove ids that are older than the window: more than were added since the last call."""
-        known, order, earlier = self._known, self._order, self._earlier
-        oldest = now - self.window
-        for _ in range(_MOST + max(0, len(order) - self._length)):
-            if not order:
-                break
-            message_id = order[0]
-            if message_id in earlier:
-                earlier[message_id] -= 1
-                if not earlier[message_id]:
-                    del earlier[message_id]
-            elif known[message_id].time <= oldest:
-                del known[message_id]
-            else:
-                break
-            order.popleft()
-        self._length = len(order)
+        known, seqs, times, ids = self._known, self._seqs, self._times, self._ids
+        oldest, row = now - self.window, self._start
+        end = min(len(ids), row + _MOST + max(0, len(ids) - self._length))
+        while row < end and times[row] <= oldest:
+            if known.get(ids[row]) == seqs[row]:
+                del known[ids[row]]
+            ids[row] = b""
+            row += 1
+        if 2 * row > len(ids):
+            del seqs[:row], times[:row], ids[:row]
+            row = 0
+        self._start, self._length = row, len(ids)
 
     def clear(self) -> Steps[None]:
         """Remove all ids in steps, as it takes long to free the memory of millions."""
-        while self._order:
+        while self._ids:
             self.forget(_END)
             yield
 

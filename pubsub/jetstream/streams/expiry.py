@@ -5,7 +5,6 @@ from __future__ import annotations
 import heapq
 from bisect import bisect_left
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from pubsub.config.durations import format_duration
@@ -25,6 +24,8 @@ __all__ = ["Expiry"]
 _SECOND = 1_000_000_000
 #: The shortest interval between two checks in seconds, as many messages expire together.
 _SHORTEST = 0.25
+#: The longest one: the reactor cannot wait for months.
+_LONGEST = 24 * 3600.0
 #: Seconds until the next check if some consumers have not seen the last expired messages yet.
 _BEHIND = 0.005
 #: The maximum number of messages to remove in one turn of the reactor.
@@ -73,22 +74,35 @@ class Expiry:
             self.plan()
 
     def _recall(self, seq: int) -> None:
-        with suppress(StoreFailed):
-            message = self._stream.store.load(seq)
-            value = h.read_headers(message.headers).get(h.TTL) if message is not None else None
-            if message is not None and value:
-                self.add(seq, message.time, h.read_ttl(value))
+        value = h.read_headers(self._headers(seq)).get(h.TTL, b"")
+        # a copied message can have an invalid one
+        if h.is_ttl(value) and self._stream.store.subject_of(seq):
+            self.add(seq, self._stream.store.time_of(seq), h.read_ttl(value))
+
+    def prolonged(self, headers: bytes, ttl: int) -> tuple[bytes, int]:
+        """Return the headers and the TTL with which to store a message that has a TTL.
+
+        A message must not expire before an earlier marker of its subject, or it would leave none of
+        its own. The longer TTL is written to the header, from which a start reads it.
+        """
+        config = self._stream.config
+        seconds = config.subject_delete_marker_ttl // _SECOND
+        if ttl >= seconds * _SECOND or config.max_msgs_per_subject == 1:
+            return headers, ttl
+        headers = h.without_headers(headers, [h.TTL])
+        return h.add_headers(headers, [(h.TTL, b"%d" % seconds)]), seconds * _SECOND
 
     def add(self, seq: int, stored: int, ttl: int) -> None:
         """Add a message with a TTL; ``stored`` and ``ttl`` are nanoseconds."""
-        config = self._stream.config
         if ttl == h.NO_EXPIRY:
             self._kept[seq] = None
             return
-        if config.subject_delete_marker_ttl and config.max_msgs_per_subject != 1:
-            # otherwise the marker could expire before the message
-            ttl = max(ttl, config.subject_delete_marker_ttl)
         heapq.heappush(self._ends, (stored + ttl, seq))
+        if self._ends[0][1] == seq and self._timer is not None:
+            left = self._timer.getTime() - self._stream.clock.seconds()
+            if left > max((stored + ttl - self._stream.now()) / _SECOND, _SHORTEST):
+                self.stop()
+                self.plan()
 
     def plan(self) -> None:
         """Set the timer for the next message that expires."""
@@ -96,7 +110,7 @@ class Expiry:
             return
         ends = self._next_end()
         if ends:
-            seconds = max((ends - self._stream.now()) / _SECOND, _SHORTEST)
+            seconds = min(max((ends - self._stream.now()) / _SECOND, _SHORTEST), _LONGEST)
             self._timer = self._stream.clock.callLater(seconds, self._expire)
 
     def _next_end(self) -> int:
@@ -160,18 +174,24 @@ class Expiry:
         stream = self._stream
         marker_ttl = stream.config.subject_delete_marker_ttl
         if marker_ttl:
-            message = stream.store.load(seq)
-            if message is None:
-                return
-            known = stream.store.subject_state(message.subject)
-            if known is not None and known.messages == 1 and not _is_marker(message.headers):
+            subject = stream.store.subject_of(seq)
+            known = stream.store.subject_state(subject) if subject else None
+            if known is not None and known.messages == 1 and not _is_marker(self._headers(seq)):
                 fields = [
                     (h.MARKER_REASON, b"MaxAge"),
                     (h.TTL, format_duration(marker_ttl / _SECOND).encode()),
                     (h.ROLLUP, b"sub"),
                 ]
-                self._mark(message.subject, h.add_headers(b"", fields))
+                self._mark(subject, h.add_headers(b"", fields))
         stream.remove(seq)
+
+    def _headers(self, seq: int) -> bytes:
+        """The headers of a message. One that cannot be read has none, and expires like others."""
+        try:
+            message = self._stream.store.load(seq)
+        except StoreFailed:
+            return b""
+        return message.headers if message is not None else b""
 
     def stop(self) -> None:
         """Stop the timer."""

@@ -17,6 +17,7 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.batches import AtomicBatches, WaitingMessage, render_ack
 from pubsub.jetstream.streams.config import INTEREST
 from pubsub.jetstream.streams.fast_batches import SUFFIX, FastBatches, Known
+from pubsub.jetstream.streams.space import NewMessage
 from pubsub.jetstream.streams.staging import Staging
 
 if TYPE_CHECKING:
@@ -93,7 +94,11 @@ class Groups:
     def _staging(self, now: int) -> Staging:
         intake = self._intake
         return Staging(
-            self._stream, now, lambda each: intake.known_ids().find(each, now), intake.scheduler.has
+            self._stream,
+            now,
+            lambda each: intake.known_ids().find(each, now),
+            intake.scheduler.has,
+            intake.last_sequences,
         )
 
     # atomic batches
@@ -104,7 +109,7 @@ class Groups:
         :raises ApiError: one is refused. Then none is stored.
         """
         stream, intake, append = self._stream, self._intake, self._stream.store.append
-        if intake.compiled is not None and intake.compiled.store_together(messages):
+        if intake.compiled is not None and intake.compiled.store_together(messages, now):
             return
         config, hooked = stream.config, stream.account.hook() is not None
         staging, checked = self._staging(now), []
@@ -118,11 +123,19 @@ class Groups:
                 given = h.read_headers(headers)
             headers, payload, given = staging.check(subject, headers, payload, given)
             checked.append((subject, headers, payload, given))
-        stream.account.check_space(config.storage, staging.size)
+        size_of, wanted = stream.store.size_of, self._retention.has_interest
+        intake.space.check(
+            [
+                NewMessage(each[0], size_of(*each[:3]), each[3])
+                for each in checked
+                if wanted(each[0])
+            ]
+        )
         # ``keep`` applies the limits to all messages, so it has to store the earlier ones, too.
         ordinary = (
             intake.republisher is None
             and config.retention != INTEREST
+            and not config.allow_msg_schedules
             and not any(given for *_, given in checked)
         )
         with stream.store.together():
@@ -150,7 +163,7 @@ class Groups:
         :raises ApiError: it is refused.
         :raises Known: a message with this id is already stored.
         """
-        intake, stream, staging = self._intake, self._stream, self._staging(now)
+        intake, staging = self._intake, self._staging(now)
         subject = intake.transformed(subject)
         if h.REQUEST_INFO in given:
             headers = h.without_headers(headers, [h.REQUEST_INFO])
@@ -162,13 +175,10 @@ class Groups:
             if error.problem == errors.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE:
                 raise Known(intake.known_ids().find(given[h.MSG_ID], now)) from None
             raise
-        last_id = given.get(h.EXPECTED_LAST_MSG_ID)
-        if last_id and last_id != intake.known_ids().last:
-            text = intake.known_ids().last.decode(errors="replace")
-            raise ApiError(errors.STREAM_WRONG_LAST_MSG_ID, text)
+        intake.check_last_id(given)
         interest = self._retention.has_interest(subject)
         if interest:
-            stream.account.check_space(stream.config.storage, staging.size)
+            intake.space.check([NewMessage(subject, staging.size, given)])
         return intake.keep(subject, headers, payload, now, given, interest=interest)
 
     def _send(self, reply: bytes, answer: bytes) -> None:

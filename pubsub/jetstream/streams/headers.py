@@ -38,6 +38,7 @@ __all__ = [
     "check_limits",
     "check_rollup",
     "check_size",
+    "is_ttl",
     "read_headers",
     "read_number",
     "read_ttl",
@@ -133,14 +134,15 @@ def read_number(value: bytes) -> int:
 
 
 def read_ttl(value: bytes) -> int:
-    """Parse a TTL into nanoseconds; 0 stands for no TTL, :data:`NO_EXPIRY` for ``never``.
+    """Parse a TTL into nanoseconds, without fractions of a second; 0 stands for no TTL,
+    :data:`NO_EXPIRY` for ``never``.
 
     :raises ApiError: the value is neither a number of seconds, a Go duration, nor ``never``.
     """
     if value.lower() == b"never":
         return NO_EXPIRY
     # Go parses "0" as a duration, which is too short, and "00" as a number
-    if value.isdigit() and len(value) < 12 and value != b"0":
+    if value.isdigit() and len(value) < 19 and value != b"0":
         return int(value) * _SECOND
     try:
         nanos = round(parse_duration(value.decode("ascii", "replace")) * _SECOND)
@@ -148,7 +150,15 @@ def read_ttl(value: bytes) -> int:
         nanos = 0
     if nanos < _SECOND:
         raise ApiError(errors.MESSAGE_TTL_INVALID)
-    return nanos
+    return nanos - nanos % _SECOND
+
+
+def is_ttl(value: bytes) -> bool:
+    """Whether a value is a valid TTL other than 0."""
+    try:
+        return bool(value and read_ttl(value))
+    except ApiError:
+        return False
 
 
 def without_headers(block: bytes, names: Iterable[bytes]) -> bytes:

@@ -6,9 +6,10 @@ nats-server (``processJetStreamMsg``), since the first failed check determines t
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.logger import Logger
 
@@ -20,19 +21,19 @@ from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.answers import Answers
 from pubsub.jetstream.streams.counters import Total, add_increment, check_increment
-from pubsub.jetstream.streams.duplicates import Duplicates
 from pubsub.jetstream.streams.groups import Groups
+from pubsub.jetstream.streams.last_sequences import LastSequences
 from pubsub.jetstream.streams.republishing import Republisher
 from pubsub.jetstream.streams.scheduler import Scheduler
 from pubsub.jetstream.streams.schedules import check_schedule
-from pubsub.jetstream.streams.search import each_message
+from pubsub.jetstream.streams.space import NewMessage, Space
 from pubsub.jetstream.streams.traces import StreamTraces
 from pubsub.router.transforms import SubjectTransform
-from pubsub.steps import complete
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IMessageTrace
     from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.jetstream.streams.duplicates import Duplicates
     from pubsub.jetstream.streams.expiry import Expiry
     from pubsub.jetstream.streams.retention import Retention
     from pubsub.router_interfaces import Batch
@@ -45,8 +46,8 @@ __all__ = ["Intake"]
 _REFUSED = Problem(errors.BAD_REQUEST.number, 400, "{}")
 #: what the trace of a message of a batch contains if the message was only to be traced
 _ONLY_TRACED = "batch publish does not support trace-only messages"
-#: The number of messages whose ids are read at once.
-_FEW = 256
+#: the headers of messages that can need much work before they are stored
+_SLOW = re.compile(rb"\r\nNats-(?:Expected-Last-Subject-Sequence|Rollup|Batch-Commit)")
 
 
 class _Duplicate(Exception):
@@ -58,6 +59,16 @@ class _Duplicate(Exception):
     def __init__(self, seq: int) -> None:
         super().__init__(seq)
         self.seq = seq
+
+
+class _Held(NamedTuple):
+    """A message that is stored after some work in steps."""
+
+    work: Steps[None]
+    subject: bytes
+    reply: bytes
+    headers: bytes
+    payload: bytes
 
 
 class Intake:
@@ -73,7 +84,11 @@ class Intake:
         self._stream = stream
         self._retention = retention
         self._expiry = expiry
-        self.duplicates = Duplicates(stream.config.duplicate_window)
+        self.space = Space(stream)
+        self._ids = stream.ids
+        self.last_sequences = LastSequences(stream)
+        #: the message for which all later ones have to wait, if there is one
+        self.held: _Held | None = None
         #: the start of the answer for a stored message; the sequence and a brace follow
         self.ack = b""
         self.traces = StreamTraces()
@@ -81,8 +96,6 @@ class Intake:
         self.scheduler = Scheduler(stream, self.store_own)
         #: the total of the last message, if the messages are counters
         self._total = Total(0, {})
-        #: the last message whose id has not been read from the store yet
-        self._unread = self._unread_at = 0
         self.configure()
         self.recall()
 
@@ -109,6 +122,13 @@ class Intake:
         """Drop the open batches, and stop the timers."""
         self._groups.stop()
         self.scheduler.stop()
+        self._ids.stop()
+        self.last_sequences.clear()
+
+    @property
+    def duplicates(self) -> Duplicates:
+        """The message ids that are in memory."""
+        return self._ids.recent
 
     @property
     def atomic_batches(self) -> dict[bytes, Any]:
@@ -135,65 +155,26 @@ class Intake:
         return self._retention.has_interest(subject)
 
     def recall(self) -> None:
-        """Discard the cached message ids; they are read from the store again when one is needed.
+        """Discard the ids in memory; they are read from the store again when one is needed."""
+        self._ids.recall()
 
-        A stream may have millions of recent messages, and most streams never get a message id.
-        """
-        self.duplicates = Duplicates(self._stream.config.duplicate_window)
-        self._unread = self._stream.store.last_seq
-        self._unread_at = self._stream.now()
-
-    def revert(self) -> None:
-        """Forget the ids of messages that the store has lost.
-
-        The ids of removed messages are still needed, and no longer in the store.
-        """
-        store = self._stream.store
-        last = store.last_message(None)
-        given = h.read_headers(last.headers) if last is not None and last.headers else {}
-        self.duplicates.revert(store.last_seq, given.get(h.MSG_ID, b""))
-        self._unread = min(self._unread, store.last_seq)
+    def revert(self, failure: StoreFailed | None = None) -> None:
+        """Forget the messages that the store has lost."""
+        self._ids.revert(failure)
+        self.last_sequences.clear()
         self._groups.revert()
 
     def known_ids(self) -> Duplicates:
         """The ids of all messages in the duplicate window."""
-        complete(self._read_ids())
-        return self.duplicates
-
-    def _read_ids(self) -> Steps[None]:
-        """Read the ids of older messages in the duplicate window, in steps."""
-        if not self._unread:
-            return
-        store, older = self._stream.store, Duplicates(self.duplicates.window)
-        for message in each_message(store, None, store.seq_at(self._stream.now() - older.window)):
-            if message is None:
-                yield
-            elif message.seq > self._unread:
-                break
-            else:
-                given = h.read_headers(message.headers) if message.headers else {}
-                older.add(given.get(h.MSG_ID, b""), message.seq, message.time)
-        if store.last_seq > self._unread:
-            older.extend(self.duplicates)
-        self.duplicates = older
-        self._unread = 0
-
-    def _has_to_read(self, messages: Batch) -> bool:
-        """Whether these messages need ids that take long to read."""
-        oldest = self._stream.now() - self.duplicates.window
-        if self._unread and self._unread_at <= oldest:
-            self._unread = 0
-        if not self._unread or not _contains(messages, b"Msg-Id"):
-            return False
-        return bool(self._unread - self._stream.store.seq_at(oldest) > _FEW)
+        return self._ids.known()
 
     # messages
 
     def receive(self, batch: Batch, end: float) -> Steps[None] | None:
         """Store the first messages of a batch, and acknowledge them when they are durable.
 
-        After a restart, the first message with an id may have to wait until the ids of older
-        messages are known, and all later messages wait, too.
+        A message may have to wait for work in steps, such as reading the ids of older messages
+        after a restart. Then all later messages wait, too.
 
         :param end: when to stop, in seconds of the reactor's clock.
         :return: the work to do first if messages have to wait for it.
@@ -204,21 +185,61 @@ class Intake:
                 batch.popleft()
             self.traces.forget()
             return None
-        if self._has_to_read(batch):
-            return self._read_ids()
+        if self.held is not None:
+            return self._store_held(self.held)
+        if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.reads_long:
+            return self._ids.read()
         before = stream.store.last_seq
         stream.commits.hold()
         try:
-            answers = (self.compiled or self).store_all(batch, now, end)
-            if stream.store.last_seq != before:
-                stream.appended()
-                self.scheduler.mark()
-            if answers and not stream.config.no_ack:
-                stream.commits.after(answers.send, partial(self._refuse, answers))
-            stream.count()
+            self._confirm((self.compiled or self).store_all(batch, now, end), before)
         finally:
             stream.commits.flush()
-        return None
+        return self.held and self._store_held(self.held)
+
+    def _confirm(self, answers: Answers, before: int) -> None:
+        """Send the answers when the messages after the sequence ``before`` are durable."""
+        stream = self._stream
+        if stream.store.last_seq != before:
+            stream.appended()
+            self.scheduler.mark()
+        if answers and not stream.config.no_ack:
+            stream.commits.after(answers.send, partial(self._refuse, answers))
+        stream.count()
+
+    def _store_held(self, held: _Held) -> Steps[None]:
+        stream = self._stream
+        yield from held.work
+        if self.held is not held:
+            # the server stops, and has completed the work at once
+            return
+        self.held = None
+        if not stream.closed:
+            answers, before = Answers(stream.outlet), stream.store.last_seq
+            answer = self._answer(*held[1:], stream.now())
+            if held.reply and answer:
+                answers.add(held.reply, answer)
+            self._confirm(answers, before)
+
+    def _prepare(self, subject: bytes, headers: bytes) -> Steps[None]:
+        """Do in steps what would take long when a message is stored, or the batch that it ends."""
+        given = h.read_headers(headers)
+        messages = [(subject, given)]
+        if h.BATCH_COMMIT in given and (
+            batch := self.atomic_batches.get(given.get(h.BATCH_ID, b""))
+        ):
+            messages += [(each.subject, each.given) for each in batch.messages if each.given]
+        if self._stream.config.allow_rollup_hdrs and any(
+            each.get(h.ROLLUP, b"").lower() == b"all" for _, each in messages
+        ):
+            yield from self._ids.save_before(self._stream.store.last_seq + 1)
+        yield from self.last_sequences.prepare(
+            {
+                each.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT) or self.transformed(subject)
+                for subject, each in messages
+                if each.get(h.EXPECTED_LAST_SUBJECT_SEQ)
+            }
+        )
 
     def store_all(self, batch: Batch, now: int, end: float) -> Answers:
         """Store the first messages of a batch, and remove them from it; return the answers to their
@@ -229,7 +250,7 @@ class Intake:
             answer = self.answer(subject, reply, headers, payload, now)
             if reply and answer:
                 answers.add(reply, answer)
-            if seconds() >= end:
+            if self.held is not None or seconds() >= end:
                 break
         return answers
 
@@ -240,7 +261,7 @@ class Intake:
         :param crowded: subjects that may exceed ``max_msgs_per_subject``.
         :param full: whether the stream may exceed ``max_msgs`` or ``max_bytes``.
         """
-        self.duplicates.last = last_id
+        self._ids.recent.last = last_id
         if crowded or full:
             self._retention.trim_run(crowded)
         self._expiry.plan()
@@ -248,7 +269,20 @@ class Intake:
     def answer(
         self, subject: bytes, reply: bytes, headers: bytes, payload: bytes, now: int
     ) -> bytes:
-        """Store a message; return the answer to its publisher, ``b""`` for none."""
+        """Store a message; return the answer to its publisher, ``b""`` for none.
+
+        The caller must not pass further messages if this one is :attr:`held` afterwards.
+        """
+        if headers and _SLOW.search(headers):
+            work = self._prepare(subject, headers)
+            for _ in work:
+                self.held = _Held(work, subject, reply, headers, payload)
+                return b""
+        return self._answer(subject, reply, headers, payload, now)
+
+    def _answer(
+        self, subject: bytes, reply: bytes, headers: bytes, payload: bytes, now: int
+    ) -> bytes:
         trace, headers = self.traces.find(headers)
         if trace is not None:
             return self._answer_traced(trace, subject, reply, headers, payload, now)
@@ -337,33 +371,41 @@ class Intake:
         """
         stream = self._stream
         store = stream.store
-        ttl = h.read_ttl(given[h.TTL]) if h.TTL in given else 0
+        ttl = h.read_ttl(given[h.TTL]) if given.get(h.TTL) else 0
         message_id, rollup = given.get(h.MSG_ID, b""), given.get(h.ROLLUP, b"").lower()
         if not interest:
             store.skip()
             stream.commits.changed()
-            self.duplicates.add(message_id, store.last_seq, now)
+            self._ids.skipped(message_id, now)
+            self._roll_up(rollup, subject)
             if stream.config.allow_msg_schedules:
                 self.scheduler.stored(0, subject, given, now)
             return int(store.last_seq)
+        if ttl > 0:
+            headers, ttl = self._expiry.prolonged(headers, ttl)
         before = store.subject_state(subject) if self.republisher is not None else None
         seq = store.append(now, subject, headers, payload)
-        self.duplicates.add(message_id, seq, now)
+        self._ids.recent.add(message_id, seq, now)
         if ttl:
             self._expiry.add(seq, now, ttl)
         # nats-server applies the limits first, too: they count the messages that a rollup removes
         self._retention.trim(subject)
-        if rollup == b"sub":
-            self._retention.roll_up(subject)
-        elif rollup == b"all":
-            stream.remove_before(seq)
-        if given and stream.config.allow_msg_schedules:
+        if rollup:
+            self._roll_up(rollup, subject)
+        if stream.config.allow_msg_schedules and (given or subject in self.scheduler.subjects):
             self.scheduler.stored(seq, subject, given, now)
         self._expiry.plan()
         if self.republisher is not None:
             last = before.last if before is not None else 0
             self.republisher.publish(subject, headers, payload, seq, now, last)
         return seq
+
+    def _roll_up(self, kind: bytes, subject: bytes) -> None:
+        """Remove the messages that the one with the last sequence replaces."""
+        if kind == b"sub":
+            self._retention.roll_up(subject)
+        elif kind == b"all":
+            self._stream.remove_before(self._stream.store.last_seq)
 
     def store_own(self, subject: bytes, headers: bytes, payload: bytes) -> int:
         """Store a message that the stream itself publishes; return its sequence.
@@ -373,10 +415,10 @@ class Intake:
         stream, subject = self._stream, self.transformed(subject)
         config, interest = stream.config, self._retention.has_interest(subject)
         h.check_limits(headers, payload, config)
+        given, now = h.read_headers(headers), stream.now()
         if interest:
             size = stream.store.size_of(subject, headers, payload)
-            stream.account.check_space(config.storage, size)
-        given, now = h.read_headers(headers), stream.now()
+            self.space.check([NewMessage(subject, size, given)])
         return self.keep(subject, headers, payload, now, given, interest=interest)
 
     def transformed(self, subject: bytes) -> bytes:
@@ -412,7 +454,7 @@ class Intake:
                 headers = h.add_headers(headers, [(h.ROLLUP, b"sub")])
                 given = {**given, h.ROLLUP: b"sub"}
                 h.check_limits(headers, payload, config)
-            if h.TTL in given:
+            if given.get(h.TTL):
                 # an invalid one refuses the message before anything is stored
                 h.read_ttl(given[h.TTL])
         if config.allow_msg_counter:
@@ -421,7 +463,7 @@ class Intake:
         interest = self._retention.has_interest(subject)
         if interest:
             size = store.size_of(subject, headers, payload)
-            stream.account.check_space(config.storage, size)
+            self.space.check([NewMessage(subject, size, given)])
             self._retention.admit(subject, size, rollup=bool(given.get(h.ROLLUP)))
         return headers, payload, given, interest
 
@@ -453,32 +495,38 @@ class Intake:
         expected = given.get(h.EXPECTED_STREAM, b"")
         if expected and expected != config.name.encode():
             raise ApiError(errors.STREAM_NOT_MATCH)
-        if given.get(h.TTL) and not config.allow_msg_ttl:
+        if not config.allow_msg_ttl and h.is_ttl(given.get(h.TTL, b"")):
             raise ApiError(errors.MESSAGE_TTL_DISABLED)
-        if h.EXPECTED_LAST_SUBJECT_SEQ in given:
-            known = store.subject_state(given.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT) or subject)
-            last = known.last if known is not None else 0
+        if given.get(h.EXPECTED_LAST_SUBJECT_SEQ):
+            pattern = given.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT) or subject
+            last = self.last_sequences.find(pattern)
             if last != h.read_number(given[h.EXPECTED_LAST_SUBJECT_SEQ]):
                 raise ApiError(errors.STREAM_WRONG_LAST_SEQUENCE, last)
         elif given.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT):
             raise ApiError(errors.STREAM_EXPECTED_LAST_SEQ_PER_SUBJECT_INVALID)
         last_seq = given.get(h.EXPECTED_LAST_SEQ)
-        if last_seq is not None and store.last_seq != h.read_number(last_seq):
+        if last_seq and store.last_seq != h.read_number(last_seq):
             raise ApiError(errors.STREAM_WRONG_LAST_SEQUENCE, store.last_seq)
         scheduled = check_schedule(given, subject, self._stream, now, self.scheduler.has)
-        if h.SOURCE in given:
+        if given.get(h.SOURCE):
             raise ApiError(errors.MESSAGE_SOURCE_HDR_NOT_ALLOWED)
         if given.get(h.MSG_ID):
             stored = self.known_ids().find(given[h.MSG_ID], now)
             if stored:
                 raise _Duplicate(stored)
-        last_id = given.get(h.EXPECTED_LAST_MSG_ID, b"")
-        if last_id and last_id != self.known_ids().last:
-            text = self.duplicates.last.decode(errors="replace")
-            raise ApiError(errors.STREAM_WRONG_LAST_MSG_ID, text)
+        self.check_last_id(given)
         if given.get(h.ROLLUP):
             h.check_rollup(given[h.ROLLUP], config)
         return scheduled
+
+    def check_last_id(self, given: Mapping[bytes, bytes]) -> None:
+        """Check the id that a message expects the last one to have.
+
+        :raises ApiError: it has another one.
+        """
+        expected = given.get(h.EXPECTED_LAST_MSG_ID)
+        if expected and expected != (last := self._ids.last()):
+            raise ApiError(errors.STREAM_WRONG_LAST_MSG_ID, last.decode(errors="replace"))
 
 
 def _contains(messages: Batch, text: bytes) -> bool:

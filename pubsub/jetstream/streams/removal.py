@@ -51,6 +51,8 @@ def first_kept(
             else:
                 high = middle
         return int(low)
+    if keep >= store.messages:
+        return 0
     last: deque[int] = deque(maxlen=keep)
     seq, count = store.first_seq, 0
     while 0 < seq < end:
@@ -92,7 +94,9 @@ def remove_selected(stream: StreamContext, selected: SubjectFilter | None, end: 
         if chooses_all and not selected.literal:
             selected = None
     if selected is None and store.count(None, end) <= _FEW:
-        return stream.remove_before(end)
+        yield from stream.ids.save_before(end)
+        if store.count(None, end) <= _FEW:
+            return stream.remove_before(end)
     return (yield from _remove_in_order(stream, selected, end))
 
 

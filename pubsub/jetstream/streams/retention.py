@@ -15,8 +15,11 @@ from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams.config import INTEREST, LIMITS, NEW
 from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
 from pubsub.jetstream.streams.removal import remove_selected
+from pubsub.jetstream.streams.rollups import Rollups
 from pubsub.jetstream.streams.search import each_subject
 from pubsub.jetstream.streams.selection import Selection
+from pubsub.jetstream.streams.space import stored_size
+from pubsub.router.subjects import has_wildcard
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
@@ -55,6 +58,7 @@ class Retention:
         #: whether messages are removed in steps, or will be
         self._trimming = self._releasing = False
         self._selection = Selection(stream)
+        self.rollups = Rollups(stream)
         #: acknowledged messages that are examined later, since other consumers may need them
         self._acknowledged = array("Q")
 
@@ -77,16 +81,10 @@ class Retention:
                 replaces = known.first
         if 0 < config.max_msgs <= store.messages and not replaces:
             raise _full("maximum messages exceeded")
-        if 0 < config.max_bytes < store.size + size and self._size_at(replaces) < size:
+        if 0 < config.max_bytes < store.size + size and (
+            not replaces or stored_size(store, replaces) < size
+        ):
             raise _full("maximum bytes exceeded")
-
-    def _size_at(self, seq: int) -> int:
-        """The size of a message, 0 if there is none."""
-        store = self._stream.store
-        message = store.load(seq) if seq else None
-        if message is None:
-            return 0
-        return store.size_of(message.subject, message.headers, message.payload)
 
     def trim(self, subject: bytes) -> None:
         """Remove messages that exceed the limits, after one was stored.
@@ -217,17 +215,21 @@ class Retention:
         self._trimming = False
 
     def roll_up(self, subject: bytes) -> None:
-        """Remove all messages of a subject except the last one.
+        """Remove all messages of a subject before the last sequence of the stream.
 
         The subject may have wildcards: key-value clients publish to such a subject to delete all
         matching keys. Many messages are removed in steps, which later requests wait for.
         """
-        stream, selected = self._stream, SubjectFilter([subject])
+        stream, seq = self._stream, self._stream.store.last_seq
         known = stream.store.subject_state(subject)
-        if not selected.literal or (known is not None and known.messages > _SINGLE):
-            stream.work.run(remove_selected, stream, selected, stream.store.last_seq)
-        else:
-            self._keep_last(subject, 1)
+        if has_wildcard(subject) or (known is not None and known.messages > _SINGLE):
+            self.rollups.begin(subject, seq)
+        elif known is not None:
+            while self._keep_last(subject, 1):
+                pass
+            if known.last != seq:
+                # no consumer needed the new message
+                stream.remove(known.last)
 
     def _keep_last(self, subject: bytes, count: int) -> bool:
         """Remove messages until ``count`` ones of a subject are left; return whether there are more

@@ -12,12 +12,13 @@ Times that pass while the server is down lead to one message after the start.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.filters import SubjectFilter
@@ -47,8 +48,10 @@ _SECOND = 1_000_000_000
 _SHORTEST = 0.25
 #: The longest one: the reactor cannot wait for months.
 _LONGEST = 24 * 3600.0
-#: Nanoseconds until a schedule is read again that could not be read.
+#: Nanoseconds until the next attempt if a schedule could not be read, or there was no space for its
+#: only message.
 _RETRY = 10 * _SECOND
+_NO_SPACE = (errors.INSUFFICIENT_RESOURCES, errors.ACCOUNT_RESOURCES_EXCEEDED)
 #: After this number of other messages, the store gets the place up to which there is nothing to
 #: read.
 _MANY = 10_000
@@ -87,12 +90,19 @@ class Scheduler:
         self._times: list[tuple[int, int]] = []
         self._record: IConsumerStore | None = None
         self._number = self._marked = 0
+        #: the last message that :meth:`recall` has read; 0 if it is not reading
+        self._recalled = 0
         self.needs_subjects = False
 
     def configure(self) -> None:
         """Apply a new configuration."""
         if self._stream.config.allow_msg_schedules:
             self._stream.notices.add_observer(self, prompt=True)
+
+    @property
+    def subjects(self) -> Container[bytes]:
+        """The subjects on which each new message needs a call of :meth:`stored`."""
+        return self._seqs
 
     # changes
 
@@ -187,7 +197,7 @@ class Scheduler:
 
     def _mark(self) -> None:
         """Record that all schedules so far are in the record."""
-        self._marked = self._stream.store.last_seq
+        self._marked = self._recalled or self._stream.store.last_seq
         self._kept.passed(self._number, self._marked)
         self._stream.commits.touched()
 
@@ -221,7 +231,9 @@ class Scheduler:
                 yield
             elif b"\r\nNats-Schedule" in message.headers:
                 given = h.read_headers(message.headers)
+                self._recalled = message.seq
                 self.stored(message.seq, message.subject, given, message.time)
+        self._recalled = 0
         self.plan()
 
     # the time
@@ -261,7 +273,7 @@ class Scheduler:
         store = self._stream.store
         known = store.subject_state(schedule.subject)
         if known is None or known.last != seq:
-            # Compiled code stores a message that ends the schedule without notice.
+            # a later message has ended the schedule, but the record has missed that
             self._forget(seq)
             return
         try:
@@ -287,6 +299,10 @@ class Scheduler:
             self._warn(schedule.subject, error.text)
             if then.repeats:
                 self._set(seq, schedule.subject, then.time)
+            elif error.problem in _NO_SPACE:
+                self._set(seq, schedule.subject, now + _RETRY)
+            else:
+                self._forget(seq)
 
     def _warn(self, subject: bytes, error: object) -> None:
         """Log that a message is missing."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from pubsub.jetstream.streams.fetching import fetched
@@ -20,6 +21,7 @@ __all__ = [
     "count_subjects",
     "deleted",
     "each_message",
+    "each_new_message",
     "each_subject",
     "last_message",
     "next_message",
@@ -29,6 +31,9 @@ __all__ = [
 _SUBJECTS = 64
 #: The number of messages that are searched at once.
 _MESSAGES = 32
+#: How often a reader looks for the messages that were stored during its last search. Publishers
+#: can be faster than that for any time.
+_ROUNDS = 8
 
 
 def each_subject(
@@ -49,6 +54,28 @@ def each_subject(
             yield
 
 
+def each_new_message(
+    store: IStreamStore, selected: ISubjectFilter | None, seq: int, act: Callable[[int], object]
+) -> Steps[None]:
+    """Call ``act`` with the sequences after ``seq`` that a filter selects.
+
+    This completes a search of all subjects in steps, which misses what has changed meanwhile. The
+    last step reaches the end of the stream, so the caller has the present state after it.
+    """
+    for _ in range(_ROUNDS):
+        end = store.last_seq
+        while seq < end:
+            found, following = store.search(selected, seq + 1, 8 * _MESSAGES)
+            for each in found:
+                act(each)
+            if not following:
+                return
+            seq = following - 1
+            yield
+        if end == store.last_seq:
+            return
+
+
 def count(store: IStreamStore, selected: ISubjectFilter | None, seq: int) -> Steps[int]:
     """Return the number of messages at or after a sequence that a filter selects."""
     if selected is None:
@@ -65,19 +92,33 @@ def count(store: IStreamStore, selected: ISubjectFilter | None, seq: int) -> Ste
     while seq:
         found, seq = store.search(selected, seq)
         total += len(found)
-        yield
+        if seq:
+            yield
     return total
 
 
 def count_subjects(
-    store: IStreamStore, selected: ISubjectFilter | None
+    store: IStreamStore, selected: ISubjectFilter | None, counted: Callable[[], object] = tuple
 ) -> Steps[Collected[tuple[bytes, int]]]:
-    """Return the subjects that a filter selects in order, with the number of their messages."""
+    """Return the subjects that a filter selects in order, with the number of their messages.
+
+    :param counted: called at the moment for which the numbers hold, before they are sorted.
+    """
     found: Collected[tuple[bytes, int]] = Collected()
+    changed: dict[bytes, int] = {}
+
+    def count_again(seq: int) -> None:
+        subject = store.subject_of(seq)
+        state = store.subject_state(subject)
+        changed[subject] = state.messages if state is not None else 0
+
+    start = store.last_seq
     yield from each_subject(
         store, selected, lambda subject, state: found.append((subject, state.messages))
     )
-    return (yield from sort(found))
+    yield from each_new_message(store, selected, start, count_again)
+    counted()
+    return (yield from sort(chain((e for e in found if e[0] not in changed), changed.items())))
 
 
 def deleted(store: IStreamStore) -> Steps[Collected[int]]:
@@ -93,7 +134,8 @@ def deleted(store: IStreamStore) -> Steps[Collected[int]]:
                 expected = each + 1
         elif found:
             expected = found[-1] + 1
-        yield
+        if seq:
+            yield
     yield from for_each(range(expected, last + 1), missing.append)
     return missing
 
@@ -165,9 +207,15 @@ def last_message(
         nonlocal last
         last = max(last, state.last)
 
+    def add_message(seq: int) -> None:
+        nonlocal last
+        last = max(last, seq)
+
     while True:
-        last = 0
+        last, start = 0, store.last_seq
         yield from each_subject(store, selected, add_subject)
+        # the subjects that were examined first may have new messages by now
+        yield from each_new_message(store, selected, start, add_message)
         if fetching:
             yield from fetched(store, last)
         try:

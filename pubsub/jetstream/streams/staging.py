@@ -14,6 +14,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.config import NEW
 from pubsub.jetstream.streams.counters import Total, add_increment, check_increment
+from pubsub.jetstream.streams.last_sequences import LastSequences
 from pubsub.jetstream.streams.schedules import check_schedule
 
 if TYPE_CHECKING:
@@ -40,7 +41,9 @@ class Staging:
         now: int,
         find_id: Callable[[bytes], int],
         has_schedule: Callable[[bytes], bool],
+        last_sequences: LastSequences | None = None,
     ) -> None:
+        self._last_sequences = last_sequences or LastSequences(stream)
         self._stream = stream
         self._now = now
         self._find_id = find_id
@@ -52,8 +55,6 @@ class Staging:
         #: the number of checked messages, and those of each subject
         self._count = 0
         self._subjects: dict[bytes, int] = {}
-        #: the last sequences that messages have required, by subject
-        self._required: dict[bytes, int] = {}
         #: the totals of counters
         self._totals: dict[bytes, Total] = {}
         self.size = 0
@@ -100,7 +101,7 @@ class Staging:
         if given.get(h.EXPECTED_STREAM, config.name.encode()) not in (b"", config.name.encode()):
             raise ApiError(errors.STREAM_NOT_MATCH)
         if given.get(h.TTL):
-            if not config.allow_msg_ttl:
+            if not config.allow_msg_ttl and h.is_ttl(given[h.TTL]):
                 raise ApiError(errors.MESSAGE_TTL_DISABLED)
             h.read_ttl(given[h.TTL])
         message_id = given.get(h.MSG_ID)
@@ -133,13 +134,9 @@ class Staging:
         subject = other or subject
         if subject in self._subjects:
             raise ApiError(errors.STREAM_WRONG_LAST_SEQUENCE_CONSTANT)
-        last = self._required.get(subject)
-        if last is None:
-            known = self._stream.store.subject_state(subject)
-            last = known.last if known is not None else 0
+        last = self._last_sequences.find(subject)
         if h.read_number(value) != last:
             raise ApiError(errors.STREAM_WRONG_LAST_SEQUENCE, last)
-        self._required[subject] = last
 
     def _is_schedule(self, subject: bytes) -> bool:
         if subject in self._subjects:

@@ -12,6 +12,7 @@ Each part of a stream has one task. All parts share a
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
@@ -42,6 +43,9 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore, StoreFailed
 
 __all__ = ["Stream"]
+
+#: The number of lost sequences that an answer lists, the lowest ones: 200 kB at most.
+_MOST_LOST = 10_000
 
 
 class Stream:
@@ -150,16 +154,20 @@ class Stream:
             raise ApiError(errors.STREAM_SEALED)
         if self.config.deny_purge:
             raise ApiError(errors.STREAM_PURGE_FAILED, "stream purge not permitted")
-        if before > MAX_SEQ:
+        selected = make_filter([subject])
+        if before > MAX_SEQ and selected is None:
             raise ApiError(errors.STREAM_PURGE_FAILED, f"sequence must not exceed {MAX_SEQ}")
         end = self.store.last_seq + 1
-        selected = make_filter([subject])
         end = min(before or end, end)
         if keep:
             end = yield from first_kept(self.context, selected, end, keep)
-        removed = yield from remove_selected(self.context, selected, end)
+        self.context.purges += 1
+        try:
+            removed = yield from remove_selected(self.context, selected, end)
+        finally:
+            self.context.purges -= 1
         if selected is None and not keep and not self.store.messages:
-            self.store.skip(max(before - 1 - self.store.last_seq, 0))
+            self.context.ids.skip(max(before - 1 - self.store.last_seq, 0))
             self.context.commits.changed()
         self.context.count()
         return removed
@@ -186,7 +194,7 @@ class Stream:
         }
         if store.subject_count:
             state["num_subjects"] = store.subject_count
-        if subjects:
+        if subjects is not None:
             state["subjects"] = subjects
         gone = store.last_seq - store.first_seq + 1 - store.messages if store.messages else 0
         if gone:
@@ -194,7 +202,7 @@ class Stream:
             if deleted:
                 state["deleted"] = deleted
         if store.lost:
-            state["lost"] = {"msgs": list(store.lost), "bytes": 0}
+            state["lost"] = {"msgs": list(islice(store.lost, _MOST_LOST)), "bytes": 0}
         state["consumer_count"] = self.context.listed_readers
         return state
 
@@ -245,6 +253,7 @@ class Stream:
 
     def recall(self) -> Steps[None]:
         """Read what the parts of the stream have to know about existing messages, in steps."""
+        yield from self.retention.rollups.recall()
         yield from self._expiry.recall()
         yield from self._intake.scheduler.recall()
 
@@ -258,7 +267,8 @@ class Stream:
                 error=str(failure),
             )
         self.context.visible = self.store.last_seq
-        self._intake.revert()
+        self._intake.revert(failure)
+        self.retention.rollups.revert()
         # expired messages exist again; removing them at once would fail again, in each turn
         self._expiry.stop()
         self.context.work.run(self._expiry.recall)
@@ -287,6 +297,7 @@ class Stream:
         self._expiry.stop()
         self._expiry.free()
         self._intake.stop()
+        self.retention.rollups.stop()
 
     def _end(self, result: Failure | None) -> Failure | None:
         self.context.commits.finish()

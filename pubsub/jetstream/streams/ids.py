@@ -1,0 +1,279 @@
+"""The ids of a stream's messages, which a restart does not change.
+
+The store has the id of each message in the duplicate window, and that of the last message: in the
+message itself, or in a record that is written *before* the message is removed
+(:mod:`pubsub.jetstream.streams.id_records`). So a stream pays nothing for that unless it removes
+messages with recent ids.
+
+After a start, the ids are read when the first one is needed: a stream may have millions of recent
+messages, and most streams never get an id.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from heapq import merge
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from pubsub.jetstream.streams import headers as h
+from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
+from pubsub.jetstream.streams.id_records import IdRecords
+from pubsub.jetstream.streams.search import each_message
+from pubsub.steps import complete
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall
+
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.steps import Steps
+
+__all__ = ["MessageIds"]
+
+#: The number of messages whose ids are read at once.
+_FEW = 256
+#: The number of ids that are written at once, in about a millisecond.
+_TOGETHER = 4096
+#: Seconds between two checks whether a full disk has space again.
+_FULL_DISK = 1.0
+
+
+class MessageIds:
+    """The ids of one stream.
+
+    :ivar recent: the ids in memory. Until :meth:`read`, those from before the start are missing.
+    """
+
+    _log = Logger()
+
+    def __init__(self, stream: StreamContext) -> None:
+        self._stream = stream
+        self._records = IdRecords(stream)
+        self.recent = Duplicates(stream.config.duplicate_window)
+        #: The ids up to this sequence are only in the store; 0 if all were read. The first of these
+        #: messages within the window, 0 if it is unknown; and the time of the start.
+        self._unread = self._first_unread = self._unread_at = 0
+        #: ``recent.last`` is unknown while this is the last sequence
+        self._unread_last = 0
+        #: the records have all ids of the window below this sequence
+        self._saved = 0
+        #: runs while the disk is full: then no ids are written, so that removals can make space
+        self._full: IDelayedCall | None = None
+        #: whether the records lack ids for that reason
+        self._incomplete = False
+
+    def recall(self) -> None:
+        """Discard the ids in memory; they are read from the store when one is needed."""
+        stream = self._stream
+        self._records.flush()
+        self.recent = Duplicates(stream.config.duplicate_window)
+        self._unread = self._unread_last = stream.store.last_seq
+        self._first_unread, self._unread_at = 0, stream.now()
+        self._load_records()
+
+    def _load_records(self) -> None:
+        self._saved = 0
+        self._records.load()
+        if self._records.exist:
+            self._stream.watchers[self._removing] = None
+
+    def revert(self, failure: StoreFailed | None = None) -> None:
+        """Forget the ids of messages that the store has lost."""
+        store = self._stream.store
+        self.recent.revert(store.last_seq, b"")
+        self._unread, self._unread_last = min(self._unread, store.last_seq), store.last_seq
+        self._load_records()
+        if failure is not None and failure.full and self._full is None and self._records.exist:
+            self._wait_for_space(store.last_seq, store.size)
+        elif self._incomplete and self._full is None:
+            self._wait_for_space(store.last_seq, 0)
+
+    def stop(self) -> None:
+        """Stop the timers."""
+        self._records.stop()
+        if self._full is not None and self._full.active():
+            self._full.cancel()
+
+    # reading
+
+    def known(self) -> Duplicates:
+        """The ids of all messages in the window. Called before a message with an id is stored."""
+        if self._unread:
+            complete(self.read())
+        if not self._records.exist:
+            self._records.begin()
+            self._stream.watchers[self._removing] = None
+        return self.recent
+
+    def last(self) -> bytes:
+        """The id of the last message, even if it was removed; ``b""`` if it had none."""
+        seq = self._stream.store.last_seq
+        if seq and seq == self._unread_last:
+            found = self._load([seq]).ids
+            self.recent.last = found[0] if found else self._records.find(seq)
+            self._unread_last = 0
+        return self.recent.last
+
+    @property
+    def has_unread(self) -> bool:
+        """Whether the store may have ids of the window that are not in memory."""
+        if self._unread and self._unread_at <= self._stream.now() - self.recent.window:
+            self._unread = 0
+        return bool(self._unread)
+
+    @property
+    def reads_long(self) -> bool:
+        """Whether :meth:`read` needs several steps."""
+        return bool(self._records) or self._unread - self._first_to_read() > _FEW
+
+    def _first_to_read(self) -> int:
+        if not self._first_unread:
+            self._first_unread = self._stream.store.seq_at(self._stream.now() - self.recent.window)
+        return self._first_unread
+
+    def read(self) -> Steps[None]:
+        """Read the ids from before the start, in steps."""
+        if not self.has_unread:
+            return
+        stream, stored = self._stream, Duplicates(self.recent.window)
+        for message in each_message(stream.store, None, self._first_to_read()):
+            if message is None:
+                yield
+            elif message.seq > self._unread:
+                break
+            elif message.headers:
+                message_id = h.read_headers(message.headers).get(h.MSG_ID, b"")
+                stored.add(message_id, message.seq, message.time)
+        # only now, since messages may have been removed in the meantime
+        if self._records:
+            stored = yield from self._with_records(stored)
+        if self._unread:
+            # otherwise another caller was faster
+            stored.extend(self.recent)
+            self.recent, self._unread = stored, 0
+
+    def _with_records(self, stored: Duplicates) -> Steps[Duplicates]:
+        """Join the ids of existing messages with those in the records, in steps."""
+        runs: list[list[IdColumns]] = [[stored.between(0, self._unread + 1)]]
+        for number, page in enumerate(self._records.pages(), 1):
+            # most pages continue the one before
+            if len(runs) == 1 or runs[-1][-1].seqs[-1] > page.seqs[0]:
+                runs.append([])
+            runs[-1].append(page)
+            if number % _FEW == 0 or len(page.ids) > _FEW // 8:
+                yield
+        joined, last = Duplicates(stored.window), 0
+        oldest = max(self._stream.now() - stored.window, 0)
+        for number, (seq, time, message_id) in enumerate(merge(*map(_rows, runs)), 1):
+            if last < seq <= self._unread and time > oldest:
+                joined.add(message_id, seq, time)
+                last = seq
+            if number % _FEW == 0:
+                yield
+        yield from stored.clear()
+        return joined
+
+    def _load(self, seqs: Iterable[int]) -> IdColumns:
+        """Read the ids of these messages; a missing or damaged message has none."""
+        found = Duplicates(0)
+        for seq in seqs:
+            with suppress(StoreFailed):
+                if (message := self._stream.store.load(seq)) is not None:
+                    found.add(h.read_headers(message.headers).get(h.MSG_ID, b""), seq, message.time)
+        return found.between(0, self._stream.store.last_seq + 1)
+
+    # writing
+
+    def skipped(self, message_id: bytes, now: int) -> None:
+        """The last sequence was skipped for a message that no consumer needs."""
+        seq = self._stream.store.last_seq
+        self.recent.add(message_id, seq, now)
+        if message_id:
+            self._write(IdColumns([seq], [now], [message_id]))
+
+    def skip(self, count: int) -> None:
+        """Skip sequences. The last id stays that of the last message."""
+        store, last = self._stream.store, self.last()
+        store.skip(count)
+        if last and count:
+            self._write(IdColumns([store.last_seq], [0], [last]))
+
+    def _removing(self, seqs: Sequence[int]) -> None:
+        """Store the ids of messages that are about to be removed."""
+        stream, found = self._stream, IdColumns((), (), ())
+        if isinstance(seqs, range) and seqs[0] <= stream.store.first_seq:
+            complete(self.save_before(seqs[-1] + 1))
+        elif seqs[-1] >= self._saved:
+            if seqs[0] <= self._unread and self.has_unread:
+                start = bisect_left(seqs, self._first_to_read())
+                self._write(self._load(seqs[start : bisect_right(seqs, self._unread)]))
+            found = self.recent.select(seqs)
+            self._write(found)
+        seq = seqs[-1]
+        if seq == stream.store.last_seq and seq not in found.seqs[-1:] and (last := self.last()):
+            # the time 0 is in no window
+            self._write(IdColumns([seq], [0], [last]))
+
+    def save_before(self, end: int) -> Steps[None]:
+        """Store all ids below a sequence in steps, as their messages will be removed at once."""
+        if self._records.exist and end > self._saved:
+            yield from self.read()
+            yield from self._save(max(self._saved, self._stream.store.first_seq), end)
+
+    def _save(self, first: int, end: int) -> Steps[None]:
+        commits = self._stream.commits
+        failed = commits.failed_last
+        while not self._stream.closed and not commits.failure_since(failed):
+            found = self.recent.between(first, end, _TOGETHER)
+            if found.ids:
+                self._write(found)
+                commits.touched(len(found.ids))
+            if len(found.ids) < _TOGETHER:
+                self._saved = max(self._saved, min(end, self._stream.store.last_seq + 1))
+                return
+            first = found.seqs[-1] + 1
+            yield
+
+    def _write(self, found: IdColumns) -> None:
+        if not found.ids:
+            return
+        if self._full is None:
+            self._records.add(found)
+        elif not self._incomplete:
+            self._incomplete = True
+            self._log.warn(
+                "Stream {stream}: the disk is full, so a restart forgets the ids of the messages "
+                "that are removed until there is space again",
+                stream=self._stream.config.name,
+            )
+
+    def _wait_for_space(self, seq: int, size: int) -> None:
+        """Write no ids until the stream has stored a message after ``seq``, or has lost half of its
+        ``size``. Then write those that are missing."""
+        stream = self._stream
+        if stream.visible <= seq and 2 * stream.store.size >= size:
+            self._full = stream.clock.callLater(_FULL_DISK, self._wait_for_space, seq, size)
+            return
+        self._full = None
+        if self._incomplete:
+            stream.work.run(self._complete_records)
+
+    def _complete_records(self) -> Steps[None]:
+        stream = self._stream
+        failed = stream.commits.failed_last
+        yield from self.read()
+        yield from self._save(0, stream.store.last_seq + 1)
+
+        def confirm() -> None:
+            self._incomplete = self._full is not None
+
+        stream.commits.changed()
+        stream.commits.after(confirm, since=failed)
+
+
+def _rows(pages: Iterable[IdColumns]) -> Iterator[tuple[int, int, bytes]]:
+    return (row for page in pages for row in zip(*page, strict=True))

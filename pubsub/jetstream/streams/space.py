@@ -1,0 +1,184 @@
+"""Checks new messages against the storage limits of the account and the server.
+
+A message needs only the space by which its stream grows: its size, less that of the messages that
+the limits of the stream or its own headers then remove. One that frees as much as it takes is
+accepted even above a limit, so a client can always replace values and roll subjects up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, islice
+from typing import TYPE_CHECKING, NamedTuple
+
+from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.streams import headers as h
+from pubsub.jetstream.streams.config import NEW
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.store_interfaces import IStreamStore
+
+__all__ = ["NewMessage", "Space"]
+
+#: a size that no stream reaches
+_UNLIMITED = 2**62
+#: The number of subjects that are compared with a rollup with wildcards, which takes milliseconds.
+#: The messages of other subjects do not count as freed.
+_SUBJECTS = 8192
+#: The number of messages that are searched at once.
+_MESSAGES = 64
+
+
+class NewMessage(NamedTuple):
+    """A message that will be stored."""
+
+    subject: bytes
+    #: the bytes that it adds to the stream
+    size: int
+    #: the instructions in its headers
+    given: Mapping[bytes, bytes]
+
+
+class Space:
+    """The space for one stream."""
+
+    def __init__(self, stream: StreamContext) -> None:
+        self._stream = stream
+
+    def ceiling(self) -> int:
+        """The size up to which the stream may grow, before its own limits remove messages."""
+        stream = self._stream
+        config = stream.config
+        # the account does not know the latest changes of the stream yet
+        most: int = stream.counted + stream.account.free_space(config.storage)
+        return _UNLIMITED if 0 < config.max_bytes <= most and config.discard != NEW else most
+
+    @property
+    def can_be_freed(self) -> bool:
+        """Whether storing a message can remove others."""
+        config = self._stream.config
+        limits = config.max_msgs, config.max_bytes, config.max_msgs_per_subject
+        return config.allow_rollup_hdrs or max(limits) > 0
+
+    def check(self, messages: Sequence[NewMessage]) -> None:
+        """Check that messages may be stored together.
+
+        :raises pubsub.jetstream.errors.ApiError: a limit would be exceeded.
+        """
+        stream = self._stream
+        before, ceiling = stream.store.size, self.ceiling()
+        size = before + sum([message.size for message in messages])
+        if size <= ceiling:
+            return
+        outcome = _Outcome(stream, messages, size)
+        for _ in outcome.remove_replaced():
+            if outcome.size <= max(ceiling, before):
+                break
+        stream.count()
+        account, storage, growth = stream.account, stream.config.storage, outcome.size - before
+        # No limit refuses a message that frees enough, but a full disk does.
+        account.check_space(storage, growth if growth > 0 else account.free_space(storage))
+
+
+class _Outcome:
+    """The stream as it will be with new messages.
+
+    Each removed message frees some bytes, so the caller needs at most as many removals as the new
+    messages have bytes, however large the stream is.
+
+    :ivar size: its bytes after the removals so far.
+    """
+
+    def __init__(self, stream: StreamContext, new: Sequence[NewMessage], size: int) -> None:
+        self._config = stream.config
+        self._store = stream.store
+        #: the new messages by their future sequences
+        self._new = dict(enumerate(new, stream.store.last_seq + 1))
+        self._removed: set[int] = set()
+        self.size = size
+
+    def remove_replaced(self) -> Iterator[None]:
+        """Subtract the messages that will be removed from ``size``, one for each item."""
+        for seq in self._replaced():
+            if seq not in self._removed:
+                self._removed.add(seq)
+                new = self._new.get(seq)
+                self.size -= stored_size(self._store, seq) if new is None else new.size
+                yield
+
+    def _replaced(self) -> Iterator[int]:
+        # The limits come before the rollup of the same message, but after those of earlier ones.
+        # For a batch, this order never counts too much.
+        steps = self._by_limits(), self._by_headers()
+        return chain(*steps) if len(self._new) == 1 else chain(*reversed(steps))
+
+    def _by_headers(self) -> Iterator[int]:
+        for subject, _, given in self._new.values():
+            rollup = given.get(h.ROLLUP, b"").lower()
+            if rollup == b"all":
+                yield from self._stored(None)
+            elif rollup == b"sub":
+                yield from self._matching(subject)
+            if given.get(h.SCHEDULE_NEXT) == h.PURGE and given.get(h.SCHEDULER):
+                yield from self._stored(given[h.SCHEDULER])
+
+    def _by_limits(self) -> Iterator[int]:
+        config, store = self._config, self._store
+        by_subject: dict[bytes, list[int]] = {}
+        for seq, message in self._new.items():
+            by_subject.setdefault(message.subject, []).append(seq)
+        for subject, seqs in by_subject.items() if config.max_msgs_per_subject > 0 else ():
+            known = store.subject_state(subject)
+            stored = known.messages if known is not None else 0
+            excess = max(stored + len(seqs) - config.max_msgs_per_subject, 0)
+            yield from islice(self._stored(subject), excess)
+            yield from seqs[: max(excess - stored, 0)]
+        for seqs_in_order in (self._stored(None), iter(self._new)):
+            while self._is_full() and (seq := next(seqs_in_order, 0)):
+                yield seq
+
+    def _is_full(self) -> bool:
+        config = self._config
+        messages = self._store.messages + len(self._new) - len(self._removed)
+        return config.discard != NEW and (
+            0 < config.max_msgs < messages or 0 < config.max_bytes < self.size
+        )
+
+    def _matching(self, pattern: bytes) -> Iterator[int]:
+        selected = SubjectFilter([pattern])
+        if selected.literal:
+            yield from self._stored(pattern)
+            return
+        for subject, _ in islice(self._store.subjects(None), _SUBJECTS):
+            if selected.matches(subject):
+                yield from self._stored(subject)
+
+    def _stored(self, subject: bytes | None) -> Iterator[int]:
+        """The messages of a subject, or all, the oldest first."""
+        store, selected = self._store, None
+        seq = store.first_seq
+        if subject is not None:
+            known, selected = store.subject_state(subject), SubjectFilter([subject])
+            if known is None:
+                return
+            yield known.first
+            seq = known.first + 1 if known.messages > 1 and selected.literal else 0
+        while seq:
+            found, seq = store.search(selected, seq, _MESSAGES)
+            yield from found
+
+
+def stored_size(store: IStreamStore, seq: int) -> int:
+    """The bytes that an existing message adds to its stream; 0 if it cannot be read."""
+    # our own stores have the sizes in their index
+    if (size_at := getattr(store, "size_at", None)) is not None:
+        return int(size_at(seq))
+    try:
+        message = store.load(seq)
+    except StoreFailed:
+        return 0
+    if message is None:
+        return 0
+    return store.size_of(message.subject, message.headers, message.payload)

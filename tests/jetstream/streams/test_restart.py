@@ -1,0 +1,299 @@
+"""A restart or a crash changes nothing that a publisher can observe, in any store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+
+from pubsub.jetstream.store.sqlite.store import SqliteStore
+from pubsub.jetstream.streams import id_records, ids
+from pubsub.jetstream.streams.duplicates import IdColumns
+from pubsub.store_interfaces import IStore
+from tests.jetstream.store.disk import TestDisk
+from tests.jetstream.store.stores import Threads
+from tests.jetstream.world import SlowClock, World, file_store
+
+_SECOND = 10**9
+_ID = "Nats-Msg-Id: invoice-1"
+_LAST = "Nats-Expected-Last-Msg-Id: invoice-1"
+
+
+class Server:
+    """A world that can start again with its stored data, at the same time."""
+
+    def __init__(self, directory: Path | None = None, *, crashes: bool = False) -> None:
+        self.disk = TestDisk()
+        self._directory, self._crashes = directory, crashes
+        self.world = World(files=self._open)
+
+    def _open(self, clock: Clock) -> IStore:
+        if self._directory is None:
+            return file_store(clock, self.disk)
+        return SqliteStore(str(self._directory), clock, Threads(clock), 0.0)
+
+    def restart(self) -> World:
+        if self._crashes:
+            self.disk.crash(Random(1))
+        else:
+            self.world.close()
+        clock = SlowClock()
+        clock.advance(self.world.clock.seconds())
+        self.world = World(files=self._open, clock=clock)
+        self.world.advance()
+        return self.world
+
+    def records(self) -> dict[str, bytes]:
+        store = self.world.jetstream.accounts["A"].streams["S"].stream.store
+        return {name: data for name, (data, _) in store.consumers().items() if "." in name}
+
+
+@pytest.fixture(params=["files", "crash", "sqlite"])
+def server(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
+    made = Server(tmp_path if request.param == "sqlite" else None, crashes=request.param == "crash")
+    yield made
+    made.world.close()
+
+
+def consume(world: World, count: int = 1) -> None:
+    world.consumer()
+    *others, last = world.pull({"batch": count})
+    for message in others:
+        world.client().publish(message.reply.encode(), b"+ACK")
+    world.send(last.reply, b"+ACK")
+
+
+def is_known(world: World, number: object) -> bool:
+    return bool(world.publish("S.x", b"", f"Nats-Msg-Id: {number}").get("duplicate"))
+
+
+def publish_all(world: World, numbers: range, subjects: int = 1) -> None:
+    for number in numbers:
+        headers = b"NATS/1.0\r\nNats-Msg-Id: %d\r\n\r\n" % number
+        world.client().publish(b"S.%d" % (number % subjects), b"", b"", headers)
+    world.advance()
+
+
+_ROLLUPS = {"allow_rollup_hdrs": True}
+#: the configuration of a stream, and what removes its first message
+_REMOVALS: dict[str, tuple[dict[str, Any], Callable[[World], object]]] = {
+    "consumed": ({"retention": "workqueue"}, consume),
+    "deleted": ({}, lambda w: w.request("STREAM.MSG.DELETE.S", {"seq": 1, "no_erase": True})),
+    "erased": ({}, lambda w: w.request("STREAM.MSG.DELETE.S", {"seq": 1})),
+    "purged": ({}, lambda w: w.request("STREAM.PURGE.S")),
+    "purged by subject": ({}, lambda w: w.request("STREAM.PURGE.S", {"filter": "S.a"})),
+    "purged beyond the end": ({}, lambda w: w.request("STREAM.PURGE.S", {"seq": 50})),
+    "expired": ({"allow_msg_ttl": True}, lambda w: w.advance(11)),
+    "never needed": ({"retention": "interest"}, lambda w: None),
+    "discarded": ({"max_msgs": 1}, lambda w: w.publish("S.b")),
+    "replaced": ({"max_msgs_per_subject": 1}, lambda w: w.publish("S.a")),
+    "rolled up": (_ROLLUPS, lambda w: w.publish("S.a", b"", "Nats-Rollup: sub")),
+    "all rolled up": (_ROLLUPS, lambda w: w.publish("S.b", b"", "Nats-Rollup: all")),
+}
+
+
+def store_and_remove(server: Server, how: str, *, restart_before: bool = False) -> World:
+    config, remove = _REMOVALS[how]
+    server.world.stream(**config)
+    server.world.publish("S.a", b"", _ID, *(["Nats-TTL: 10"] if how == "expired" else []))
+    remove(server.restart() if restart_before else server.world)
+    assert server.world.refused("STREAM.MSG.GET.S", {"seq": 1}) == 10037
+    return server.restart()
+
+
+@pytest.mark.parametrize("restart_before", [False, True])
+@pytest.mark.parametrize("how", _REMOVALS)
+def test_the_id_of_a_removed_message_counts_until_its_window_ends(
+    server: Server, how: str, restart_before: bool
+) -> None:
+    world = store_and_remove(server, how, restart_before=restart_before)
+    world.advance(119 - world.clock.seconds())
+    assert world.publish("S.a", b"", _ID) == {"stream": "S", "seq": 1, "duplicate": True}
+    world.advance(1)
+    assert "duplicate" not in world.publish("S.a", b"", _ID)
+
+
+@pytest.mark.parametrize("how", [*_REMOVALS][:8])
+def test_the_last_id_outlasts_its_message_and_its_window(server: Server, how: str) -> None:
+    world = store_and_remove(server, how)
+    world.advance(1000)
+    world = server.restart()
+    assert world.publish("S.a", b"", _LAST + "0")["error"]["err_code"] == 10070
+    assert "error" not in world.publish("S.a", b"", _LAST)
+    assert server.restart().publish("S.a", b"", _LAST)["error"]["err_code"] == 10070
+
+
+@pytest.mark.parametrize("max_age", [0, 200 * _SECOND])
+def test_the_last_id_is_that_of_a_message_older_than_the_window(
+    server: Server, max_age: int
+) -> None:
+    server.world.stream(max_age=max_age)
+    server.world.publish("S.a", b"", _ID)
+    server.world.advance(1000)
+    assert server.restart().publish("S.a", b"", _LAST)["seq"] == 2
+
+
+def test_many_ids_are_known_whatever_has_removed_their_messages(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ids, "_TOGETHER", 16)
+    monkeypatch.setattr(id_records, "_FULL", 512)
+    world = server.world
+    world.stream(max_msgs_per_subject=20, **_ROLLUPS)
+    publish_all(world, range(200), subjects=7)
+    world.request("STREAM.PURGE.S", {"filter": "S.3"})
+    world = server.restart()
+    for seq in range(199, 120, -2):
+        world.request("STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True})
+    publish_all(world, range(200, 300), subjects=9)
+    assert world.publish("S.a", b"", "Nats-Rollup: all")["seq"] == 301
+    world = server.restart()
+    for number in range(300):
+        assert world.publish("S.x", b"", f"Nats-Msg-Id: {number}")["seq"] == number + 1
+
+
+def test_a_stream_that_keeps_its_messages_stores_no_ids_besides_them() -> None:
+    server = Server()
+    server.world.stream("S", max_age=121 * _SECOND)
+    publish_all(server.world, range(100))
+    server.world.publish("S.a")
+    server.world.advance(200)
+    assert server.records() == {"server.ids": b"{}"}
+
+
+def test_a_stream_without_ids_has_no_records() -> None:
+    server = Server()
+    server.world.stream(retention="workqueue")
+    server.world.publish("S.a")
+    consume(server.world)
+    assert server.records() == {}
+
+
+def test_the_records_stay_few_and_end_with_the_window() -> None:
+    server = Server()
+    world = server.world
+    world.stream(max_msgs=1, duplicate_window=10 * _SECOND)
+    for number in range(200):
+        world.publish("S.a", b"", f"Nats-Msg-Id: {number}")
+    assert 1 < len(server.records()) <= 33
+    for _ in range(6):
+        world.advance(2.5)
+    assert server.records() == {"server.ids": b"{}"}
+
+
+def test_a_full_disk_does_not_wait_for_ids_to_be_written() -> None:
+    server = Server()
+    world = server.world
+    world.stream()
+    publish_all(world, range(50))
+    free, server.disk.free = server.disk.free, 0
+    assert "error" in world.publish("S.a", bytes(200_000), "Nats-Msg-Id: refused")
+    server.disk.free = free
+    assert world.request("STREAM.PURGE.S")["purged"] == 50
+    assert server.records() == {"server.ids": b"{}"}
+    world.advance(1)
+    world = server.restart()
+    assert all(is_known(world, number) for number in range(50))
+    assert not is_known(world, "refused")
+
+
+def test_ids_of_sequences_that_the_stream_does_not_have_are_dropped() -> None:
+    """A backup can contain them. Otherwise their messages could never be stored."""
+    server = Server()
+    world = server.world
+    world.stream()
+    world.publish("S.a", b"", _ID)
+    context = world.jetstream.accounts["A"].streams["S"].stream.context
+    context.ids._records.add(IdColumns([1, 2], [world.now()] * 2, [b"invoice-1", b"later"]))
+    world.request("STREAM.PURGE.S")
+    server.restart().publish("S.a")
+    world = server.restart()
+    assert is_known(world, "invoice-1")
+    assert not is_known(world, "later")
+
+
+@pytest.mark.parametrize("data", [b"", b"\x02" + bytes(60), b"\x01" + b"\xff" * 60])
+def test_an_unreadable_record_costs_only_its_own_ids(data: bytes) -> None:
+    server = Server()
+    server.world.stream(max_msgs=1)
+    publish_all(server.world, range(2))
+    store = server.world.jetstream.accounts["A"].streams["S"].stream.store
+    store.add_consumer("server.ids.99", data)
+    assert is_known(server.restart(), 0)
+
+
+def test_a_rollup_that_was_acknowledged_is_completed_after_a_crash() -> None:
+    server = Server(crashes=True)
+    world = server.world
+    world.stream(**_ROLLUPS)
+    publish_all(world, range(600), subjects=2)
+    # other work keeps the rollup from beginning
+    context = world.jetstream.accounts["A"].streams["S"].stream.context
+    context.work.run(lambda: (each for each in [Deferred()]))
+    assert world.publish("S.0", b"", "Nats-Rollup: sub")["seq"] == 601
+    assert context.store.messages == 601
+    state = server.restart().request("STREAM.INFO.S", {"subjects_filter": ">"})["state"]
+    assert state["subjects"] == {"S.0": 1, "S.1": 300}
+    assert not any("rollup" in name for name in server.records())
+
+
+def test_a_rollup_whose_message_was_not_stored_removes_nothing() -> None:
+    server = Server()
+    world = server.world
+    world.stream(**_ROLLUPS)
+    publish_all(world, range(300))
+    busy: Deferred[None] = Deferred()
+    context = world.jetstream.accounts["A"].streams["S"].stream.context
+    context.work.run(lambda: (each for each in [busy]))
+    free, server.disk.free = server.disk.free, 0
+    assert "error" in world.publish("S.0", bytes(200_000), "Nats-Rollup: sub")
+    server.disk.free = free
+    busy.callback(None)
+    world.advance(2)
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 300
+
+
+def test_a_ttl_stays_when_the_ttl_of_markers_changes(server: Server) -> None:
+    config = server.world.stream(subject_delete_marker_ttl=10 * _SECOND)["config"]
+    server.world.publish("S.a", b"", "Nats-TTL: 1")
+    server.world.request("STREAM.UPDATE.S", {**config, "subject_delete_marker_ttl": 50 * _SECOND})
+    world = server.restart()
+    world.advance(9)
+    assert "error" not in world.request("STREAM.MSG.GET.S", {"seq": 1})
+    world.advance(1)
+    assert world.refused("STREAM.MSG.GET.S", {"seq": 1}) == 10037
+
+
+def test_a_stream_starts_with_a_copied_message_whose_ttl_is_invalid(server: Server) -> None:
+    server.world.stream(allow_msg_ttl=True)
+    store = server.world.jetstream.accounts["A"].streams["S"].stream.store
+    store.append(server.world.now(), b"S.a", b"NATS/1.0\r\nNats-TTL: soon\r\n\r\n", b"")
+    server.world.publish("S.b", b"", "Nats-TTL: 5")
+    world = server.restart()
+    world.advance(5)
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 1
+
+
+def test_a_schedule_stays_ended_when_the_message_that_ended_it_is_gone(server: Server) -> None:
+    world = server.world
+    world.stream(allow_msg_schedules=True)
+    world.publish("S.plan", b"", "Nats-Schedule: @every 5s", "Nats-Schedule-Target: S.due")
+    world.publish("S.plan")
+    world.request("STREAM.MSG.DELETE.S", {"seq": 2})
+    world = server.restart()
+    world.advance(6)
+    assert world.request("STREAM.INFO.S")["state"]["last_seq"] == 2
+
+
+def test_a_counter_continues(server: Server) -> None:
+    server.world.stream(allow_msg_counter=True, max_msgs_per_subject=1)
+    for number in range(3):
+        server.world.publish("S.a", b"", "Nats-Incr: 5", f"Nats-Msg-Id: {number}")
+    world = server.restart()
+    assert world.publish("S.a", b"", "Nats-Incr: 5", "Nats-Msg-Id: 0")["duplicate"]
+    assert world.publish("S.a", b"", "Nats-Incr: 1")["val"] == "16"
