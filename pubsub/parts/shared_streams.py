@@ -9,7 +9,14 @@ from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem
+from pubsub.errors import PubSubError
+from pubsub.store_interfaces import (
+    IHurriedStore,
+    IIdentifiedStore,
+    IReportingStore,
+    StoreFailed,
+    StoreProblem,
+)
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import ISharedStore, IStore
@@ -56,7 +63,8 @@ class SharedStreams:
     @property
     def identity(self) -> str:
         """The same on all servers that share these streams; ``""`` while it is not known."""
-        return str(getattr(self._store, "identity", ""))
+        identified: IIdentifiedStore | None = IIdentifiedStore(self._store, None)
+        return "" if identified is None else identified.identity
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return why this server could not have the streams. The open store reports its own
@@ -74,8 +82,10 @@ class SharedStreams:
                 await self._turning_off.run(self._turn_off)
                 if not self._closing:
                     await self._store.release()
-        except StoreFailed as error:
-            self._failure = error
+        except Exception as error:  # noqa: BLE001  no other server would take over otherwise
+            if not isinstance(error, (StoreFailed, PubSubError)):
+                self._log.failure("JetStream failed")
+            self._failure = error if isinstance(error, StoreFailed) else StoreFailed(str(error))
             self._log.error("JetStream stays off: {error}", error=str(error))
             await self._turning_off.run(self._turn_off)
             await self._store.release()
@@ -86,6 +96,9 @@ class SharedStreams:
 
     async def _close(self) -> None:
         self._closing = True
+        hurried: IHurriedStore | None = IHurriedStore(self._store, None)
+        if hurried is not None:
+            hurried.hurry()
         await self._turning_off.run(self._turn_off)
         await self._store.release()
         await self._store.close()

@@ -84,7 +84,13 @@ class ShardedCatalog:
                 raise _AddedAgain
 
         with suppress(_AddedAgain):
-            yield from self._write(stream, b"", check)
+            try:
+                yield from self._write(stream, b"", check)
+            except ApiError:
+                yield from check()
+                self._shards.remove_later(self._account.name, stream)
+                del self._removals[stream]
+                raise
             self._removals.pop(stream, None)
 
     def _write(self, stream: str, record: bytes, check: Callable[[], Steps[None]]) -> Steps[None]:

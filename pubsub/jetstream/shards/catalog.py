@@ -75,6 +75,11 @@ class Shards:
         self._lock = DeferredLock()
         #: whether :meth:`correct` holds it until the database is reachable
         self._is_stuck = False
+        #: The records that the catalog should have for the shards of this server, by shard, account
+        #: and name. It may have others after a write without an answer, or after a failover.
+        self._expected: dict[int, dict[tuple[str, str], bytes]] = {}
+        #: whether that is possible at present
+        self._is_in_doubt = False
 
     # which server has which stream
 
@@ -147,6 +152,7 @@ class Shards:
             known = accounts.setdefault(record.account, KnownStreams())
             yield from known.replace(record.stream, record.config)
         self._accounts, self._version = accounts, page.version
+        self._is_in_doubt |= page.complete
 
     def write(
         self, record: CatalogRecord, check: Callable[[], Steps[None]] | None = None
@@ -164,8 +170,50 @@ class Shards:
                 if check is not None:
                     yield from check()
                 written = yield from self._try(record.shard, [record])
+            self._expect(record)
+        except StoreFailed:
+            self._is_in_doubt = True
+            raise
         finally:
             self._lock.release()
+
+    def _expect(self, record: CatalogRecord) -> None:
+        expected = self._expected.get(record.shard, {})
+        if record.config:
+            expected[record.account, record.stream] = record.config
+        else:
+            expected.pop((record.account, record.stream), None)
+
+    def remove_later(self, account: str, stream: str) -> None:
+        """Let :meth:`reconcile` remove a deleted stream, since :meth:`write` has failed."""
+        self._expect(CatalogRecord(account, stream, self.shard_of(account, stream), b""))
+        self._is_in_doubt = True
+
+    def reconcile(self) -> Steps[None]:
+        """Read the catalog, and correct it if it may differ from the streams of this server. Does
+        nothing while other work uses the catalog, or the database is unreachable."""
+        if self._lock.locked:
+            return
+        yield self._lock.acquire()
+        try:
+            yield from self._read()
+            if not self._is_in_doubt:
+                return
+            self._is_in_doubt = False
+            for shard in [*self._expected]:
+                yield from self._write_expected(shard)
+        except StoreFailed:
+            self._is_in_doubt = True
+        finally:
+            self._lock.release()
+
+    def _write_expected(self, shard: int) -> Steps[None]:
+        """Correct the records of a shard in the catalog, which was just read."""
+        while shard in self._expected and shard in self.present:
+            records = [*self._differences(shard, self._expected[shard])]
+            if not records or (yield from self._try(shard, records)):
+                return
+            yield from self._read()
 
     def _try(self, shard: int, records: Sequence[CatalogRecord]) -> Steps[bool]:
         """Write records, unless another server was faster."""
@@ -179,14 +227,16 @@ class Shards:
 
         :param streams: returns the configurations of the streams in the shard, by account and name.
         """
+        # those of an earlier turn
+        self._expected.pop(shard, None)
         yield self._lock.acquire()
         try:
             while shard in self.present:
                 try:
                     yield from self._read()
-                    records = [*self._differences(shard, streams())]
-                    if not records or (yield from self._try(shard, records)):
-                        return
+                    self._expected[shard] = {**streams()}
+                    yield from self._write_expected(shard)
+                    return
                 except StoreFailed:
                     self._is_stuck = True
                     yield deferLater(self._clock, _PAUSE)

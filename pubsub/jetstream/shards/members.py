@@ -30,7 +30,8 @@ __all__ = ["ShardMembers"]
 _SUBJECT = b"$JS.SHARDS"
 #: Seconds to wait for the answers of the other servers.
 PATIENCE = 2.0
-#: Seconds between two requests for the space that accounts with limits use on other servers.
+#: Seconds between two requests for the space that accounts with limits use on other servers,
+#: and between two checks of the catalog.
 INTERVAL = 2.0
 _MEASURED = ("memory", "storage", "reserved_memory", "reserved_storage")
 
@@ -162,6 +163,7 @@ class ShardMembers:
                 yield account
 
     def _measure(self) -> None:
+        self._slices.run(self._shards.reconcile())
         accounts = {account.name: account for account in self._limited()}
         if accounts:
             self._slices.run(self._measure_all(accounts))

@@ -23,9 +23,13 @@ class PatientThreads:
     would.
 
     :param reactor: gets the results.
+    :param name: that of the threads.
     """
 
-    def __init__(self, reactor: IReactorFromThreads, count: int) -> None:
+    def __init__(
+        self, reactor: IReactorFromThreads, count: int, name: str = "pubsub archive"
+    ) -> None:
+        self._name = name
         self._reactor = reactor
         self._count = count
         self._started = 0
@@ -45,7 +49,7 @@ class PatientThreads:
         self._work.put(work)
         if self._started < self._count:
             self._started += 1
-            Thread(target=self._serve, name="pubsub archive", daemon=True).start()
+            Thread(target=self._serve, name=self._name, daemon=True).start()
         return done
 
     def _serve(self) -> None:

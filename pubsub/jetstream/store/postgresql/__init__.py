@@ -7,5 +7,6 @@ copy them continuously, so that each can replace the active one at once::
     FileStore ──▶ DatabaseDisk ──▶ FileChanges ──▶ FencedWriter ──▶ tables ──▶ LocalCopy
     (active server)                                         (database)    (waiting server)
 
-``shared`` decides which server is the active one. ``sessions`` has the connections.
+``shared`` decides which server is the active one. ``sessions`` has the connections, which
+``hosts`` and ``schemas`` lead to the tables. ``catalog`` has the streams of all shards.
 """

@@ -7,16 +7,28 @@ updates this row, and fails if the epoch is not its own any more.
 ``pubsub_blocks`` contains what was written to the files, each block with many messages. Its rows
 are numbered in the order of the writes, so that a waiting server can copy the latest ones.
 ``pubsub_files`` has the names of the files.
+
+After a failover to an asynchronous replica, the database lacks its last transactions, and uses
+their numbers again. So an epoch consists of the number of the *turn* and 32 random bits, and
+``pubsub_epochs`` has the last block of each earlier epoch. Within an epoch, a number of a block is
+never used twice: so both together identify the contents of all files.
+
+Format 1 has neither that table nor the random bits. The server that takes over changes the format.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import secrets
+from collections.abc import Generator, Sequence
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import quote
 
 from psycopg import IntegrityError
+from psycopg.errors import LockNotAvailable
 
 from pubsub.jetstream.store.postgresql.changes import FileBlock, FileChanges, FileName
+from pubsub.jetstream.store.postgresql.schemas import Unusable, lock_definitions
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -26,25 +38,37 @@ if TYPE_CHECKING:
 
 __all__ = [
     "CHANNEL",
+    "FORMAT",
+    "Rewound",
     "Superseded",
     "WriterRow",
+    "check_format",
     "claim",
     "create_tables",
     "file_names",
+    "has_change",
     "hold_session",
+    "is_unique",
     "make_wish",
     "new_blocks",
     "read_writer",
     "release",
     "show_life",
+    "show_opening",
+    "storable",
+    "turn_of",
     "wait_for_release",
     "write",
 ]
 
 #: waiting servers are notified on it when the active one stops, and when another one has opened the
-#: streams
+#: streams. All schemas of a database share it, so the payload is the number of ``pubsub_writer``.
 CHANNEL = "pubsub_streams"
-_FORMAT = 1
+FORMAT = 2
+#: The number of random bits in an epoch.
+_RANDOM = 32
+#: The number of turns after which a waiting server that has not looked copies everything again.
+_TURNS = 1000
 
 # Blocks are not compressed: that would take the database longer than everything else.
 _TABLES = """
@@ -59,16 +83,20 @@ CREATE TABLE pubsub_writer (
     renamed bigint NOT NULL, life bigint NOT NULL, wish text NOT NULL
 );
 """
+_EPOCHS = "CREATE TABLE pubsub_epochs (epoch bigint PRIMARY KEY, change bigint NOT NULL)"
 _FIRST_WRITER = "INSERT INTO pubsub_writer VALUES (%s, 0, '', 0, 0, 0, '')"
 
-# The last column: whether the session of the active server has ended. While it exists, it has this
-# lock (see claim).
-_WRITER = """
-SELECT format, epoch, server, change, renamed, life, wish, pg_try_advisory_xact_lock(
-    'pubsub_writer'::regclass::oid::int, (epoch % 2147483648)::int)
+# The session of the active server holds this lock (see claim). It is a shared one, so that a former
+# session of the server, which the database may not have ended yet, is not in the way.
+_KEY = "'pubsub_writer'::regclass::oid::int, (epoch & 2147483647)::int"
+_LOCK = f"SELECT pg_advisory_lock_shared({_KEY}) FROM (SELECT %s::bigint AS epoch) given"
+_UNLOCK = f"SELECT pg_advisory_unlock_shared({_KEY}) FROM (SELECT %s::bigint AS epoch) given"
+# The last column: whether that session has ended.
+_WRITER = f"""
+SELECT format, epoch, server, change, renamed, life, wish,
+    CASE WHEN pg_try_advisory_lock({_KEY}) THEN pg_advisory_unlock({_KEY}) ELSE false END
 FROM pubsub_writer
 """
-_LOCK = "SELECT pg_advisory_lock('pubsub_writer'::regclass::oid::int, (%s %% 2147483648)::int)"
 
 # A column that may not be null gets null if another server has taken over. So the transaction
 # fails, although all its statements are sent at once.
@@ -99,20 +127,36 @@ WHERE file = %(file)s AND change BETWEEN %(first)s AND %(last)s GROUP BY file
 _MERGED = (
     "DELETE FROM pubsub_blocks WHERE file = %(file)s AND change BETWEEN %(first)s AND %(last)s"
 )
-# Sessions that may have stopped in the middle of a transaction, which locks the row.
-_END_WRITERS = """
-SELECT pg_terminate_backend(pid) FROM pg_locks
-WHERE relation = 'pubsub_writer'::regclass AND mode IN ('RowExclusiveLock', 'RowShareLock')
-    AND pid <> pg_backend_pid()
-"""
 _CLAIM = """
-UPDATE pubsub_writer SET epoch = epoch + 1, server = %s, life = 0, wish = ''
-WHERE epoch = %s AND change = %s AND life = %s RETURNING epoch
+WITH claimed AS (
+    UPDATE pubsub_writer
+    SET format = %(format)s, epoch = %(new)s, server = %(server)s, life = 0, wish = ''
+    WHERE epoch = %(epoch)s AND change = %(change)s AND life = %(life)s RETURNING change
+), forgotten AS (DELETE FROM pubsub_epochs WHERE epoch < %(oldest)s)
+INSERT INTO pubsub_epochs SELECT %(epoch)s, change FROM claimed
+"""
+_LIFE = """
+UPDATE pubsub_writer SET life = greatest(life, 0) + 1 WHERE epoch = %s AND change >= %s
+RETURNING wish, life
+"""
+_OPENING = """
+UPDATE pubsub_writer SET life = life + CASE WHEN life > 0 THEN 1 ELSE -1 END WHERE epoch = %s
 """
 
 
 class Superseded(Exception):
     """Another server has taken over."""
+
+    reason = "another server has taken over"
+
+
+class Rewound(Superseded):
+    """The database lacks changes that it had committed."""
+
+    reason = (
+        "the database has lost its last transactions, as after a failover to an asynchronous "
+        "replica or a restore; acknowledged messages may be missing"
+    )
 
 
 class WriterRow(NamedTuple):
@@ -125,7 +169,7 @@ class WriterRow(NamedTuple):
     change: int
     #: the same at the last change of a name
     renamed: int
-    #: changes while the server lives, even if it writes nothing; 0 until it has opened the streams
+    #: changes while the server lives, even if it writes nothing; positive once it has the streams
     life: int
     #: another server that should have the streams; ``""`` if there is none
     wish: str
@@ -133,40 +177,99 @@ class WriterRow(NamedTuple):
     ended: bool
 
 
+def storable(server: str) -> str:
+    """Return the name of a server as any database can store it."""
+    return quote(server, safe=" !#$&'()*+,/:;=?@[]", errors="backslashreplace")
+
+
+def is_unique(epoch: int) -> bool:
+    """Whether an epoch has random bits, so that it is not used again after a failover."""
+    return epoch >> _RANDOM > 0
+
+
+def turn_of(epoch: int) -> int:
+    """Return how many times a server has taken over."""
+    return epoch >> _RANDOM or epoch
+
+
+def _exists(connection: Connection[Any], table: str) -> bool:
+    return connection.execute("SELECT to_regclass(%s)", (table,)).fetchall() != [(None,)]
+
+
 def create_tables(connection: Connection[Any]) -> None:
     """Create the tables if they do not exist.
 
-    :raises StoreFailed: a newer version of this server has created them.
+    :raises Unusable: a newer version of this server has created them.
     """
     with connection.transaction():
         # two servers may start at the same time
-        connection.execute("SELECT pg_advisory_xact_lock(hashtext('pubsub_writer'))")
-        if connection.execute("SELECT to_regclass('pubsub_writer')").fetchall() == [(None,)]:
-            connection.execute(_TABLES)
-            connection.execute(_FIRST_WRITER, (_FORMAT,))
-    read_writer(connection)
+        lock_definitions(connection)
+        if not _exists(connection, "pubsub_writer"):
+            connection.execute(_TABLES + _EPOCHS)
+            connection.execute(_FIRST_WRITER, (FORMAT,))
+    # a newer format may have other columns
+    check_format(connection.execute("SELECT format FROM pubsub_writer").fetchall())
+
+
+def check_format(rows: Sequence[Sequence[Any]]) -> int:
+    """Return the format, which is the first column of the only row of a table.
+
+    :raises Unusable: it is a newer one.
+    :raises StoreFailed: the table is damaged.
+    """
+    if len(rows) != 1:
+        raise StoreFailed(f"a table in the database has {len(rows)} rows instead of one")
+    written: int = rows[0][0]
+    if written > FORMAT:
+        raise Unusable(
+            f"the tables in the database have format {written}: they were written by a newer "
+            "version of pubsub"
+        )
+    return written
 
 
 def read_writer(connection: Connection[Any]) -> WriterRow:
     """Return the state of the active server.
 
-    :raises StoreFailed: the tables have a newer format.
+    :raises Unusable: the tables have a newer format.
     """
-    ((written, *row),) = connection.execute(_WRITER).fetchall()
-    if written != _FORMAT:
-        raise StoreFailed("the tables were written by a newer version of pubsub")
-    return WriterRow(*row)
+    found = connection.execute(_WRITER).fetchall()
+    check_format(found)
+    return WriterRow(*found[0][1:])
+
+
+def has_change(connection: Connection[Any], row: WriterRow, epoch: int, change: int) -> bool:
+    """Whether the database contains all that was written up to a block of an epoch.
+
+    :param row: its present state.
+    """
+    if row.epoch == epoch or not is_unique(row.epoch):
+        return row.epoch >= epoch and row.change >= change
+    sql = "SELECT FROM pubsub_epochs WHERE epoch = %s AND change >= %s"
+    return bool(connection.execute(sql, (epoch, change)).rowcount)
+
+
+def _superseded(connection: Connection[Any], epoch: int, change: int) -> Superseded:
+    """Return why the fence has stopped a server that has written up to this block."""
+    is_whole = has_change(connection, read_writer(connection), epoch, change)
+    return Superseded() if is_whole else Rewound()
 
 
 def claim(connection: Connection[Any], seen: WriterRow, server: str) -> int:
     """Take over, unless the active server has changed anything since the row was read; return the
     new epoch, or 0."""
-    if seen.server and not seen.ended:
-        connection.execute(_END_WRITERS)
-    found = connection.execute(_CLAIM, (server, seen.epoch, seen.change, seen.life)).fetchall()
-    if not found:
+    if not is_unique(seen.epoch):
+        with connection.transaction():
+            lock_definitions(connection)
+            if not _exists(connection, "pubsub_epochs"):
+                connection.execute(_EPOCHS)
+    turn = turn_of(seen.epoch) + 1
+    epoch = turn << _RANDOM | secrets.randbits(_RANDOM)
+    values = {"format": FORMAT, "new": epoch, "oldest": (turn - _TURNS) << _RANDOM}
+    if not connection.execute(_CLAIM, {**seen._asdict(), "server": server, **values}).rowcount:
         return 0
-    epoch: int = found[0][0]
+    # notifications would collect in memory, as nothing reads them
+    connection.execute(f"UNLISTEN {CHANNEL}")
     hold_session(connection, epoch)
     return epoch
 
@@ -176,21 +279,36 @@ def hold_session(connection: Connection[Any], epoch: int) -> None:
     connection.execute(_LOCK, (epoch,))
 
 
-def show_life(connection: Connection[Any], epoch: int) -> str:
+def show_life(connection: Connection[Any], epoch: int, last: int = 0) -> str:
     """Show the waiting servers that the active one lives; return the name of the server that should
     have the streams instead, or ``""``.
 
-    :raises Superseded: another server has taken over.
+    :param last: the number of a block that was committed.
+    :raises Superseded: another server has taken over, or the database lacks that block.
     """
-    sql = "UPDATE pubsub_writer SET life = life + 1 WHERE epoch = %s RETURNING wish, life"
-    found = connection.execute(sql, (epoch,)).fetchall()
+    found = connection.execute(_LIFE, (epoch, last)).fetchall()
     if not found:
-        raise Superseded
+        raise _superseded(connection, epoch, last)
     wish: str = found[0][0]
     if found[0][1] == 1:
         # the others do not refuse requests any more
-        connection.execute(f"NOTIFY {CHANNEL}")
+        _notify(connection)
     return wish
+
+
+def show_opening(connection: Connection[Any], epoch: int) -> bool:
+    """Show that the active server lives, without saying that it has opened the streams; return
+    whether it is still the active one."""
+    return bool(connection.execute(_OPENING, (epoch,)).rowcount)
+
+
+def _notify(connection: Connection[Any]) -> None:
+    """Let the waiting servers look at once, which they also do by themselves.
+
+    This is a transaction of its own: until its end, it holds a lock that all databases share.
+    """
+    with suppress(LockNotAvailable):
+        connection.execute(f"SELECT pg_notify('{CHANNEL}', 'pubsub_writer'::regclass::oid::text)")
 
 
 def make_wish(connection: Connection[Any], epoch: int, server: str) -> None:
@@ -201,16 +319,20 @@ def make_wish(connection: Connection[Any], epoch: int, server: str) -> None:
 
 def release(connection: Connection[Any], epoch: int) -> None:
     """Let another server take over at once."""
-    with connection.transaction():
-        connection.execute("UPDATE pubsub_writer SET server = '' WHERE epoch = %s", (epoch,))
-        connection.execute(f"NOTIFY {CHANNEL}")
+    connection.execute("UPDATE pubsub_writer SET server = '' WHERE epoch = %s", (epoch,))
+    connection.execute(_UNLOCK, (epoch,))
+    _notify(connection)
 
 
 def wait_for_release(connection: Connection[Any], seconds: float) -> None:
     """Return when another server has become active or has stopped, or after a time."""
-    connection.execute(f"LISTEN {CHANNEL}")
-    for _ in connection.notifies(timeout=seconds, stop_after=1):
-        return
+    listening = connection.execute(
+        f"SELECT 'pubsub_writer'::regclass::oid::text; LISTEN {CHANNEL}", prepare=False
+    )
+    # servers that write format 1 send no payload
+    own = {"", listening.fetchall()[0][0]}
+    with closing(connection.notifies(timeout=seconds)) as notifications:
+        any(each.payload in own for each in notifications)
 
 
 def write(
@@ -224,7 +346,8 @@ def write(
 
     :param before: the result of the previous call.
     :param merge: earlier blocks to replace by a single one for each run.
-    :raises Superseded: another server has taken over; nothing was written.
+    :raises Superseded: another server has taken over, or the database lacks earlier blocks; nothing
+        was written.
     """
     first = before + len(merge) + 1
     blocks = [(first + at, *block) for at, block in enumerate(changes.blocks())]
@@ -244,11 +367,11 @@ def write(
     except IntegrityError:
         # of the fence, or of the number of a block that the other server has written
         connection.rollback()
-        row = read_writer(connection)
-        if (row.epoch, row.change) == (epoch, last):
-            # the connection broke after an earlier attempt had succeeded
-            return last
-        raise Superseded from None
+        # An earlier attempt may have committed without an answer. That it is visible does not mean
+        # that the standbys have it, but they do when a later commit has waited for them.
+        confirm = "UPDATE pubsub_writer SET change = change WHERE epoch = %s AND change = %s"
+        if not connection.execute(confirm, (epoch, last)).rowcount:
+            raise _superseded(connection, epoch, before) from None
     return last
 
 
@@ -272,7 +395,9 @@ def _write_files(
         cursor.executemany("DELETE FROM pubsub_files WHERE id = %s", removed)
 
 
-def new_blocks(connection: Connection[Any], after: int) -> Iterator[tuple[int, FileBlock]]:
+def new_blocks(
+    connection: Connection[Any], after: int
+) -> Generator[tuple[int, FileBlock], None, None]:
     """Return the blocks after the one with the number ``after``, with their numbers."""
     sql = "SELECT * FROM pubsub_blocks WHERE change > %s ORDER BY change"
     with connection.cursor(binary=True) as cursor:

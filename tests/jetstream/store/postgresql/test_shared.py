@@ -117,9 +117,9 @@ class Server:
         """Close its connections, and wait until the database has noticed that."""
         pids = []
         for sessions in self.streams._sessions:
-            for connection in list(sessions._pool.connections.values()):
-                pids.append(connection.info.backend_pid)
-                sessions._pool.disconnect(connection)
+            if sessions._connection is not None:
+                pids.append(sessions._connection.info.backend_pid)
+                sessions.interrupt()
         sql = "SELECT 1 FROM pg_stat_activity WHERE pid = ANY(%s)"
         with psycopg.connect(self.url) as connection:
             wait_for(lambda: not _rows(connection, sql, pids), "the end of the sessions")
@@ -224,6 +224,7 @@ def test_without_the_fence_a_stale_message_is_acknowledged(
         return write(connection, row.epoch, row.change, *changes)
 
     monkeypatch.setattr(tables, "write", write_always)
+    monkeypatch.setattr(tables, "show_life", lambda *arguments: "")
     assert one.publish(b"stale") is None
 
 
@@ -307,6 +308,7 @@ def test_server_without_the_encryption_key_changes_nothing() -> None:
         assert two.stores.pop().check(StoreFailed)
     two.streams._extras = StoreExtras(EncryptionKeys("a secret"))
     two.acquire()
+    two.live(GONE + 1)
     assert two.recover() == [b"hidden text"]
     two.kill()
 

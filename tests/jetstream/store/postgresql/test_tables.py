@@ -142,6 +142,6 @@ def test_overwritten_data_stays_in_no_block(
 
 
 def test_tables_of_a_newer_version_are_refused(connection: psycopg.Connection[Any]) -> None:
-    connection.execute("UPDATE pubsub_writer SET format = 2")
+    connection.execute("UPDATE pubsub_writer SET format = format + 1")
     with pytest.raises(StoreFailed, match="newer version"):
         tables.create_tables(connection)

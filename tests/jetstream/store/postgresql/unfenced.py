@@ -22,7 +22,7 @@ def main() -> int:
         return write(connection, row.epoch, row.change, *changes)
 
     tables.write = write_always
-    tables.show_life = lambda connection, epoch: None
+    tables.show_life = lambda connection, epoch, last: ""
     return serve()
 
 
