@@ -85,7 +85,7 @@ class Fault(Enum):
     SEGMENT_DAMAGED = Decision.REPORT, "{path} is damaged at {detail}; the messages there are lost"
     SEGMENT_CUT = Decision.REPORT, "{path} is too short; the messages at its end are lost"
     SEGMENT_MISSING = Decision.REPORT, "{path} is missing; the messages in it are lost"
-    SEGMENT_FOREIGN = Decision.WARN, "{path} is no part of this log; moved it to {detail}"
+    SEGMENT_FOREIGN = Decision.WARN, "{path} has no readable entry of this log; see {detail}"
     SEGMENT_NEWER = Decision.KEEP_CLOSED, _NEWER
     SEGMENT_UNREADABLE = Decision.REPORT, "cannot read {path}: {detail}"
     # files that refer to an archive; one without a readable name is a foreign segment

@@ -73,7 +73,7 @@ class Description(NamedTuple):
 class KnownStream(NamedTuple):
     """What the manifest says about a stream.
 
-    :ivar end: a place up to which the log was on disk.
+    :ivar end: a place up to which the log was on disk; 0 if it was never opened.
     :ivar entry: the number of the next entry at that time, which may be behind ``end``. The same
         applies to the sequences.
     """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -20,11 +20,14 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.log import StreamLog
     from pubsub.jetstream.store.files.manifest import Manifest
     from pubsub.jetstream.store.files.stream import FileStream
+    from pubsub.steps import Slices, Steps
 
 __all__ = ["DIRECTORY", "OpenStreams"]
 
 #: Stands for the directory of a stream in stored texts, as a store can be moved.
 DIRECTORY = "{directory}"
+#: The number of streams in one step: half a millisecond.
+_TOGETHER = 100
 
 
 def _synced_end(log: StreamLog) -> int:
@@ -45,7 +48,10 @@ class OpenStreams:
 
     _log = Logger()
 
-    def __init__(self, manifest: Manifest, in_thread: Callable[..., Deferred[object]]) -> None:
+    def __init__(
+        self, manifest: Manifest, in_thread: Callable[..., Deferred[object]], slices: Slices
+    ) -> None:
+        self._slices = slices
         self._manifest = manifest
         self._in_thread = in_thread
         self._streams: dict[StreamLog, FileStream] = {}
@@ -70,8 +76,16 @@ class OpenStreams:
 
     def note_ends(self, streams: Iterable[Committed]) -> None:
         """Record how much of some logs is on disk."""
-        found = filter(None, (self._streams.get(each.log) for each in streams))
-        if sum(self._note(stream) for stream in found):
+        self._slices.run(self._note_in_steps([*streams]))
+
+    def _note_in_steps(self, streams: Sequence[Committed]) -> Steps[None]:
+        changed = False
+        for number, each in enumerate(streams, 1):
+            stream = self._streams.get(each.log)
+            changed |= stream is not None and self._note(stream)
+            if not number % _TOGETHER:
+                yield
+        if changed and self._streams:
             self._write()
 
     def note_all(self) -> None:
@@ -96,6 +110,7 @@ class OpenStreams:
         """Put the state of a stream into the manifest; return whether it has changed."""
         log, end = stream.log, _synced_end(stream.log)
         known = self._manifest.streams.get(log.stream_id)
+        known = known if known and known.end else None
         if known is None and not end:
             return False
         old = known.description if known else Description(stream.account, stream.name, 0, b"")

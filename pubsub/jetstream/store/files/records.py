@@ -66,7 +66,7 @@ CRC32 = 1
 
 #: A message.
 MESSAGE = 1
-#: Sequences without messages; ``sequence`` is the last one.
+#: Sequences without messages; ``sequence`` is the last one. ``time`` is that of an erased message.
 SKIPPED = 2
 #: Removed messages; the payload contains pairs of sequences: first, last.
 REMOVED = 3
@@ -221,11 +221,11 @@ def blank_record(start: bytes, size: int, salt: int = 0) -> bytes:
 
     :param start: the first bytes of the message.
     """
-    _, _, _, flags, _, entry, seq, _ = _record.unpack_from(start)
+    _, _, _, flags, _, entry, seq, time = _record.unpack_from(start)
     out = bytearray()
     padding = bytes(size - FIXED)
     flags &= ALL_SYNCED
-    add_record(out, SKIPPED, entry, seq, 0, payload=padding, flags=flags, salt=salt)
+    add_record(out, SKIPPED, entry, seq, time, payload=padding, flags=flags, salt=salt)
     return bytes(out)
 
 

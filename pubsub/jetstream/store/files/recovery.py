@@ -115,6 +115,7 @@ class Contents:
                 self.index.append(record.subject, size, place)
                 self.last_time = record.time
         elif kind == records.SKIPPED:
+            self.last_time = record.time or self.last_time
             self._pass(seq)
         elif kind in (records.REMOVED, records.ERASED):
             self.remove(record, self.index.remove)
@@ -247,6 +248,7 @@ class _Reader:
         #: messages may be in it
         self._damaged_end: tuple[int, int] | None = None
         self._hinted_loss = ""
+        self._has_hints = self._hints_are_outdated = False
         #: the segments whose entries were searched for records of syncs
         self._searched: set[int] = set()
         #: the subjects from hints, as long as every segment so far had a hint
@@ -313,7 +315,7 @@ class _Reader:
             contents.losses.lost.add(seq, seq)
             self._hinted_loss = segment.path
         contents.entry = hint.end_entry
-        segment.hinted = True
+        segment.hinted = self._has_hints = True
         return True
 
     def end_hints(self) -> bool:
@@ -344,6 +346,10 @@ class _Reader:
             # nothing counts in a log whose very first write is incomplete
             return bool(contents.segments or self.synced or segment.number != 1)
         first_entry = contents.entry
+        if header and header.first_entry < first_entry and self._has_hints:
+            # the last hint is from a time when this segment was missing
+            self._hints_are_outdated = True
+            return False
         if header is None or header.first_entry < contents.entry:
             at = self._pass_damage(segment, data, 0, later)
         else:
@@ -645,6 +651,8 @@ class _Reader:
     def needs_segments(self) -> bool:
         """Whether the hints that were read are not enough, as later entries are lost."""
         contents = self.contents
+        if not self._has_hints or self._hints_are_outdated:
+            return self._has_hints
         if contents.lacks_state or (self._damage and not contents.consumers.had_checkpoint):
             return True
         # old numbers remain if an entry that removes messages was lost
@@ -825,8 +833,7 @@ def read_log(
             if not reader.apply(segment, data, later):
                 break
         replaced = segment.last_number
-    has_hints = any(each.hinted for each in contents.segments.values())
-    if not has_valid_hints or (has_hints and reader.needs_segments):
+    if not has_valid_hints or reader.needs_segments:
         return read_log(files, directory, stream_id, segments, synced, False, evidence, findings)
     reader.finish()
     contents.was_synced = reader.synced > 0

@@ -45,7 +45,7 @@ from pubsub.jetstream.store.files.journal import (
 )
 from pubsub.jetstream.store.files.keys import StoreKeys, encrypted_framing, plain_framing
 from pubsub.jetstream.store.files.log import StreamLog
-from pubsub.jetstream.store.files.manifest import NAME, Manifest
+from pubsub.jetstream.store.files.manifest import NAME, Description, KnownStream, Manifest
 from pubsub.jetstream.store.files.marker import Marker
 from pubsub.jetstream.store.files.open_streams import DIRECTORY, OpenStreams
 from pubsub.jetstream.store.files.placed import PlacedIndex
@@ -218,7 +218,7 @@ class FileStore:
         except OSError as error:
             raise store_failed(f"open the store in {directory}", error) from error
         self._group.reserve.open(directory)
-        self._open = OpenStreams(self._manifest, in_thread)
+        self._open = OpenStreams(self._manifest, in_thread, self._group.slices)
         self._group.note_ends = self._open.note_ends
         self._log_findings()
 
@@ -371,6 +371,7 @@ class FileStore:
         """Read the log of a stream; ``None`` if that is not possible."""
         stream_id, crashed = _id_of(directory), self._marker.crashed
         known = self._manifest.streams.get(stream_id)
+        known = known if known and known.end else None
         evidence = Evidence(known, not crashed, stream_id in replayed.damaged)
         try:
             if self._framed.active:
@@ -403,6 +404,7 @@ class FileStore:
         """Whether a directory without a readable log may be left from a failed creation."""
         unsure = (Fault.MARKER_DAMAGED, Fault.MANIFEST_DAMAGED)
         was_interrupted = self._marker.crashed and not any(f.fault in unsure for f in self.faults)
+        was_interrupted &= _id_of(directory) not in self._manifest.streams
         return was_interrupted or not self._disk.list(directory)
 
     def _sync(self, directory: str, contents: Contents) -> bool:
@@ -423,13 +425,13 @@ class FileStore:
         assert finding.fault.decision is Decision.KEEP_CLOSED
         finding.log()
         self.faults.append(finding)
-        known = self._manifest.streams.get(_id_of(directory))
         account, name = (unquote(each) for each in directory[:-17].split("/")[-2:])
-        if known is not None:
-            account, name = known.description[:2]
-            if finding.fault is not Fault.STREAM_MISSING:
-                description = known.description._replace(kept_closed=True)
-                self._manifest.put(_id_of(directory), known._replace(description=description))
+        known = self._manifest.streams.get(_id_of(directory))
+        known = known or KnownStream(0, 0, 0, 0, Description(account, name, 0, b""))
+        account, name = known.description[:2]
+        if finding.fault is not Fault.STREAM_MISSING:
+            description = known.description._replace(kept_closed=True)
+            self._manifest.put(_id_of(directory), known._replace(description=description))
         self._problems[directory] = StoreProblem(finding.text, account, name, unopened=True)
 
     def _choose(self, found: dict[str, Contents]) -> dict[str, Contents]:
@@ -563,12 +565,9 @@ class FileStore:
         directory = self._path(account, name, stream_id)
         parent = os.path.dirname(directory)
         for other, problem in self._problems.items():
-            # the manifest has the whole name, the directory at most its beginning
+            # a directory may have only the beginning of a name
             is_same = (problem.account, problem.stream) == (account, name)
-            is_alike = (
-                other[:-16] == directory[:-16] and _id_of(other) not in self._manifest.streams
-            )
-            if problem.unopened and (is_same or is_alike):
+            if problem.unopened and (is_same or other[:-16] == directory[:-16]):
                 raise StoreFailed(problem.text)
         log = StreamLog(self._files, directory, stream_id)
         try:

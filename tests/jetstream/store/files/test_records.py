@@ -95,7 +95,13 @@ def test_blank_entry_replaces_a_message() -> None:
     assert len(blank) == len(WITH_HEADERS)
     found = records.read_record(blank)
     assert found is not None
-    assert found[:5] == (records.SKIPPED, records.ALL_SYNCED, 5, 7, 0)
+    assert found[:5] == (
+        records.SKIPPED,
+        records.ALL_SYNCED,
+        5,
+        7,
+        records.read_record(WITH_HEADERS).time,
+    )
     assert not found.payload.strip(b"\0")
 
 

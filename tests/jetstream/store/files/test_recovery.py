@@ -69,6 +69,7 @@ def check_all_crashes(seed: int) -> bool:
     for call in range(1, lives(seed) + 1):
         files, life = after_crash(seed, call, chance)
         open_again(files)
+        assert files.store.problems() == []
         stream = files.streams.get("S")
         if life.confirmed is None:
             continue
@@ -80,6 +81,7 @@ def check_all_crashes(seed: int) -> bool:
         assert files.settle(stream.commit()) is None
         files.disk.crash(chance)
         open_again(files)
+        assert files.store.problems() == []
         after = contents(files.streams["S"])[2]
         assert after.pop(seq).subject == b"later"
         assert after == before
@@ -234,6 +236,19 @@ def test_a_group_with_an_erased_message_is_complete() -> None:
     files.restart()
     found = [each.payload for each in messages_of(files.streams["S"]).values()]
     assert found == [b"before", b"one", b"three"]
+
+
+def test_time_of_an_erased_last_message_stays_the_last_time() -> None:
+    files = Files()
+    stream = files.create()
+    stream.append(77, b"a", b"", b"secret")
+    assert stream.remove(1, erase=True)
+    assert files.settle(stream.commit()) is None
+    for _ in range(20):
+        files.clock.advance(1)
+    assert b"secret" not in files.disk.copy_of(stream.log.active.path)
+    files.reopen()
+    assert files.streams["S"].last_time == 77
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -1,0 +1,91 @@
+"""Stores that earlier releases have written open whole; ``write_file_stores.py`` has made them."""
+
+from __future__ import annotations
+
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoredMessage
+from tests.jetstream.store.files.damaged import Directory, cut
+from tests.jetstream.store.model import messages_of
+
+STORES = Path(__file__).parents[3] / "testdata/stores"
+CREATED = 1_767_000_000_000_000_000
+FORMATS = {
+    "file-1": {},
+    "file-2": {"encrypted": True},
+    "keys-1": {"encrypted": True, "archive": True},
+    "journal-1": {},
+    "archive-1": {"archive": True, "compressed": True},
+}
+PROGRESS = ConsumerProgress(
+    (7, 6), (3, 3), {4: PendingAck(4, CREATED + 100), 5: PendingAck(7, CREATED + 200)}, {5: 2}
+)
+
+
+def unpack(name: str, root: Path) -> Directory:
+    options = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}
+    with tarfile.open(STORES / f"{name}.tar.gz") as packed:
+        packed.extractall(root, **options)
+    return Directory(root, **FORMATS[name])
+
+
+def message(name: str, seq: int) -> StoredMessage:
+    headers = b"NATS/1.0\r\nNumber: %d\r\n\r\n" % seq if seq % 4 == 0 else b""
+    subject = f"{name}.{seq % 3}".encode()
+    return StoredMessage(seq, CREATED + seq, subject, headers, b"message %d" % seq)
+
+
+def check(store: Directory, names: str, last: int) -> None:
+    assert ([*store.streams], store.problems(), store.logged) == ([*names], [], [])
+    for name, stream in store.streams.items():
+        config = {"name": name, "subjects": [f"{name}.*"], "storage": "file", "max_msgs": 500}
+        assert (stream.account, stream.created, json.loads(stream.config)) == (
+            "$G",
+            CREATED,
+            config,
+        )
+        expected = {seq: message(name, seq) for seq in range(3, last + 1) if seq != 9}
+        assert (messages_of(stream), stream.last_seq) == (expected, last)
+        ((consumer, (options, kept)),) = stream.consumers().items()
+        assert (consumer, json.loads(options)["config"]["durable_name"]) == ("C", "C")
+        assert kept.progress() == PROGRESS
+
+
+@pytest.mark.parametrize("gets_key", [False, True])
+@pytest.mark.parametrize("name", FORMATS)
+def test_store_opens_whole_and_goes_on(name: str, gets_key: bool, tmp_path: Path) -> None:
+    store = unpack(name, tmp_path)
+    before = store.files()
+    assert (store.admin("verify"), store.files()) == (0, before)
+    store.encrypted |= gets_key
+    for last, end in ((40, store.kill), (41, store.stop), (42, store.stop)):
+        store.start()
+        check(store, "ABCD" if name == "journal-1" else "A", last)
+        for each, stream in store.streams.items():
+            stream.append(*message(each, last + 1)[1:])
+            store.commit(each)
+        store.work()
+        end()
+    assert store.admin("verify") == 0
+
+
+def test_journal_of_the_released_format_is_needed(tmp_path: Path) -> None:
+    store = unpack("journal-1", tmp_path)
+    (store.path / "journal/00000001.journal").unlink()
+    store.start()
+    assert store.streams["A"].last_seq == 1
+    store.stop()
+
+
+def test_cut_is_noticed_from_the_first_start_on(tmp_path: Path) -> None:
+    store = unpack("file-1", tmp_path)
+    store.start()
+    store.kill()
+    cut(store.segments("A")[-1], 600)
+    store.start()
+    assert 40 in store.streams["A"].lost
+    store.stop()
