@@ -108,6 +108,9 @@ class HintWriter:
             if segment.key in self._erasing():
                 # after a crash, only the hint would know the place of the erased message
                 return
+            # a gap between sequences can be huge
+            following = index.next_seq(None, after + 1) or segment.last_seq
+            after = max(after, min(following, segment.last_seq) // BLOCK * BLOCK - 1)
             end = min((after + AT_ONCE) // BLOCK * BLOCK + BLOCK - 1, segment.last_seq)
             slices += index.cut_out(after, end)
             if end == segment.last_seq:

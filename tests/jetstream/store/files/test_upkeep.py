@@ -265,3 +265,18 @@ def test_bad_answers_of_the_archive_only_delay_erasing(
     assert not leaks(files)
     assert contents(stream)[2] == expected
     assert files.store.problems() == stream._group.problems() == []
+
+
+@pytest.mark.parametrize("gap", [1, 2**47])
+def test_hint_takes_few_turns_whatever_the_gaps_between_sequences(gap: int) -> None:
+    files = Files()
+    stream = files.create(first_seq=gap)
+    for _ in range(3):
+        stream.append(1, b"a", b"", b"")
+        stream.skip(gap)
+    stream.append(1, b"a", b"", bytes(4000))
+    assert files.settle(stream.commit()) is None
+    expected = contents(stream)
+    assert any(path.endswith(".hint") for path in files.disk.tree)
+    files.reopen()
+    assert contents(files.streams["S"]) == expected
