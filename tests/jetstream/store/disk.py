@@ -341,3 +341,37 @@ class TestDisk(Disk):
         if any(self._open[other][0] == path for other in self._locked):
             raise BlockingIOError(errno.EAGAIN, "Resource temporarily unavailable")
         self._locked.add(descriptor)
+
+
+class SmallDisk(TestDisk):
+    """A disk that fills up: files occupy whole blocks, also removed ones while they are open."""
+
+    can_reserve = True
+    BLOCK = 4096
+
+    def __init__(self, capacity: int) -> None:
+        super().__init__()
+        self.capacity = capacity
+
+    def _blocks(self, size: int) -> int:
+        return -(-size // self.BLOCK) * self.BLOCK
+
+    def free_bytes(self, path: str) -> int:
+        files = {*self.tree.values(), *(file for _, file in self._open.values())}
+        return self.capacity - sum(self._blocks(len(file.data)) for file in files if file)
+
+    def _largest(self, descriptor: int) -> int:
+        return self._blocks(self.size(descriptor)) + self.free_bytes("")
+
+    def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
+        self.free = max(self._largest(descriptor) - offset, 0)
+        super().write(descriptor, data, offset)
+
+    def allocate(self, descriptor: int, size: int) -> None:
+        if size > self._largest(descriptor):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        self.truncate(descriptor, max(size, self.size(descriptor)))
+
+    def fill(self) -> None:
+        """Let another program take all free space."""
+        self.capacity -= self.free_bytes("")

@@ -128,6 +128,9 @@ class FileStream(IndexedStream):
     def _adopt(self, contents: Contents) -> None:
         """Replace the state by the one from the log."""
         self._index = contents.index
+        for key in self._index.live.keys() - contents.segments.keys():
+            # recovery has discarded this segment, and the next one gets its number
+            del self._index.live[key]
         self._index.discard = self._group.slices.empty
         self.name = contents.name
         self.account = contents.account
@@ -270,6 +273,8 @@ class FileStream(IndexedStream):
                 self._reclaimer.is_due = True
                 self.renew()
             elif is_rollover_due(self.log, self._index.size, self._index.last_seq):
+                # the removed messages may all be in the segment that ends here
+                self._reclaimer.is_due |= self._index.freed > 0
                 self.renew()
         if self._upkeep.waits:
             self._upkeep.written()
@@ -377,7 +382,9 @@ class FileStream(IndexedStream):
         try:
             self.log.write()
         except OSError as error:
-            if not self._write_into_reserve(error, removes=True):
+            # the state of many consumers must not take the space for the purges of other streams
+            is_small = self.log.active.state <= _SHORT_SEGMENT // 4
+            if not self._write_into_reserve(error, removes=is_small):
                 self._renew_segment()
                 return False
         self._checkpoints.written()

@@ -119,7 +119,18 @@ class SegmentUpkeep:
                 return
         self._turn = 0
         if reserve.is_short:
-            reserve.waiting[self.wake] = None
+            reserve.waiting[self._space_changed] = None
+
+    def _space_changed(self) -> None:
+        if not self._group.reserve.is_short:
+            # the jobs may have failed for lack of space
+            self._end_pauses()
+        self.wake()
+
+    def _end_pauses(self) -> None:
+        for timer in self._timers.values():
+            timer.cancel()
+        self._timers.clear()
 
     def cover(self) -> None:
         """Let the reserve of the store suffice to copy any segment that is half empty."""
@@ -257,9 +268,7 @@ class SegmentUpkeep:
     def halt(self) -> None:
         """Begin no further job, and end the present one after its step."""
         self._halted = True
-        for timer in self._timers.values():
-            timer.cancel()
-        self._timers.clear()
+        self._end_pauses()
         for kind in [*self._pauses]:
             self._recovered(None, kind)
         self._cancel_waiting()

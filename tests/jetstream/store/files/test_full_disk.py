@@ -1,0 +1,276 @@
+"""A full disk can be emptied, and removed messages give their space back."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+from twisted.python.failure import Failure
+
+from pubsub.jetstream.store.files import reserve, rollover
+from pubsub.jetstream.store.files.disk import Disk
+from tests.jetstream.store.disk import SmallDisk
+from tests.jetstream.store.files.crashes import contents
+from tests.jetstream.store.files.test_erase import SECRET, leaks
+from tests.jetstream.store.files.test_reclaim import size_of
+from tests.jetstream.store.stores import CompressedFiles, EncryptedFiles, Files
+
+MEGABYTE = 1 << 20
+
+
+def small(make: type[Files] = Files, capacity: int = 2 * MEGABYTE) -> Any:
+    files = make()
+    files.disk = SmallDisk(capacity)
+    files.restart()
+    return files
+
+
+def rest(files: Files) -> None:
+    for _ in range(3):
+        files.clock.advance(0)
+        files.clock.advance(1)
+    files.clock.advance(0)
+
+
+def commit(files: Files, stream: Any) -> None:
+    assert files.settle(stream.commit()) is None
+
+
+def fill_up(files: Any, stream: Any, size: int = 1000, subjects: int = 3) -> int:
+    """Store messages until they are refused, and let another program take the rest."""
+    before, chance = stream.messages, Random(stream.last_seq)
+    while not files.store.is_full():
+        for _ in range(20_000 // size):
+            stream.append(1, b"s.%d" % (stream.last_seq % subjects), b"", chance.randbytes(size))
+        files.settle(stream.commit())
+    files.disk.fill()
+    return int(stream.messages - before)
+
+
+def is_reported(files: Files) -> bool:
+    return any("is full" in each.text for each in files.store.problems())
+
+
+def every(stream: Any, chosen: Callable[[int], object]) -> list[int]:
+    return [seq for seq in contents(stream)[2] if chosen(seq)]
+
+
+PURGES: dict[str, Callable[[Any], object]] = {
+    "all": lambda stream: stream.remove_before(stream.last_seq + 1),
+    "all but the last": lambda stream: stream.remove_before(stream.last_seq - 9),
+    "all but the first": lambda stream: stream.remove_all([*contents(stream)[2]][1:]),
+    "two subjects": lambda stream: stream.remove_all(every(stream, lambda seq: seq % 3)),
+}
+
+
+@pytest.mark.parametrize("make", [Files, EncryptedFiles, CompressedFiles])
+@pytest.mark.parametrize("purge", PURGES)
+def test_purge_empties_a_full_disk_again_and_again(make: type[Files], purge: str) -> None:
+    files = small(make)
+    stream = files.create()
+    for number in range(3):
+        assert fill_up(files, stream) > 100
+        if number == 1:
+            files.disk.kill()
+            files.restart()
+            stream = files.streams["S"]
+        else:
+            assert is_reported(files)
+        PURGES[purge](stream)
+        commit(files, stream)
+        expected = contents(stream)
+        rest(files)
+        assert not files.store.is_full()
+        assert files.store.problems() == []
+        assert contents(stream) == expected
+
+
+def test_without_the_reserve_a_full_disk_refuses_a_purge(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This shows that the disk of these tests is really full."""
+    files = small()
+    stream = files.create()
+    fill_up(files, stream)
+    monkeypatch.setattr(reserve.Reserve, "release", lambda *_, **__: False)
+    stream.remove_all(every(stream, lambda seq: seq % 2))
+    failure = files.settle(stream.commit())
+    assert isinstance(failure, Failure)
+    assert failure.value.full
+
+
+@pytest.mark.parametrize("first_stays", [False, True])
+def test_work_queue_is_consumed_on_a_full_disk(first_stays: bool) -> None:
+    """The entries of the consumer take several times the space of the reserve."""
+    files = small(capacity=MEGABYTE)
+    stream = files.create()
+    fill_up(files, stream, size=50)
+    files.reopen()
+    stream = files.streams["S"]
+    consumer = stream.add_consumer("worker", b"{}")
+    for seq in range(1 + first_stays, stream.last_seq + 1):
+        consumer.delivered(seq, seq, 1, 1)
+        commit(files, stream)
+        consumer.acknowledged([seq], (seq, seq))
+        stream.remove(seq)
+        commit(files, stream)
+    assert stream.last_seq > 4000
+    rest(files)
+    assert files.store.problems() == []
+    assert size_of(files) < 100_000
+    files.reopen()
+    assert files.streams["S"].messages == first_stays
+
+
+def test_reading_for_a_long_time_leaves_the_space_for_a_purge() -> None:
+    files = small(capacity=MEGABYTE)
+    stream = files.create()
+    fill_up(files, stream)
+    for number in range(1500):
+        consumer = stream.add_consumer(f"reader {number}", bytes(600))
+        commit(files, stream)
+        consumer.destroy()
+    PURGES["all"](stream)
+    commit(files, stream)
+    rest(files)
+    assert not files.store.is_full()
+
+
+def test_consumers_cannot_use_up_the_space_for_a_purge() -> None:
+    files = small(capacity=MEGABYTE)
+    stream, other = files.create(), files.create("other")
+    commit(files, other)
+    fill_up(files, stream)
+    for number in range(1000):
+        other.add_consumer(f"reader {number}", bytes(5000))
+        if isinstance(files.settle(other.commit()), Failure):
+            break
+    assert number < 999
+    files.disk.fill()
+    PURGES["all"](stream)
+    commit(files, stream)
+    rest(files)
+    assert stream.log.in_order()[0].base == stream.last_seq
+
+
+def test_message_is_erased_on_a_full_disk() -> None:
+    files = small()
+    stream = files.create()
+    stream.append(1, b"a", b"", SECRET)
+    fill_up(files, stream)
+    stream.remove(1, erase=True)
+    commit(files, stream)
+    rest(files)
+    assert not leaks(files)
+
+
+def test_messages_never_use_the_reserve() -> None:
+    files = small()
+    stream = files.create()
+    fill_up(files, stream)
+    held = len(files.disk.copy_of("/store/reserve"))
+    stream.append(1, b"a", b"", bytes(5000))
+    assert isinstance(files.settle(stream.commit()), Failure)
+    assert len(files.disk.copy_of("/store/reserve")) == held >= 2 * reserve.BASE
+
+
+def test_store_resumes_when_another_program_frees_space() -> None:
+    files = small()
+    stream = files.create()
+    fill_up(files, stream)
+    rest(files)
+    assert is_reported(files)
+    files.disk.capacity += MEGABYTE
+    assert not files.store.is_full()
+    assert not is_reported(files)
+
+
+def test_health_recovers_without_a_request_when_a_stream_is_deleted() -> None:
+    files = small()
+    stream, other = files.create(), files.create("other")
+    commit(files, other)
+    fill_up(files, stream)
+    assert files.settle(stream.destroy()) is None
+    rest(files)
+    assert files.store.problems() == []
+
+
+def test_reserve_shrinks_with_the_streams() -> None:
+    files = small(capacity=20 * MEGABYTE)
+    stream = files.create()
+    for _ in range(40):
+        stream.append(1, b"a", b"", bytes(100_000))
+        commit(files, stream)
+    assert len(files.disk.copy_of("/store/reserve")) > stream.size / 2
+    PURGES["all"](stream)
+    commit(files, stream)
+    rest(files)
+    assert len(files.disk.copy_of("/store/reserve")) == 2 * reserve.BASE
+
+
+@pytest.mark.parametrize("purge", PURGES)
+def test_purge_gives_back_the_space_of_all_segments(
+    purge: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """In many steps, and without a later commit."""
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 300_000)
+    files = Files()
+    stream = files.create()
+    for _ in range(290):
+        stream.append(1, b"a", b"", bytes(10_000))
+        commit(files, stream)
+    PURGES[purge](stream)
+    commit(files, stream)
+    rest(files)
+    assert size_of(files) < stream.size + 20_000
+
+
+def test_purge_gives_back_the_space_in_the_active_segment() -> None:
+    files = Files()
+    stream = files.create()
+    stream.append(1, b"old", b"", bytes(MEGABYTE))
+    commit(files, stream)
+    for _ in range(50):
+        stream.append(1, b"new", b"", bytes(10_000))
+        commit(files, stream)
+    stream.remove_all(range(2, 52))
+    commit(files, stream)
+    rest(files)
+    assert size_of(files) < MEGABYTE + 10_000
+
+
+@pytest.mark.parametrize("purge", PURGES)
+def test_next_start_gives_back_the_space_of_an_interrupted_purge(purge: str) -> None:
+    files = Files()
+    stream = files.create()
+    for _ in range(90):
+        stream.append(1, b"a", b"", bytes(10_000))
+        commit(files, stream)
+    PURGES[purge](stream)
+    stream.commit()
+    files.disk.kill()
+    files.restart()
+    rest(files)
+    assert size_of(files) < files.streams["S"].size + 20_000
+
+
+@pytest.mark.parametrize("supported", [True, False])
+def test_allocated_space_occupies_the_disk(
+    tmp_path: Path, supported: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: int) -> None:
+        raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+
+    if not supported:
+        monkeypatch.setattr(os, "posix_fallocate", refuse, raising=False)
+    disk = Disk()
+    descriptor = disk.open(f"{tmp_path}/reserve", create=True)
+    disk.truncate(descriptor, 100_000)
+    disk.allocate(descriptor, 300_000)
+    disk.sync(descriptor)
+    found = os.fstat(descriptor)
+    disk.close(descriptor)
+    assert found.st_blocks * 512 >= found.st_size == 300_000
