@@ -43,6 +43,7 @@ __all__ = [
     "IIdentifiedStore",
     "IMeasuredStore",
     "IReportingStore",
+    "IReservingStore",
     "ISegmentArchive",
     "ISegmentArchivePlugin",
     "IShard",
@@ -356,6 +357,18 @@ class ICompressingStore(IStore):
         """Compress the older messages of a stream from now on, or no further ones.
 
         Called for each stream with ``compression``, also after a restart.
+        """
+
+
+class IReservingStore(IStore):
+    """A store that keeps space for removals, so that a full disk can be emptied. This is
+    optional."""
+
+    def is_full() -> bool:
+        """Whether messages have to be refused before they are appended: with them, the commit would
+        fail, and so would the removals and acknowledgements in it.
+
+        Called for each batch of messages, so it does no I/O unless the disk is full.
         """
 
 
