@@ -20,7 +20,7 @@ from twisted.logger import Logger, LogLevel
 
 from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["Decision", "Fault", "Finding", "FileFindings", "Unusable"]
+__all__ = ["Decision", "Fault", "Finding", "FileFindings", "CannotOpen"]
 
 _log = Logger()
 
@@ -63,7 +63,7 @@ class Fault(Enum):
     JOURNAL_WRITE_DAMAGED = Decision.WARN, "{path} is damaged at {detail}; the rest is replayed"
     JOURNAL_DAMAGED = (
         Decision.REPORT,
-        "{path} is a damaged journal: any stream may lack its last messages from before a crash",
+        "a journal was damaged or missing, so any stream may lack its last messages; see {path}",
     )
     JOURNAL_NEWER = Decision.REFUSE, _NEWER + " (format of the journal: {detail})"
     # the directory of a stream
@@ -121,7 +121,7 @@ class Finding(NamedTuple):
         _log.emit(level, "{text}", text=self.text, path=self.path, fault=self.fault.name)
 
 
-class Unusable(StoreFailed):
+class CannotOpen(StoreFailed):
     """A store or a stream must not be opened."""
 
     def __init__(self, finding: Finding) -> None:
@@ -138,11 +138,11 @@ class FileFindings:
     def add(self, fault: Fault, path: str, detail: object = "", place: int = 0) -> None:
         """Apply the decision about a fault.
 
-        :raises Unusable: the store or the stream must not be opened.
+        :raises CannotOpen: the store or the stream must not be opened.
         """
         finding = Finding(fault, path, detail, place)
         if fault.decision in (Decision.REFUSE, Decision.KEEP_CLOSED):
-            raise Unusable(finding)
+            raise CannotOpen(finding)
         self._found[finding] = None
 
     def take(self) -> list[Finding]:

@@ -28,7 +28,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import frames, records, references
-from pubsub.jetstream.store.files.damage import Fault, FileFindings, Unusable
+from pubsub.jetstream.store.files.damage import CannotOpen, Fault, FileFindings
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.framed_file import FramedFile
 from pubsub.jetstream.store.files.frames import Framing, parse_head
@@ -173,7 +173,7 @@ class FramedDisk(Disk):
             if found is None:
                 try:
                     found = self._recognize(descriptor, path, create)
-                except (OSError, Unusable):
+                except (OSError, CannotOpen):
                     self.inner.close(descriptor)
                     raise
             if found is not None:
@@ -595,7 +595,7 @@ class FramedDisk(Disk):
         """The name of an existing file in the archive, if it is there."""
         if self.archive is None or not path.endswith(".log"):
             return []
-        with contextlib.suppress(OSError, Unusable):
+        with contextlib.suppress(OSError, CannotOpen):
             if not self.is_plain(path):
                 return [found.name] if (found := self._by_path[path].archived) else []
         return []

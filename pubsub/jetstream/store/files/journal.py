@@ -12,10 +12,13 @@ may follow the last write.
 Each sync but the first begins with a write without data, a *mark*. It shows that all before it was
 on disk, and its offset is the size that the file had on disk then. Damage costs only the write that
 it hits: if possible, even that one is replayed, and the checksums of the log find the wrong entry.
+
+An empty file beside the directory, its *witness*, shows that a journal must exist.
 """
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import re
 import struct
@@ -60,6 +63,20 @@ _head = struct.Struct("<8sII")
 _HEAD = _lengths.size + _head.size
 #: Matches the possible start of a write, which is never large, and the ID of its stream.
 _candidate = re.compile(rb"(?s)(?=.{3}\x00.{4}(?!\x00{8})(.{8}))")
+
+
+def _witness(path: str) -> str:
+    """The path of the witness of a journal: ``journal-00000001`` for the first one."""
+    directory, _, name = path.rpartition("/")
+    return f"{directory}-{name[:8]}"
+
+
+def _remove_witness(disk: Disk, path: str) -> None:
+    witness = _witness(path)
+    with contextlib.suppress(FileNotFoundError):
+        disk.remove(witness)
+    # also if an earlier attempt has failed here
+    disk.sync_directory(witness.rpartition("/")[0])
 
 
 def _encode(write: Write) -> bytes:
@@ -131,6 +148,8 @@ class Journal:
         self._disk.sync(self._descriptor)
         if new:
             self._disk.sync_directory(self._directory)
+            with contextlib.suppress(OSError):
+                self._disk.close(self._disk.open(_witness(self.path), create=True))
         self.failed = False
 
     def end(self) -> tuple[str, list[str]]:
@@ -151,6 +170,7 @@ def remove_journal(disk: Disk, path: str, erase: bool = False) -> None:
 
     :param erase: overwrite the journal first.
     """
+    _remove_witness(disk, path)
     if erase:
         if not path.endswith(".erased"):
             # a journal with zeros in some places must not be replayed
@@ -213,16 +233,26 @@ def replay_journals(
     """
     replay = _Replay(disk, streams, findings or FileFindings())
     whole: dict[str, bool] = {}
+    parent, _, own = directory.rpartition("/")
+    witnessed = {
+        f"{name[-8:]}.journal"
+        for name in disk.list(parent)
+        if re.fullmatch(f"{own}-[0-9a-f]{{8}}", name)
+    }
+    for name in witnessed.difference(disk.list(directory)):
+        # an empty journal takes its place, and is kept as a damaged one
+        disk.close(disk.open(f"{directory}/{name}", create=True))
     for name in disk.list(directory):
         path = f"{directory}/{name}"
         if _JOURNAL.fullmatch(name):
-            whole[path] = replay.replay(path, _read(disk, path))
+            whole[path] = replay.replay(path, _read(disk, path), was_synced=name in witnessed)
         elif _ERASED.fullmatch(name):
             remove_journal(disk, path, erase=True)
         elif not _DAMAGED.fullmatch(name):
             replay.findings.add(Fault.STRAY, path)
     sync_paths(disk, replay.written)
     for path, is_whole in whole.items():
+        _remove_witness(disk, path)
         if is_whole:
             disk.remove(path)
         else:
@@ -243,11 +273,16 @@ class _Replay:
         self.written: dict[str, None] = {}
         self.damaged: set[bytes] = set()
 
-    def replay(self, path: str, data: bytes) -> bool:
-        """Replay a journal; return whether that leaves no confirmed write unaccounted for."""
+    def replay(self, path: str, data: bytes, *, was_synced: bool) -> bool:
+        """Replay a journal; return whether that leaves no confirmed write unaccounted for.
+
+        :param was_synced: whether its first writes are known to have been on disk.
+        """
         parts = [*self._parts(path, data)]
+        if was_synced and not parts:
+            return False
         marks = [(at, write.offset) for at, _, write in parts if write and not write.data]
-        confirmed, size = marks[-1] if marks else (0, 0)
+        confirmed, size = marks[-1] if marks else (len(MAGIC) + 1, _AHEAD) if was_synced else (0, 0)
         is_whole = len(data) >= size or self._declared_end(data, parts[-1][0]) + _HEAD <= len(data)
         if not data.startswith(MAGIC) and not may_be_torn(data[: len(MAGIC)], 0, is_last=False):
             self.findings.add(Fault.JOURNAL_WRITE_DAMAGED, path, 0)

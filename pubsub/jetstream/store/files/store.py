@@ -6,6 +6,7 @@
     reserve                                 space for removals on a full disk, see ``reserve``
     streams/ACCOUNT/NAME.ID/00000001.log    the log of a stream, see ``log``
     journal/00000001.journal                recent writes of the streams, see ``journal``
+    journal-00000001                        shows that this journal must exist
     deleted/ID/                             a deleted stream, until its files are removed
     lost+found/                             replaced streams, and acknowledged damage
 
@@ -32,7 +33,7 @@ from zope.interface import implementer
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.commit import GroupCommit
-from pubsub.jetstream.store.files.damage import Decision, Fault, FileFindings, Finding, Unusable
+from pubsub.jetstream.store.files.damage import CannotOpen, Decision, Fault, FileFindings, Finding
 from pubsub.jetstream.store.files.disk import Disk, OpenFiles, store_failed, sync_paths
 from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
@@ -418,7 +419,7 @@ class FileStore:
 
     def _keep_closed(self, directory: str, error: Exception) -> None:
         """Report a stream that cannot be opened."""
-        if isinstance(error, Unusable):
+        if isinstance(error, CannotOpen):
             finding = error.finding
         else:
             finding = Finding(Fault.STREAM_UNREADABLE, directory, str(error))
@@ -467,7 +468,7 @@ class FileStore:
                 self._manifest.discard(stream_id)
             else:
                 path = self._path(account, name, stream_id)
-                self._keep_closed(path, Unusable(Finding(Fault.STREAM_MISSING, path)))
+                self._keep_closed(path, CannotOpen(Finding(Fault.STREAM_MISSING, path)))
         for path, problem in self._problems.items():
             if (problem.account, problem.stream) in names:
                 self._problems[path] = problem._replace(unopened=False)

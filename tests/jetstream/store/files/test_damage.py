@@ -251,6 +251,18 @@ def journal_with_zeros(store: Directory) -> range:
     return range(48, 49)
 
 
+@case(Fault.JOURNAL_DAMAGED, end="power")
+def journal_cut_in_its_first_write(store: Directory) -> range:
+    cut(journal(store), 50)
+    return range(45, 51)
+
+
+@case(Fault.JOURNAL_DAMAGED, end="power")
+def journal_missing(store: Directory) -> range:
+    journal(store).unlink()
+    return range(45, 51)
+
+
 @case(Fault.JOURNAL_NEWER, end="power")
 def journal_newer(store: Directory) -> None:
     replace(journal(store), b"journal 1", b"journal 9")
