@@ -29,7 +29,7 @@ from twisted.logger import Logger
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import frames, records, references
 from pubsub.jetstream.store.files.damage import CannotOpen, Fault, FileFindings
-from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.disk import Disk, sync_file
 from pubsub.jetstream.store.files.framed_file import FramedFile
 from pubsub.jetstream.store.files.frames import Framing, parse_head
 from pubsub.jetstream.store.files.references import LARGEST, DamagedReference, parse_reference
@@ -451,9 +451,10 @@ class FramedDisk(Disk):
     def _replace(
         self, descriptor: int, found: FramedFile, data: bytes | bytearray, offset: int
     ) -> None:
-        """Modify existing contents."""
-        end = offset + len(data)
-        for number in range(*found.find(offset, end)):
+        """Modify existing contents: all of their frames or none, even after a crash."""
+        end, made = offset + len(data), []
+        first, last = found.find(offset, end)
+        for number in range(first, last):
             start, place = found.offsets[number], found.places[number]
             length = found.places[number + 1] - place
             ((_, old),) = self._contents(descriptor, found, number, number + 1)
@@ -465,16 +466,18 @@ class FramedDisk(Disk):
             frame = found.framing.encode_like(self.inner.read(descriptor, length, place), new)
             if frame is None:
                 raise OSError(None, f"there is no room in the frame at {place}")
-            self._failed.add(f"{found.path}.redo")
-            self._redo_later(found.path, place, frame)
-            with found.lock:
-                self.inner.write(descriptor, frame, place)
-            self.inner.sync(descriptor)
-            self.inner.remove(f"{found.path}.redo")
-            self._failed.remove(f"{found.path}.redo")
+            made.append(frame)
+        whole, place = b"".join(made), found.places[first]
+        self._failed.add(f"{found.path}.redo")
+        self._redo_later(found.path, place, whole)
+        with found.lock:
+            self.inner.write(descriptor, whole, place)
+        sync_file(self.inner, descriptor, found.path)
+        self.inner.remove(f"{found.path}.redo")
+        self._failed.remove(f"{found.path}.redo")
 
     def _redo_later(self, path: str, place: int, frame: bytes) -> None:
-        """Store a frame beside the file, for ``redo`` after a crash."""
+        """Store frames beside the file, for ``redo`` after a crash."""
         head = place.to_bytes(4, "little")
         self.inner.replace(f"{path}.redo", head + frame + crc32(frame, place).to_bytes(4, "little"))
         copy = self.inner.open(f"{path}.redo")
@@ -499,21 +502,23 @@ class FramedDisk(Disk):
             target = path.removesuffix(".redo")
             is_whole = frame and crc32(frame, place) == int.from_bytes(data[-4:], "little")
             with contextlib.suppress(FileNotFoundError):
-                if not is_whole or not self._put_frame(target, frame, place):
+                if not is_whole or not self._put_frames(target, frame, place):
                     self._findings.add(Fault.REDO_DAMAGED, path)
             self.inner.remove(path)
 
-    def _put_frame(self, path: str, frame: bytes, place: int) -> bool:
-        """Overwrite a frame of a file; return whether the new one belongs to that file."""
-        framing = self.framing_of(path)
-        head = parse_head(frame, 0, framing.salt)
-        if head is None or framing.decode(frame, head.offset) is None:
-            return False
+    def _put_frames(self, path: str, data: bytes, place: int) -> bool:
+        """Overwrite adjacent frames of a file; return whether the new ones belong to that file."""
+        framing, at = self.framing_of(path), 0
+        while at < len(data):
+            head = parse_head(data, at, framing.salt)
+            if head is None or framing.decode(data[at : at + head.length], head.offset) is None:
+                return False
+            at += head.length
         descriptor = self.inner.open(path)
         try:
-            if place + len(frame) > self.inner.size(descriptor):
+            if place + len(data) > self.inner.size(descriptor):
                 return False
-            self.inner.write(descriptor, frame, place)
+            self.inner.write(descriptor, data, place)
             self.inner.sync(descriptor)
         finally:
             self.inner.close(descriptor)

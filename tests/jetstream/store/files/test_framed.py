@@ -110,9 +110,13 @@ def test_only_known_plain_files_stay_readable() -> None:
     assert inner.copy_of(f"{PATH}/new") == b"data"
 
 
-@pytest.mark.parametrize("call", range(1, 14))
-def test_crash_during_a_replacement_damages_nothing(call: int) -> None:
-    """A replaced frame contains other messages, too."""
+@pytest.mark.parametrize("call", range(1, 16))
+@pytest.mark.parametrize("part", [7, 65_536])
+def test_crash_during_a_replacement_damages_nothing(
+    call: int, part: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A replaced frame contains other messages, too, and a message can be in two frames."""
+    monkeypatch.setattr(frames, "PART", part)
     disk = make_disk()
     disk.replace(LOG, b"one secret three" * 100)
     descriptor = disk.open(LOG)
