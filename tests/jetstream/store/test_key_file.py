@@ -8,8 +8,10 @@ import pytest
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import ConfigError
+from pubsub.jetstream.store.files.keys import load_secret
 from pubsub.jetstream.store.key_file import KeyFilePlugin
-from pubsub.store_interfaces import IEncryptionKeyPlugin
+from pubsub.store_interfaces import EncryptionKeys, IEncryptionKeyPlugin, StoreFailed
+from tests.jetstream.store.disk import TestDisk
 
 
 def test_keys_are_read_without_the_end_of_the_line(tmp_path: Path) -> None:
@@ -35,3 +37,17 @@ def test_missing_and_empty_files_are_refused(tmp_path: Path) -> None:
 def test_wrong_options_are_refused(options: dict[str, object]) -> None:
     with pytest.raises(ConfigError, match="needs path and also accepts"):
         KeyFilePlugin().keys(options)
+
+
+@pytest.mark.parametrize("first", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("later", ["utf-8", "utf-8-sig", "utf-16"])
+def test_store_opens_after_its_key_was_saved_in_another_encoding(tmp_path, first, later) -> None:
+    def keys(encoding, text="the key"):
+        (tmp_path / "key").write_text(f"{text}\n", encoding=encoding, newline="\r\n")
+        return EncryptionKeys(*KeyFilePlugin().keys({"path": str(tmp_path / "key")}))
+
+    disk = TestDisk()
+    secret = load_secret(disk, "/store", keys(first), create=True)
+    assert load_secret(disk, "/store", keys(later), create=False) == secret
+    with pytest.raises(StoreFailed, match="is not the key"):
+        load_secret(disk, "/store", keys(later, "another key"), create=False)
