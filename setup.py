@@ -226,7 +226,8 @@ TLS = [
     "cryptography>=50",
     # the first that goes with it; CVE-2026-27448, CVE-2026-40475
     "pyOpenSSL>=26.4",
-    "service-identity>=21.1",
+    # the first that goes with that pyOpenSSL
+    "service-identity>=24.2",
     # CVE-2026-45409
     "idna>=3.15",
 ]
