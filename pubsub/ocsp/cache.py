@@ -63,10 +63,14 @@ class ResponseCache:
             self._misses += 1
             return b""
         self._hits += 1
+        der = b""
         try:
-            return b"".join(S2Reader(MAX_RESPONSE).feed(base64.b64decode(entry["resp"])))
+            for chunk in S2Reader(MAX_RESPONSE).feed(base64.b64decode(entry["resp"])):
+                if len(der := der + chunk) > MAX_RESPONSE:
+                    return b""
         except ValueError:
             return b""
+        return der
 
     def store(self, key: str, subject: str, found: CertificateStatus) -> None:
         """Store a response that was verified.

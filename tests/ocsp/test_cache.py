@@ -119,3 +119,15 @@ def test_unusable_directory_is_logged(tmp_path: Path, caplog: pytest.LogCaptureF
     cache.store("a", "", GOOD)
     cache.save()
     assert cache.find("a") == b"der"
+
+
+def test_entry_that_expands_beyond_a_response_is_not_used(tmp_path: Path) -> None:
+    cache = make(tmp_path)
+    cache.store("a", "CN=a", GOOD)
+    cache.save()
+    (path,) = tmp_path.iterdir()
+    entries = json.loads(path.read_text())
+    chunks = frames(bytes(60_000), first=True) + frames(bytes(60_000), first=False)
+    entries["a"]["resp"] = base64.b64encode(chunks).decode()
+    path.write_text(json.dumps(entries))
+    assert make(tmp_path).find("a") == b""
