@@ -27,4 +27,4 @@ repos:
           - pytest>=9.0.3
           - bcrypt
           - prometheus-client
-          - psycopg>=3.2
+          - psycopg>=3.2.1

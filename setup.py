@@ -238,8 +238,8 @@ ARGON2 = ["argon2-cffi>=23.1"]
 METRICS = ["prometheus-client>=0.11"]
 # clients over WebSocket; 16 is the first with a limit for frames of its own
 WEBSOCKET = ["websockets>=16"]
-# streams in PostgreSQL; 3.2 is the first that waits for notifications with a time limit
-POSTGRESQL = ["psycopg[binary]>=3.2"]
+# streams in PostgreSQL; 3.2 waits for notifications with a time limit, and 3.2.0 does not install
+POSTGRESQL = ["psycopg[binary]>=3.2.1"]
 # spans of messages and operations; the exporter has the version of the SDK
 OPENTELEMETRY = ["opentelemetry-sdk>=1.40", "opentelemetry-exporter-otlp-proto-http>=1.40"]
 # an archive of streams in S3
