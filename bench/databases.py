@@ -81,11 +81,14 @@ class Database:
         if "user" in self._as_user:
             os.chown(self._directory, self._as_user["user"], self._as_user["group"])
         self._files = self._directory / "files"
-        self._run("initdb", "-D", self._files, "-U", "postgres", "-A", "trust", "--no-sync",
-                  "--no-locale", "-E", "UTF8")  # fmt: skip
+        self._create()
         self.port = free_ports(1)[0]
         self._guard: subprocess.Popen[bytes] | None = None
         self.start()
+
+    def _create(self) -> None:
+        self._run("initdb", "-D", self._files, "-U", "postgres", "-A", "trust", "--no-sync",
+                  "--no-locale", "-E", "UTF8")  # fmt: skip
 
     def _run(self, program: str, *arguments: object) -> None:
         command = [f"{_programs()}/{program}", *map(str, arguments)]
@@ -132,9 +135,12 @@ class Database:
             else:
                 return
 
-    def stop(self) -> None:
-        """End the server, and disconnect its clients."""
-        self._process.send_signal(signal.SIGINT)
+    def stop(self, how: int = signal.SIGINT) -> None:
+        """End the server, and disconnect its clients.
+
+        :param how: ``SIGQUIT`` ends it like a crash.
+        """
+        self._process.send_signal(how)
         self._process.wait(START_TIMEOUT)
         if self._guard is not None:
             self._guard.kill()

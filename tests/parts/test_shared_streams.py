@@ -16,7 +16,14 @@ from zope.interface.verify import verifyObject
 from pubsub.errors import ConfigError
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.parts import stores
-from pubsub.store_interfaces import ISharedStore, ISharedStoreBackend, StoreFailed
+from pubsub.parts.shared_streams import SharedStreams
+from pubsub.store_interfaces import (
+    IReportingStore,
+    ISharedStore,
+    ISharedStoreBackend,
+    StoreFailed,
+    StoreProblem,
+)
 from tests.parts.test_jetstream import Reloaded, api_request, closed, server
 
 
@@ -128,6 +135,21 @@ async def test_server_does_not_start_if_it_cannot_have_the_streams(shared: Share
     shared.is_settled.callback(None)
     with pytest.raises(ConfigError, match="the directory is in use"):
         await opening
+
+
+@pytest_twisted.ensureDeferred
+async def test_any_failure_of_a_turn_is_reported_and_frees_the_streams(
+    shared: Shared, logged_failures: Any
+) -> None:
+    turns = SharedStreams(shared, lambda store: 1 / 0, lambda: succeed(None))
+    verifyObject(IReportingStore, turns)
+    shared.is_settled.callback(None)
+    await turns.start()
+    assert (turns.problems(), turns.identity) == ((), "")
+    shared.acquired.callback(None)
+    assert turns.problems() == [StoreProblem("JetStream stays off: division by zero")]
+    assert shared.calls == ["acquire", "release"]
+    assert logged_failures.flush(ZeroDivisionError)
 
 
 @pytest_twisted.ensureDeferred

@@ -31,6 +31,8 @@ class Database:
         #: the name of the server that has a shard; ``""`` if there is none
         self.servers = [""] * shards
         self.unreachable = False
+        #: whether writes fail, and whether they have an effect nevertheless
+        self.refuses_writes = self.loses_answers = False
         self.worlds = 0
         self.clock = SlowClock()
         self.router: IRouter = PythonBackend().create(RouterSettings())
@@ -65,13 +67,15 @@ class Shard:
         database = self._database
         if database.servers[self._number] != self._server:
             return fail(StoreFailed("another server has taken over the stream"))
+        if database.refuses_writes:
+            return fail(StoreFailed("the database is full"))
         if version != database.version:
             return succeed(False)
         database.version += 1
         for record in records:
             assert record.shard == self._number
             database.records[record.account, record.stream] = database.version, record
-        return succeed(True)
+        return fail(StoreFailed("no answer")) if database.loses_answers else succeed(True)
 
     def acquire(self) -> Deferred[IStore]:
         raise NotImplementedError

@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 
 from pubsub.jetstream.shards.catalog import Shards
+from pubsub.jetstream.shards.members import INTERVAL
 from pubsub.steps import Steps, complete
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
 from tests.jetstream.shards.database import Database, Shard, ShardedWorld
@@ -73,6 +74,24 @@ def test_catalog_is_corrected_after_a_takeover() -> None:
     two.stream("D", "free")
     config = {"name": "E", "subjects": ["C.other"]}
     assert two.refused("STREAM.CREATE.E", config) == 10065
+
+
+@pytest.mark.parametrize("fault", ["refuses_writes", "loses_answers"])
+def test_catalog_is_corrected_after_writes_that_have_failed(fault: str) -> None:
+    database = Database(1)
+    one = ShardedWorld(database, "one", 0)
+    for name in "AB":
+        one.stream(name)
+    setattr(database, fault, True)
+    assert one.refused("STREAM.CREATE.C", {"name": "C", "subjects": ["free"]}) == 10008
+    assert one.refused("STREAM.UPDATE.A", {"name": "A", "subjects": ["unused"]}) == 10008
+    assert one.refused("STREAM.DELETE.B") == 10008
+    setattr(database, fault, False)
+    one.advance(INTERVAL)
+    assert one.request("STREAM.NAMES")["streams"] == ["A"]
+    one.stream("D", "free")
+    one.stream("E", "unused")
+    assert one.refused("STREAM.CREATE.F", {"name": "F", "subjects": ["A.x"]}) == 10065
 
 
 def test_server_without_shards_cannot_read_the_catalog() -> None:

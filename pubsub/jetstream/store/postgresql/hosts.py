@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import psycopg
-from psycopg.conninfo import conninfo_attempts, conninfo_to_dict  # type: ignore[attr-defined]
+from psycopg.conninfo import conninfo_attempts, conninfo_to_dict
 
 from pubsub.errors import ConfigError
 

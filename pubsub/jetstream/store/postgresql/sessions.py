@@ -10,6 +10,7 @@ any server recognizes a session of pubsub that has stopped in the middle of a tr
 
 from __future__ import annotations
 
+import logging
 import os
 import secrets
 import socket
@@ -38,6 +39,9 @@ if TYPE_CHECKING:
 __all__ = ["NO_ANSWER", "Destination", "Sessions", "connection_options"]
 
 NO_ANSWER = "the database does not answer"
+
+# Without a handler, Python prints psycopg's warnings about lost connections amid our log.
+logging.getLogger("psycopg").addHandler(logging.NullHandler())
 
 #: The first 16 of the 64 bits of each mark.
 _TAG = 0x7073

@@ -161,7 +161,7 @@ class PostgresqlStreams:
         self._connect = connect
         self._patience = patience
         self._sync_interval = sync_interval
-        self._extras = extras
+        self._extras = extras or StoreExtras()
         self._seconds = seconds
         self._sessions: list[Sessions] = []
         self._lock = -1
@@ -206,7 +206,7 @@ class PostgresqlStreams:
 
     @property
     def _key_files(self) -> KeyFiles:
-        return KeyFiles(self._extras and self._extras.keys, self._directory)
+        return KeyFiles(self._extras.keys, self._directory)
 
     # time limits and problems
 

@@ -16,7 +16,8 @@ import psycopg
 from twisted.internet.defer import execute
 from twisted.internet.testing import MemoryReactorClock
 
-from pubsub.jetstream.store.postgresql.sessions import Sessions, connection_options
+from pubsub.errors import ConfigError
+from pubsub.jetstream.store.postgresql.sessions import Destination, Sessions, connection_options
 from pubsub.store_interfaces import StoreFailed
 
 
@@ -40,16 +41,38 @@ def test_given_options_replace_the_defaults() -> None:
     assert (options["host"], options["password"]) == ("db.example", "secret")
 
 
-@pytest.mark.parametrize("patience", [2, 10, 3600])
+@pytest.mark.parametrize("patience", [2, 10, 3600, 10**7])
 def test_defaults_are_accepted_by_the_system(patience: float) -> None:
     options = connection_options(database().url(), patience)
-    sessions = Sessions(MemoryReactorClock(), options, 1, execute)
+    destination = Destination(options, patience)
+    sessions = Sessions(MemoryReactorClock(), options, 1, execute, destination=destination)
     assert sessions.use(lambda connection: connection.execute("SELECT 1").fetchall()) == [(1,)]
     sessions.close()
 
 
 def test_commits_are_durable_whatever_the_default_of_the_database_is(sessions: Sessions) -> None:
     assert sessions.use(setting, "synchronous_commit") == "on"
+
+
+@pytest.mark.parametrize(
+    ("default", "used"),
+    [("on", "on"), ("local", "on"), ("remote_write", "on"), ("remote_apply", "remote_apply")],
+)
+def test_commits_wait_for_standbys_also_after_a_reload(default: str, used: str) -> None:
+    url = f"{database().url()}%20-csynchronous_commit%3D{default}"
+    sessions = Sessions(MemoryReactorClock(), connection_options(url, 5), 1, execute)
+    # a reload changes no setting of the session
+    query = "SELECT setting, source FROM pg_settings WHERE name = 'synchronous_commit'"
+    found = sessions.use(lambda connection: connection.execute(query).fetchall())
+    assert found == [(used, "session")]
+    sessions.close()
+
+
+@pytest.mark.parametrize("password", ["sec@ret", "sec/ret", "secret%ff", "secret\0"])
+def test_password_that_would_be_taken_for_something_else_is_refused(password: str) -> None:
+    with pytest.raises(ConfigError, match="not a valid connection string") as caught:
+        connection_options(f"postgresql://user:{password}@127.0.0.1/streams", 10)
+    assert "sec" not in str(caught.value)
 
 
 def test_broken_connection_is_replaced(sessions: Sessions) -> None:

@@ -25,7 +25,10 @@ from pubsub.jetstream.store.postgresql.sessions import Sessions, connection_opti
 from pubsub.jetstream.store.postgresql.shared import GONE, PostgresqlBackend, PostgresqlStreams
 from pubsub.store_interfaces import (
     EncryptionKeys,
+    IHurriedStore,
+    IIdentifiedStore,
     IMeasuredStore,
+    IReportingStore,
     ISegmentArchive,
     IShard,
     ISharedStoreBackend,
@@ -360,7 +363,8 @@ def open_backend(options: dict[str, Any], extras: StoreExtras | None = None) -> 
 
 def test_store_provides_its_interfaces(servers: tuple[Server, Server]) -> None:
     for each in open_backend({"url": "dbname=x", "takeover": "5s", "shards": 2}):
-        verifyObject(IShard, each)
+        for interface in (IShard, IReportingStore, IIdentifiedStore, IHurriedStore):
+            verifyObject(interface, each)
     verifyObject(IMeasuredStore, servers[0].stores[0])
 
 
