@@ -9,13 +9,13 @@ from twisted.logger import Logger
 
 from pubsub.store_interfaces import StoreProblem
 
-__all__ = ["SUSPECT", "Findings"]
+__all__ = ["SUSPECT", "DatabaseFindings"]
 
 #: the suffix of an empty file which tells the next start to examine the structures of the database
 SUSPECT = "-suspect"
 
 
-class Findings:
+class DatabaseFindings:
     """The present problems of one database.
 
     :param path: the file of the database.

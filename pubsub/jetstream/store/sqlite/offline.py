@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pubsub.gojson import go_json
 from pubsub.jetstream.store.sqlite.consumer import progress_rows
 from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
-from pubsub.jetstream.store.sqlite.findings import Findings
+from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
 from pubsub.jetstream.store.sqlite.migration import is_migrated
 from pubsub.jetstream.store.sqlite.opening import (
     DATABASE,
@@ -63,7 +63,7 @@ def unchanged_database(
     :raises StoreFailed: it is in use, has another format, or cannot be read.
     """
     path = str(directory / DATABASE)
-    findings = Findings(path, changes=False)
+    findings = DatabaseFindings(path, changes=False)
     with ExitStack() as stack:
         stack.callback(os.close, lock_database(path))
         try:
@@ -78,7 +78,7 @@ def unchanged_database(
 
 
 def _readable(
-    path: str, thorough: bool, findings: Findings, stack: ExitStack
+    path: str, thorough: bool, findings: DatabaseFindings, stack: ExitStack
 ) -> sqlite3.Connection:
     """Connect to a database, or to a temporary copy if the server would rebuild it."""
     if check_log(f"{path}-wal", check_format(path), mend=False):
@@ -110,7 +110,7 @@ def repair_database(directory: Path) -> Sequence[StoreProblem]:
     :raises StoreFailed: the database is in use, or cannot be opened or written.
     """
     path = str(directory / DATABASE)
-    findings = Findings(path, changes=False)
+    findings = DatabaseFindings(path, changes=False)
     with ExitStack() as stack:
         stack.callback(os.close, lock := lock_database(path))
         opened = stack.enter_context(
@@ -126,7 +126,7 @@ def repair_database(directory: Path) -> Sequence[StoreProblem]:
     return [*findings.problems.values()]
 
 
-def _repair(opened: OpenDatabase, findings: Findings) -> None:
+def _repair(opened: OpenDatabase, findings: DatabaseFindings) -> None:
     database = opened.writer
     for row in database.execute("SELECT * FROM streams").fetchall():
         if not is_intact(row):

@@ -30,7 +30,7 @@ from pubsub.jetstream.store.sqlite.wal import check_log
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.store.sqlite.findings import Findings
+    from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
     from pubsub.jetstream.store.sqlite.reading import FoundStream, Unopened
 
 __all__ = [
@@ -115,7 +115,7 @@ def check_format(path: str) -> int:
     return 65536 if page == 1 else int(page)
 
 
-def report_originals(path: str, findings: Findings) -> None:
+def report_originals(path: str, findings: DatabaseFindings) -> None:
     """Report the damaged databases that were replaced."""
     for original in glob(f"{escape(path)}{_DAMAGED}*"):
         text = f"it was rebuilt after damage; move the original, {original}, away or delete it"
@@ -140,7 +140,13 @@ class OpenDatabase:
     unopened: list[Unopened]
 
     def __init__(
-        self, path: str, lock: int, full_sync: bool, findings: Findings, *, examine: bool = False
+        self,
+        path: str,
+        lock: int,
+        full_sync: bool,
+        findings: DatabaseFindings,
+        *,
+        examine: bool = False,
     ) -> None:
         self._path = path
         self._full_sync = full_sync

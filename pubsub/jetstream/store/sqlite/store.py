@@ -11,7 +11,7 @@ from zope.interface import implementer
 
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.revocable import RevocableIndex
-from pubsub.jetstream.store.sqlite.findings import Findings
+from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
 from pubsub.jetstream.store.sqlite.opening import DATABASE, OpenDatabase, connect, lock_database
 from pubsub.jetstream.store.sqlite.reading import FoundStream, Unopened
 from pubsub.jetstream.store.sqlite.stream import SqliteStream
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 __all__ = ["SqliteBackend", "SqliteStore", "report_unopened"]
 
 
-def report_unopened(streams: Iterable[Unopened], findings: Findings) -> None:
+def report_unopened(streams: Iterable[Unopened], findings: DatabaseFindings) -> None:
     """Report the streams that cannot be opened."""
     for key, account, name, reason in streams:
         text = f"not opened, as {reason}; pubsub-admin repair makes its messages readable"
@@ -53,7 +53,7 @@ class SqliteStore:
         self._directory = directory
         self._in_thread = in_thread
         path = f"{directory}/{DATABASE}"
-        self._findings = Findings(path)
+        self._findings = DatabaseFindings(path)
         self._lock = lock_database(path)
         try:
             self._open = OpenDatabase(path, self._lock, not sync_interval, self._findings)

@@ -34,7 +34,7 @@ from pubsub.store_interfaces import (
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.revocable import Mark, RevocableIndex
-    from pubsub.jetstream.store.sqlite.findings import Findings
+    from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
     from pubsub.jetstream.store.sqlite.reading import FoundStream
     from pubsub.jetstream.store.sqlite.rows import Statement
     from pubsub.jetstream.store.sqlite.transactions import Transactions
@@ -73,7 +73,7 @@ class SqliteStream(IndexedStream):
         found: FoundStream,
         reader: sqlite3.Connection,
         transactions: Transactions | None,
-        findings: Findings,
+        findings: DatabaseFindings,
     ) -> None:
         self.name = found.name
         self.config = found.config

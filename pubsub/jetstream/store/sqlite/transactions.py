@@ -25,7 +25,7 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-    from pubsub.jetstream.store.sqlite.findings import Findings
+    from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
     from pubsub.jetstream.store.sqlite.interfaces import Changing
     from pubsub.jetstream.store.sqlite.upkeep import Upkeep
 
@@ -122,7 +122,7 @@ class Transactions:
         self,
         database: sqlite3.Connection,
         upkeep: Upkeep,
-        findings: Findings,
+        findings: DatabaseFindings,
         clock: IReactorTime,
         in_thread: Callable[..., Deferred[Any]],
         interval: float = 0.0,
