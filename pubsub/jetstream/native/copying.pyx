@@ -115,7 +115,8 @@ cdef class CompiledCopies:
     cdef int64_t max_msgs
     cdef int64_t max_bytes
     cdef int64_t max_msgs_per_subject
-    cdef int64_t free_space
+    # the size of the stream above which the limits of the account have to be checked
+    cdef int64_t ceiling
     cdef bint refuses
     # subjects that exceed their limit after the run, and whether the stream may exceed one
     cdef dict crowded
@@ -208,7 +209,7 @@ cdef class CompiledCopies:
         self.max_bytes = config.max_bytes or -1
         self.max_msgs_per_subject = config.max_msgs_per_subject or -1
         self.refuses = config.discard == NEW
-        self.free_space = self.stream.account.free_space(config.storage)
+        self.ceiling = self.intake.space.ceiling()
         return 0
 
     cdef int begin_run(self, size_t expected) except -1:
@@ -309,7 +310,7 @@ cdef class CompiledCopies:
             (self.max_bytes >= 0 and <int64_t>(self.index.size + counted) > self.max_bytes)
             or (self.max_msgs >= 0 and <int64_t>self.index.messages >= self.max_msgs)
         )
-        if <int64_t>counted > self.free_space or (full and self.refuses):
+        if <int64_t>(self.index.size + counted) > self.ceiling or (full and self.refuses):
             return False
         known = self.index.find(record.subject, record.slen)
         if (

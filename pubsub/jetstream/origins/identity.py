@@ -8,7 +8,8 @@ share, and a copy that knows one of them continues there.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream.fields import render_moment
@@ -17,7 +18,7 @@ from pubsub.values.digests import short_hash
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["IDENTITY", "SHARED", "add_ancestor", "identity_at", "shared_with"]
+__all__ = ["ANCESTORS", "IDENTITY", "SHARED", "add_ancestor", "identity_at", "shared_with"]
 
 #: the header with the identity of a stream
 IDENTITY = b"Nats-Stream-Identity"
@@ -25,7 +26,7 @@ IDENTITY = b"Nats-Stream-Identity"
 SHARED = b"Pubsub-Restored-Sequence"
 _LENGTH = 8
 #: The dot shows that it is no consumer: see :func:`pubsub.jetstream.names.is_record`.
-_RECORD = "stream.ancestors"
+ANCESTORS = "stream.ancestors"
 #: Stands for the identity of an ancestor whose backup does not name it, as those of nats-server.
 _ANY = "*"
 #: The number of ancestors to keep. A copy learns the new identity as soon as it is connected.
@@ -39,9 +40,9 @@ def identity_at(created: int) -> bytes:
 
 def _ancestors(store: IStreamStore) -> dict[str, int]:
     """The last shared sequence by identity, the oldest ancestor first."""
-    known = store.consumers().get(_RECORD)
+    known = store.consumers().get(ANCESTORS)
     try:
-        fields = decode_object(known[0]).fields if known is not None else {}
+        fields: Mapping[str, Any] = decode_object(known[0]) if known is not None else {}
     except InvalidJson:
         # records come from backups, too
         return {}
@@ -57,9 +58,9 @@ def add_ancestor(store: IStreamStore, created: int | None) -> None:
     ancestors = {name: min(seq, last) for name, seq in _ancestors(store).items()}
     ancestors[_ANY if created is None else identity_at(created).decode()] = last
     record = go_json(dict([*ancestors.items()][-_MOST:]))
-    known = store.consumers().get(_RECORD)
+    known = store.consumers().get(ANCESTORS)
     if known is None:
-        store.add_consumer(_RECORD, record)
+        store.add_consumer(ANCESTORS, record)
     else:
         known[1].update(record)
 

@@ -20,6 +20,7 @@ class ICopier(Interface):
 
     seq = Attribute("int: the origin's sequence up to which everything is copied")
     identity = Attribute("str: the last known identity of the origin, '' if it is unknown")
+    obstacle = Attribute("str: why messages of the origin are passed over, '' if none are")
 
     def start() -> OriginStart:
         """Return where a new consumer of the origin has to begin."""
@@ -48,5 +49,8 @@ class ICopier(Interface):
     def end_batch() -> None:
         """Record the position: the messages of a turn were copied."""
 
-    def forget_origin() -> None:
-        """Begin with the first message again, since the origin was deleted and created again."""
+    def forget_origin(shared: int = 0) -> None:
+        """The origin was created again, or restored.
+
+        :param shared: the last sequence up to which it is the stream that it was before.
+        """

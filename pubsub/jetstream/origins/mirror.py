@@ -16,6 +16,7 @@ from pubsub.jetstream.origins.transforms import OriginTransforms
 
 if TYPE_CHECKING:
     from pubsub.jetstream.origins.names import Delivered
+    from pubsub.jetstream.origins.positions import StoredPosition
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.copies import Copies
@@ -29,12 +30,15 @@ class MirrorCopier:
     """Stores the messages of the origin of a mirror.
 
     The position is the last sequence of the stream, so it survives a crash with the messages.
+
+    :param position: has the identity of the origin. Its ``seq`` is the last sequence that the
+        mirror had when the origin was replaced by a stream with other messages, otherwise 0.
     """
 
-    #: nats-server does not check the identity of a mirror's origin, either
-    identity = ""
-
-    def __init__(self, stream: StreamContext, copies: Copies, source: StreamSource) -> None:
+    def __init__(
+        self, stream: StreamContext, copies: Copies, source: StreamSource, position: StoredPosition
+    ) -> None:
+        self._position = position
         self._stream = stream
         self._copies = copies
         self._source = source
@@ -46,6 +50,21 @@ class MirrorCopier:
         """The last sequence."""
         return int(self._stream.store.last_seq)
 
+    @property
+    def identity(self) -> str:
+        """The identity of the origin at the last request."""
+        return self._position.identity
+
+    @property
+    def obstacle(self) -> str:
+        """Why messages of the origin are passed over."""
+        if not 0 < self._position.seq == self.seq:
+            return ""
+        return (
+            f"the origin was replaced, and its new messages up to sequence {self.seq} are not"
+            " copied: create the mirror again"
+        )
+
     def start(self) -> OriginStart:
         """The next sequence; for a new stream as the configuration says."""
         if not self.seq:
@@ -55,9 +74,13 @@ class MirrorCopier:
 
     def begin(self, delivered: int, identity: str) -> None:
         """Skip the sequences before the first message."""
-        if delivered > MAX_SEQ:
+        if delivered > max(MAX_SEQ, self._source.opt_start_seq - 1):
             raise ApiError(errors.MIRROR_CONSUMER_SETUP_FAILED, "invalid sequence of the origin")
-        self._skip_to(delivered)
+        # a start that no stream reaches leaves the mirror empty
+        if delivered <= MAX_SEQ:
+            self._skip_to(delivered)
+        self._position.identity = identity
+        self._position.commit(self._stream.commits)
 
     def _skip_to(self, seq: int) -> None:
         """Skip sequences up to this one: the origin has no messages there."""
@@ -80,5 +103,8 @@ class MirrorCopier:
     def end_batch(self) -> None:
         """Do nothing: the messages themselves contain the position."""
 
-    def forget_origin(self) -> None:
-        """Do nothing: the request for a mirror contains no identity, so this is not called."""
+    def forget_origin(self, shared: int = 0) -> None:
+        """Go on after the last sequence, as nats-server does: none can be used twice."""
+        self._position.identity = ""
+        if self.seq > max(shared, self._source.opt_start_seq - 1):
+            self._position.seq = self.seq

@@ -4,14 +4,18 @@ Each copied message contains its origin, but the stream may remove it: a work qu
 the stream's store also has the position of each source, in the form of a consumer's progress. Its
 ``delivered`` is the last sequence of the origin, and that of this stream. A crash may lose the last
 positions, but keep the messages; then these are read.
+
+A mirror has such a record for the identity of its origin.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import decode_object, go_json
+from pubsub.jetstream.origins.identity import ANCESTORS
 from pubsub.jetstream.origins.names import read_source
 from pubsub.jetstream.streams.headers import SOURCE
 from pubsub.jetstream.streams.search import each_message
@@ -19,10 +23,11 @@ from pubsub.values.digests import short_hash
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.streams.commits import Commits
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
-__all__ = ["StoredPosition", "recall_positions"]
+__all__ = ["StoredPosition", "is_origin_record", "recall_positions"]
 
 #: The dot shows that it is no consumer: see :func:`pubsub.jetstream.names.is_record`.
 _PREFIX = "source."
@@ -30,6 +35,11 @@ _LENGTH = 16
 #: The number of sequences at the end of a stream that are searched for a new source, and how many
 #: of them together.
 _MOST, _TOGETHER = 1_000_000, 4096
+
+
+def is_origin_record(name: str) -> bool:
+    """Whether a record of a store is a position, or has the ancestors of the stream."""
+    return name.startswith(_PREFIX) or name == ANCESTORS
 
 
 class CopiedMessage(NamedTuple):
@@ -46,6 +56,8 @@ class StoredPosition:
     :param index: the name of the source, see :func:`~pubsub.jetstream.origins.names.index_name`.
     :ivar seq: the last sequence of the origin; 0 if nothing was copied yet.
     :ivar identity: the identity of the origin, ``""`` if it is unknown.
+    :ivar since: the time before which messages of the origin are not copied, as they may have been
+        copied before the stream had a position; in nanoseconds since 1970.
     :ivar is_known: whether the store had the position.
     :ivar last: the last sequence of this stream when the position was stored.
     """
@@ -57,13 +69,17 @@ class StoredPosition:
         known = store.consumers().get(self._name)
         self.is_known = known is not None
         self._record: IConsumerStore | None = None
-        self.seq, self.last, self.identity = 0, 0, ""
+        self.seq, self.last, self.identity, self.since = 0, 0, "", 0
         if known is not None:
             record, self._record = known
-            self.identity = str(decode_object(record).get("identity", ""))
+            fields = decode_object(record)
+            self.identity, since = str(fields.get("identity", "")), fields.get("since")
+            self.since = since if type(since) is int and 0 < since < 2**63 else 0
             self.seq, self.last = self._record.progress().delivered
         #: the last stored position, and the last durable one
         self._stored = self._durable = self.seq, self.identity
+        #: the positions in between, each after the number of its commit
+        self._under_way: deque[tuple[int, int, str]] = deque()
 
     def store(self, last: int) -> bool:
         """Store the position; return whether it has changed.
@@ -74,13 +90,28 @@ class StoredPosition:
         if self._record is not None and before == self._stored:
             return False
         if self._record is None or before[1] != self.identity:
-            description = go_json({"source": self.index, "identity": self.identity})
+            description = go_json(
+                {"source": self.index, "identity": self.identity, "since": self.since}
+            )
             if self._record is None:
                 self._record = self._store.add_consumer(self._name, description)
             else:
                 self._record.update(description)
         self._record.passed(self.seq, last)
         return True
+
+    def commit(self, commits: Commits) -> None:
+        """Store the position. It is durable with the messages."""
+        if self.store(self._store.last_seq):
+            commits.changed()
+            self.settle(commits)
+            self._under_way.append((commits.begun + 1, self.seq, self.identity))
+
+    def settle(self, commits: Commits) -> None:
+        """Confirm the positions whose commits have succeeded. A callback of the commit would not
+        do: it may still wait for its turn when a later commit fails."""
+        while self._under_way and self._under_way[0][0] <= commits.durable:
+            self.confirm(*self._under_way.popleft()[1:])
 
     def confirm(self, seq: int, identity: str) -> None:
         """A stored position is durable, and so are the messages up to it."""
@@ -92,6 +123,7 @@ class StoredPosition:
         The store may have kept the later position, so the next commit has to replace it.
         """
         self.seq, self.identity = self._durable
+        self._under_way.clear()
         if self._name not in self._store.consumers():
             self._record = None
         elif self._stored != self._durable:

@@ -16,6 +16,10 @@ when the earlier messages are durable here: an origin that is a work queue then 
 The subject of the requests has subscribers while the origin's server is connected, directly or
 through other servers. When they return after an interruption, the reader creates the consumer
 again at once: the origin may have been started again, and then has no consumer.
+
+Whatever keeps messages from being copied is the reader's ``error``, which the stream's info shows,
+and the log once. That of a request ends with the next consumer; one that a new consumer may have
+again ends only when a message is copied, or a heartbeat shows that none is missing.
 """
 
 from __future__ import annotations
@@ -31,6 +35,8 @@ from twisted.logger import Logger
 from pubsub.jetstream import errors
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.jetstream.origins.identity import SHARED
 from pubsub.jetstream.origins.names import read_delivered
 from pubsub.jetstream.origins.requests import LEVELS, ConsumerAnswer
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM
@@ -70,6 +76,7 @@ _STALLED = 3
 _FEW = 10
 
 _CONTROL = b"NATS/1.0 100 "
+_NO_RESPONDERS = b"NATS/1.0 503"
 _FLOW_CONTROL = b"$JS.FC."
 #: errors of servers that do not know the requested level
 _OLDER = (errors.REQUIRED_API_LEVEL.number, errors.INVALID_JSON.number)
@@ -94,7 +101,7 @@ class OriginReader:
     :param caught_up: called while the origin has only few messages that were not copied.
     :param interest: notifies the reader of subscriptions to the subject of its requests.
     :ivar lag: the number of messages that the origin had after the last one.
-    :ivar error: why the last attempt failed, ``None`` if it did not.
+    :ivar error: why messages are not copied, ``None`` if they are.
     """
 
     _log = Logger()
@@ -137,6 +144,9 @@ class OriginReader:
         self._stalled = (b"", 0)
         self.lag = 0
         self.error: ApiError | None = None
+        #: whether the error outlasts the creation of a consumer, and its text if it was logged
+        self._is_lasting, self._logged = False, ""
+        self._deliver_subject = ""
         self._interest = interest
         interest.add(requests.subject, self)
         self._wait()
@@ -147,6 +157,29 @@ class OriginReader:
         if self._heard is None:
             return -1
         return round((self._seconds() - self._heard) * 1_000_000_000)
+
+    def _report(self, error: ApiError | None, lasting: bool = False) -> None:
+        """Set or end the error, and log a change."""
+        self.error, self._is_lasting = error, lasting
+        text = error.text if error is not None else ""
+        if text != self._logged and self._log_line(
+            f"cannot be copied: {text}" if text else "is copied again", warning=bool(text)
+        ):
+            self._logged = text
+
+    def _log_line(self, text: str, warning: bool = True) -> bool:
+        """Log something about the origin, unless the stream has logged too much."""
+        stream = self._stream
+        if warning and not stream.may_log():
+            return False
+        (self._log.warn if warning else self._log.info)(
+            "Stream {account} > {stream}: its origin {origin} {text}",
+            account=stream.account.name,
+            stream=stream.config.name,
+            origin=self._requests.origin,
+            text=text,
+        )
+        return True
 
     # requesting a consumer
 
@@ -167,6 +200,14 @@ class OriginReader:
     def retry(self) -> None:
         """Create the consumer again, as messages may be missing."""
         if self._state == _State.READING:
+            self._leave()
+            self._wait()
+
+    def restart(self) -> None:
+        """Read again, as the store has lost changes."""
+        if self._state in (_State.REQUESTING, _State.READING):
+            self._report(self._requests.error("the store cannot write"), lasting=True)
+            # an answer that is under way is about a position that is lost
             self._leave()
             self._wait()
 
@@ -222,23 +263,29 @@ class OriginReader:
             self._leave()
             self._wait()
             self._requested, self._interrupted = None, True
+            self._report(self._unreached("no responders for"))
+        elif self._requests.names_domain(self._stream.account.domain):
+            # the subscriber may be a tool that displays all messages
+            self._report(self._unreached("no responders for"))
+
+    def _unreached(self, what: str) -> ApiError:
+        """The error for a request that has not reached the origin."""
+        if self._requests.names_domain(self._stream.account.domain):
+            return self._requests.error("external names this server's own domain: remove it")
+        return self._requests.error(
+            f"{what} {self._requests.subject}: check that the origin's server is connected, and"
+            " that imports and permissions allow the request and its answer on $JSC.R.>"
+        )
 
     def _unanswered(self) -> None:
-        self._failed(None)
+        self._failed(self._unreached("no answer to"))
 
-    def _failed(self, error: ApiError | None) -> None:
+    def _failed(self, error: ApiError) -> None:
         self._failures += 1
-        self.error = error
+        self._report(error)
         self._level = LEVELS[0]
         self._leave()
         self._wait()
-        if error is not None and self._stream.may_log():
-            self._log.warn(
-                "Stream {account} > {stream}: the origin has refused a consumer: {error}",
-                account=self._stream.account.name,
-                stream=self._stream.config.name,
-                error=error.text,
-            )
 
     def _answered(self, message: InternalMessage) -> None:
         if self._state != _State.REQUESTING:
@@ -249,6 +296,11 @@ class OriginReader:
         self._in_turn(partial(self._take_answer, message))
 
     def _take_answer(self, message: InternalMessage) -> None:
+        if message.headers.startswith(_NO_RESPONDERS):
+            self._failed(self._unreached("no responders for"))
+            return
+        shared = read_number(get_header(message.headers, SHARED) or b"0")
+        shared = shared if shared <= MAX_SEQ else 0
         try:
             answer = ConsumerAnswer.read(message)
             if self._requests.is_given:
@@ -260,13 +312,23 @@ class OriginReader:
                 if answer.is_used:
                     self._request()
                     return
+            if answer.identity and self._copier.identity not in ("", answer.identity):
+                self._replace_origin(shared)
             self._read(answer)
         except ApiError as error:
-            self._refused(error)
+            self._refused(error, shared)
 
-    def _refused(self, error: ApiError) -> None:
+    def _replace_origin(self, shared: int) -> None:
+        """The origin has another identity."""
+        how = f"restored up to sequence {shared}" if shared else "created again"
+        self._log_line(f"was {how}; it had been copied up to sequence {self._copier.seq}")
+        self._copier.forget_origin(shared)
+        if self._copier.obstacle:
+            self._log_line(f"cannot be copied: {self._copier.obstacle}")
+
+    def _refused(self, error: ApiError, shared: int) -> None:
         if error.problem.number == errors.CONSUMER_STREAM_IDENTITY_MISMATCH.number:
-            self._copier.forget_origin()
+            self._replace_origin(shared)
             self._leave()
             self._wait()
         elif error.problem.number in _OLDER and self._level:
@@ -285,7 +347,9 @@ class OriginReader:
         self._delivered = 0, answer.delivered
         self._stalled = b"", 0
         self._failures = 0
-        self.error = None
+        self._deliver_subject = subject.decode()
+        if not self._is_lasting:
+            self._report(None)
         self._heard = self._seconds()
         self._silence = max(_SILENCE, _MISSING * answer.heartbeat)
         self._enter(_State.READING, self._silence, self._check_silence)
@@ -297,6 +361,14 @@ class OriginReader:
     def _check_silence(self) -> None:
         silence = self._seconds() - (self._heard or 0.0)
         if silence >= self._silence:
+            # without the random end, so that the text stays the same
+            subject = (
+                self._requests.deliver_subject or f"{self._deliver_subject.rpartition('.')[0]}.*"
+            )
+            text = (
+                f"no message or heartbeat on {subject}: check that imports and permissions allow it"
+            )
+            self._report(self._requests.error(text), lasting=True)
             self.retry()
         else:
             self._enter(_State.READING, self._silence - silence, self._check_silence)
@@ -362,7 +434,7 @@ class OriginReader:
         try:
             self._copier.copy(delivered, subject, headers, payload)
         except ApiError as error:
-            self._not_copied(error)
+            self._not_copied(delivered.seq, error)
             return
         self._delivered = delivered.consumer_seq, delivered.seq
         self._copied(delivered.pending)
@@ -377,15 +449,10 @@ class OriginReader:
             self._caught_up()
         self._flows()
 
-    def _not_copied(self, error: ApiError) -> None:
+    def _not_copied(self, seq: int, error: ApiError) -> None:
         """Try again later, since the stream may have room then."""
-        if self._stream.may_log():
-            self._log.warn(
-                "Stream {account} > {stream}: a message of the origin is not stored: {error}",
-                account=self._stream.account.name,
-                stream=self._stream.config.name,
-                error=error.text,
-            )
+        problem = error.problem._replace(text="{}")
+        self._report(ApiError(problem, f"message {seq} is not stored: {error.text}"), lasting=True)
         self.retry()
 
     # heartbeats and flow control
@@ -418,13 +485,13 @@ class OriginReader:
         known, count = self._stalled
         self._stalled = request, count + 1 if request == known else 1
         if self._stalled[1] == _STALLED:
-            self.error = ApiError(errors.SOURCE_CONSUMER_FLOW_CONTROL_STALLED)
+            self._report(ApiError(errors.SOURCE_CONSUMER_FLOW_CONTROL_STALLED))
         self._confirm(request)
 
     def _flows(self) -> None:
-        """The origin does not wait for an answer."""
-        if self._stalled[1] >= _STALLED:
-            self.error = None
+        """Nothing is missing, and the origin does not wait for an answer."""
+        if self.error is not None:
+            self._report(None)
         self._stalled = b"", 0
 
     def close(self) -> None:
@@ -441,8 +508,10 @@ class OriginReader:
     def describe(self) -> dict[str, Any]:
         """The fields of the stream's info that depend on the reader."""
         found: dict[str, Any] = {"lag": self.lag, "active": self.active}
-        if self.error is not None:
-            found["error"] = self.error.to_json()
+        obstacle = self._copier.obstacle
+        error = self.error or (self._requests.error(obstacle) if obstacle else None)
+        if error is not None:
+            found["error"] = error.to_json()
         return found
 
 

@@ -21,6 +21,7 @@ from pubsub.jetstream.consumers.config import (
 )
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import random_name
+from pubsub.jetstream.origins.identity import IDENTITY
 from pubsub.jetstream.streams.headers import add_headers
 from pubsub.wire.headers import get_header
 
@@ -40,8 +41,6 @@ __all__ = [
 ]
 
 _SECOND = 1_000_000_000
-#: the header with the identity of a stream
-IDENTITY = b"Nats-Stream-Identity"
 _REQUIRED_LEVEL = b"Nats-Required-Api-Level"
 #: the API levels to try, from the newest; 0 is the form for servers without levels
 LEVELS = (5, 4, 0)
@@ -181,6 +180,25 @@ class OriginRequests:
         return "" if single == ">" else single, () if single else tuple(filters)
 
     @property
+    def origin(self) -> str:
+        """The name of the origin."""
+        return self._source.name
+
+    def error(self, text: str) -> ApiError:
+        """An error for the stream's info."""
+        is_source = self._kind == "SRC"
+        problem = (
+            errors.SOURCE_CONSUMER_SETUP_FAILED
+            if is_source
+            else errors.MIRROR_CONSUMER_SETUP_FAILED
+        )
+        return ApiError(problem, text)
+
+    def names_domain(self, domain: str) -> bool:
+        """Whether the requests go to this JetStream domain."""
+        return bool(domain) and self.subject.startswith(f"$JS.{domain}.API.")
+
+    @property
     def is_given(self) -> bool:
         """Whether the origin has a consumer for this source already."""
         return self._source.consumer is not None
@@ -207,7 +225,7 @@ class OriginRequests:
         :param identity: the last known identity of the origin.
         """
         fields = [(_REQUIRED_LEVEL, b"%d" % level)] if level else []
-        if level >= LEVELS[0] and self._kind == "SRC":
+        if level >= LEVELS[0]:
             fields.append((IDENTITY, identity.encode()))
         headers = add_headers(b"", fields) if fields else b""
         if self._source.consumer is not None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING
 
+from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.origins.interfaces import ICopier
 from pubsub.jetstream.origins.names import index_name, split_source, write_source
@@ -35,6 +36,11 @@ class SourceCopier:
     :param position: where to continue, and where to store the position.
     """
 
+    _log = Logger()
+
+    #: always empty: a source returns to the first message that it does not have
+    obstacle = ""
+
     def __init__(
         self,
         stream: StreamContext,
@@ -49,7 +55,27 @@ class SourceCopier:
         self._index = index_name(source)
         self._transforms = OriginTransforms(source)
         self._runs = CopyRuns(stream, copies, self._transforms)
-        self._recreated = False
+        if not position.is_known:
+            self._begin_position()
+
+    def _begin_position(self) -> None:
+        """Decide where a new source begins, before other messages change the stream."""
+        source, position, store = self._source, self._position, self._stream.store
+        # Earlier copies may have been among removed messages. nats-server does the same.
+        may_have_copies = store.first_seq > 1 or bool(source.opt_start_time)
+        if may_have_copies and not position.seq and not source.opt_start_seq:
+            position.since = store.last_time
+        if position.since > source.opt_start_time and self._stream.may_log():
+            self._log.info(
+                "Stream {account} > {stream}: the new source {origin} begins at {time}, the time of"
+                " the stream's last message; opt_start_seq selects earlier ones",
+                account=self._stream.account.name,
+                stream=self._stream.config.name,
+                origin=source.name,
+                time=render_moment(position.since),
+            )
+        position.is_known = True
+        self.end_batch()
 
     @property
     def seq(self) -> int:
@@ -65,25 +91,17 @@ class SourceCopier:
         """The next message; at first the one that the configuration says."""
         if self.seq:
             return OriginStart(self.seq + 1)
-        source, store = self._source, self._stream.store
+        source, since = self._source, self._position.since
         if source.opt_start_seq:
             return OriginStart(source.opt_start_seq)
-        if source.opt_start_time:
-            return OriginStart(time=max(source.opt_start_time, store.last_time))
-        if store.first_seq > 1 and not self._position.is_known and not self._recreated:
-            # Messages were removed, so earlier copies may have been among them. nats-server does
-            # the same.
-            return OriginStart(time=store.last_time)
-        return OriginStart()
+        return OriginStart(
+            time=since if since > max(source.opt_start_time, 0) else source.opt_start_time
+        )
 
     def begin(self, delivered: int, identity: str) -> None:
         """Record the position and the identity of the origin."""
-        if delivered > MAX_SEQ:
+        if delivered > max(MAX_SEQ, self._source.opt_start_seq - 1):
             raise ApiError(errors.SOURCE_CONSUMER_SETUP_FAILED, "invalid sequence of the origin")
-        known = self.identity
-        if identity and known and identity != known:
-            self._position.seq = 0
-        self._recreated = False
         self._position.seq = max(self.seq, delivered)
         self._position.identity = identity
         self._runs.name_source(*split_source(self._index, identity))
@@ -108,12 +126,10 @@ class SourceCopier:
 
     def end_batch(self) -> None:
         """Store the position. It is durable with the messages."""
-        position, commits = self._position, self._stream.commits
-        if position.store(self._stream.store.last_seq):
-            commits.changed()
-            commits.after(partial(position.confirm, position.seq, position.identity))
+        self._position.commit(self._stream.commits)
 
-    def forget_origin(self) -> None:
-        """Begin with the first message again, since the origin was deleted and created again."""
-        self._position.seq, self._position.identity = 0, ""
-        self._recreated = True
+    def forget_origin(self, shared: int = 0) -> None:
+        """Return to the last message that the new origin shares with the old one."""
+        position = self._position
+        position.seq, position.identity = min(position.seq, shared), ""
+        position.since = position.since if shared else 0

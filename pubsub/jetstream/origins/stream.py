@@ -33,8 +33,7 @@ class _Origin(NamedTuple):
     source: StreamSource
     requests: OriginRequests
     reader: OriginReader
-    #: of a source; ``None`` for a mirror
-    position: StoredPosition | None
+    position: StoredPosition
 
 
 class StreamOrigins:
@@ -70,20 +69,25 @@ class StreamOrigins:
             wanted[""] = config.mirror
         gone = [index for index in self._origins if index not in wanted]
         yield from self._remove([self._origins.pop(index) for index in gone])
-        new = {index: source for index, source in wanted.items() if index not in self._origins}
-        if not new:
-            return
         store = self._stream.store
         positions: dict[str, StoredPosition] = {}
-        for index in filter(None, new):
-            positions[index] = StoredPosition(index, store)
-            yield
-        yield from recall_positions(store, positions.values())
-        for index, source in new.items():
+        for index in wanted:
+            if index not in self._origins:
+                positions[index] = StoredPosition(index, store)
+                yield
+        yield from recall_positions(store, [each for index, each in positions.items() if index])
+        for index, source in wanted.items():
+            known = self._origins.get(index)
+            if known is not None and known.source == source:
+                continue
+            if known is not None:
+                # such as another subject for the deliveries
+                known.reader.close()
+            position = positions[index] if known is None else known.position
             if index:
-                self._add(index, source, "SRC", config.sources, positions[index])
+                self._add(index, source, "SRC", config.sources, position)
             else:
-                self._add(index, source, "MIRROR", (), None)
+                self._add(index, source, "MIRROR", (), position)
             yield
 
     def _add(
@@ -92,15 +96,15 @@ class StreamOrigins:
         source: StreamSource,
         kind: str,
         sources: Sequence[StreamSource],
-        position: StoredPosition | None,
+        position: StoredPosition,
     ) -> None:
         stream, copies = self._stream.context, self._stream.copies
         account = stream.account
         requester = consumer_id(self._stream.name, account.name, account.domain, source, sources)
         requests = OriginRequests(kind, source, requester, self._metadata(kind))
         copier: ICopier
-        if position is None:
-            copier = MirrorCopier(stream, copies, source)
+        if not index:
+            copier = MirrorCopier(stream, copies, source, position)
             required = errors.MIRROR_CONSUMER_REQUIRES_ACK_FLOW_CONTROL
         else:
             copier = SourceCopier(stream, copies, source, position)
@@ -129,9 +133,8 @@ class StreamOrigins:
         """Stop reading origins that the configuration does not have any more, in steps."""
         for each in removed:
             each.reader.close()
-            if each.position is not None:
-                each.position.remove()
-                self._stream.context.commits.changed()
+            each.position.remove()
+            self._stream.context.commits.changed()
             yield
         if removed:
             kept = yield from _deletions(self._origins.values())
@@ -148,9 +151,9 @@ class StreamOrigins:
     def restart(self) -> None:
         """Read again from the last stored message, as the store has lost changes."""
         for each in self._origins.values():
-            if each.position is not None:
-                each.position.revert()
-            each.reader.retry()
+            each.position.settle(self._stream.context.commits)
+            each.position.revert()
+            each.reader.restart()
 
     def describe(self) -> dict[str, Any]:
         """The fields ``mirror`` and ``sources`` of ``StreamInfo``."""
@@ -191,7 +194,7 @@ def _describe(origin: _Origin) -> dict[str, Any]:
         found["external"] = source.external.to_json()
     known = origin.reader.describe()
     found["lag"] = known.pop("lag")
-    if origin.position is not None and origin.position.seq:
+    if origin.position.index and origin.position.seq:
         found["seq"] = origin.position.seq
     found.update(known)
     if source.filter_subject:

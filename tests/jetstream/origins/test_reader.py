@@ -107,7 +107,7 @@ def test_an_older_server_gets_simpler_requests(world: World, origin: _Origin) ->
     origin.refuse(origin.requests[1], 10185)
     levels = [request.headers for request in origin.requests]
     assert levels == [
-        ["NATS/1.0", "Nats-Required-Api-Level: 5"],
+        ["NATS/1.0", "Nats-Required-Api-Level: 5", "Nats-Stream-Identity: "],
         ["NATS/1.0", "Nats-Required-Api-Level: 4"],
         [],
     ]

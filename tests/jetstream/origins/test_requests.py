@@ -25,7 +25,9 @@ def _requests(kind: str = "MIRROR", **fields: object) -> OriginRequests:
 def test_the_request_is_that_of_nats_server() -> None:
     request = _requests().next(5, OriginStart(7), "")
     assert request.subject == b"$JS.API.CONSUMER.CREATE.O"
-    assert request.headers == b"NATS/1.0\r\nNats-Required-Api-Level: 5\r\n\r\n"
+    # except that a mirror of nats-server does not request the identity
+    level = b"NATS/1.0\r\nNats-Required-Api-Level: 5\r\n"
+    assert request.headers == level + b"Nats-Stream-Identity: \r\n\r\n"
     body = json.loads(request.payload)
     subject = body["config"].pop("deliver_subject")
     assert subject.startswith("$JS.M.")

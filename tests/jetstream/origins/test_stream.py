@@ -24,7 +24,7 @@ def test_the_contracts_are_kept(world: World) -> None:
     stream = world.jetstream.accounts["A"].find("S").stream
     source = StreamSource(name="O")
     position = StoredPosition("O > >", stream.store)
-    assert verifyObject(ICopier, MirrorCopier(stream.context, stream.copies, source))
+    assert verifyObject(ICopier, MirrorCopier(stream.context, stream.copies, source, position))
     assert verifyObject(ICopier, SourceCopier(stream.context, stream.copies, source, position))
 
 
