@@ -12,9 +12,8 @@ from pubsub.admin.places import check_owner
 from pubsub.admin.survey import unchanged_streams
 from pubsub.admin.transferred import Transferred
 from pubsub.errors import ConfigError
-from pubsub.jetstream.names import is_record
 from pubsub.jetstream.natsfiles.directory import user_of
-from pubsub.jetstream.natsfiles.writing import write_stream
+from pubsub.jetstream.natsfiles.writing import exported_consumers, write_stream
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -51,6 +50,6 @@ def export_streams(
             count = write_stream(unfinished, stream, partial(progress, stream.name))
             os.sync()
             unfinished.rename(directory)
-            consumers = sum(not is_record(name) for name in stream.consumers())
+            consumers = len([*exported_consumers(stream)])
             faults = (f"damaged messages left out: {len(stream.lost)}",) if stream.lost else ()
             yield Transferred(account, stream.name, count, consumers, "", faults)

@@ -124,7 +124,12 @@ class _Import:
         contents = self._source.read(self._files, progress)
         first = next(contents)
         filler = StreamFiller(
-            self._config(), self._create, self._limits, lambda size: None, time.time_ns
+            self._config(),
+            self._create,
+            self._limits,
+            lambda size: None,
+            time.time_ns,
+            self._files.bounds,
         )
         complete(filler.add(first))
         written = 0

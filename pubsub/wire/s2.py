@@ -9,12 +9,12 @@ writes uncompressed chunks.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from pubsub.extensions import are_enabled
 
-__all__ = ["COMPRESSES", "LARGEST", "InvalidS2", "S2Reader", "frames"]
+__all__ = ["COMPRESSES", "LARGEST", "InvalidS2", "S2Reader", "frames", "skippable"]
 
 _COMPRESSED, _PLAIN, _IDENTIFIER = 0x00, 0x01, 0xFF
 #: chunk types from here on can be skipped if they are unknown
@@ -158,19 +158,32 @@ def frames(data: bytes, *, first: bool, effort: int = 0) -> bytes:
     return _START + chunks(data, effort) if first else chunks(data, effort)
 
 
+def skippable(kind: int, data: bytes) -> bytes:
+    """Encode a chunk that readers skip unless they know its type, which is 0x80 to 0xFD."""
+    return bytes([kind]) + len(data).to_bytes(3, "little") + data
+
+
 class S2Reader:
     """Decodes a stream that arrives in pieces of any size.
 
+    It decompresses one chunk at a time, when the next one is requested: the caller has to bound
+    what it keeps of them.
+
+    :param known: functions that get the contents of skippable chunks, in parts, by their type.
     :ivar largest: the maximum size of a chunk after decompression. A stranger should not get the
         memory for :data:`LARGEST`.
     """
 
-    def __init__(self, largest: int = LARGEST) -> None:
+    def __init__(
+        self, largest: int = LARGEST, known: Mapping[int, Callable[[bytes], object]] | None = None
+    ) -> None:
         self.largest = largest
         self._buffer = bytearray()
         self._started = False
-        #: the number of bytes to skip
+        self._known = known or {}
+        #: the number of bytes to skip, and the function that gets them
         self._skipped = 0
+        self._receiver: Callable[[bytes], object] | None = None
 
     def feed(self, data: bytes) -> Iterator[bytes]:
         """Add data, and yield the contents of the chunks that are complete.
@@ -194,13 +207,16 @@ class S2Reader:
         while True:
             if self._skipped:
                 skipped = min(self._skipped, len(buffer))
+                if self._receiver is not None:
+                    self._receiver(bytes(buffer[:skipped]))
                 del buffer[:skipped]
                 self._skipped -= skipped
             if len(buffer) < 4:
                 return None
             kind, size = buffer[0], buffer[1] | buffer[2] << 8 | buffer[3] << 16
             if _SKIPPABLE <= kind < _IDENTIFIER and self._started:
-                self._skipped = 4 + size
+                del buffer[:4]
+                self._skipped, self._receiver = size, self._known.get(kind)
                 continue
             if not self._started and kind != _IDENTIFIER:
                 raise InvalidS2("no S2 stream")

@@ -99,6 +99,41 @@ def test_a_backup_of_an_older_server_is_restored(older_server: str, tmp_path: Pa
     _move([[older_server], OWN_COMMAND], tmp_path)
 
 
+@pytest.mark.parametrize("backup_format", ["2.15", "2.9"])
+@pytest.mark.parametrize("retention", ["limits", "workqueue"])
+def test_nats_server_restores_a_stream_that_copies_and_is_copied(
+    followed_server: str, tmp_path: Path, backup_format: str, retention: str
+) -> None:
+    """The stream has a position in its source, ids, and the consumer of a mirror."""
+    for name in ("from", "to"):
+        (tmp_path / name).mkdir()
+    config = f'jetstream {{ store_dir: "{tmp_path}/from", backup_format: {backup_format} }}'
+    origin = ChildServer(tmp_path / "from", config=config)
+    arguments = ["-js", "-sd", str(tmp_path / "to")]
+    target = ChildServer(tmp_path / "to", args=arguments, command=[followed_server])
+
+    async def move() -> None:
+        here, there = await nats.connect(origin.url), await nats.connect(target.url)
+        for stream in (
+            {"name": "O"},
+            {"name": "S", "sources": [{"name": "O"}], "retention": retention, "max_msgs": 1},
+            {"name": "M", "mirror": {"name": "S"}},
+        ):
+            await _ask(here, f"$JS.API.STREAM.CREATE.{stream['name']}", stream)
+        js = here.jetstream(timeout=_WAIT)
+        copies = await js.subscribe("O", stream="M", ordered_consumer=True)
+        for name in "ab":
+            await js.publish("O", headers={"Nats-Msg-Id": name})
+            await copies.next_msg(timeout=_WAIT)
+        answer = await _restore(there, *await _back_up(here))
+        assert answer.get("state", {}).get("last_seq") == 2, answer
+        await here.close()
+        await there.close()
+
+    with origin, target:
+        run(move)
+
+
 def _move(commands: Sequence[Sequence[str]], tmp_path: Path) -> None:
     """Back up a stream of the first server, and restore it at the second one."""
     places = [tmp_path / "from", tmp_path / "to"]

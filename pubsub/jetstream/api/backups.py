@@ -94,7 +94,12 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
 
     def finished(result: str | ApiError) -> dict[str, Any]:
         fields = {"stream": name, "start": start, "end": render_moment(account.now())}
-        _advise(request, "restore_complete", name, {**fields, "bytes": 0, "client": client})
+        _advise(
+            request,
+            "restore_complete",
+            name,
+            {**fields, "bytes": restore.received, "client": client},
+        )
         kind = {"type": "io.nats.jetstream.api.v1.stream_create_response"}
         if isinstance(result, ApiError):
             return {**kind, "error": result.to_json()}

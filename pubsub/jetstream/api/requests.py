@@ -11,8 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
-from pubsub.gojson import decode, decode_object
+from pubsub.gojson import decode
 from pubsub.jetstream import errors
+from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.limits import API_LEVEL
@@ -126,8 +127,8 @@ class ApiRequest:
 
     def describe_requester(self) -> Mapping[str, Any]:
         """nats-server's ``ClientInfo`` of the requester; empty if it is the server itself."""
-        info = self.requester.request_info(True) if self.requester is not None else b""
-        return decode_object(info) if info else {}
+        account = self.account
+        return describe_client(self.requester, self.headers, account.name, account.server_name)
 
     def check(self) -> None:
         """Check the required API level and the kind of payload.

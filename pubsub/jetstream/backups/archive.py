@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple, cast
 
+from pubsub.jetstream.backups.bounds import Bounds, check_size
 from pubsub.jetstream.backups.contents import InvalidArchive
 
 __all__ = ["CONSUMERS", "END", "MAGIC", "ArchiveReader", "ArchiveEntry", "pack_entry", "pack_head"]
@@ -17,9 +18,10 @@ __all__ = ["CONSUMERS", "END", "MAGIC", "ArchiveReader", "ArchiveEntry", "pack_e
 MAGIC = b"NATSARC1"
 #: the beginning of the names of consumers
 CONSUMERS = b"consumers/"
-#: The maximum size of an entry in bytes: more than any message can have.
+#: The maximum size of an entry that is no message: a consumer with two million pending messages.
 _LARGEST = 128 * 1024 * 1024
-_LONGEST_NAME = 1 << 20
+#: Stores keep the length of a subject in 16 bits.
+_LONGEST_NAME = 65535
 #: The bytes from which on the state of a consumer is not copied: that takes milliseconds for each
 #: megabyte, and 300,000 pending messages have 17 MB.
 _LARGE = 1 << 20
@@ -69,7 +71,8 @@ class _Incomplete(Exception):
 class ArchiveReader:
     """Parses an archive that arrives in pieces of any size."""
 
-    def __init__(self) -> None:
+    def __init__(self, bounds: Bounds | None = None) -> None:
+        self._bounds = bounds or Bounds()
         self._buffer = bytearray()
         self._started = False
         #: whether the last entry has been read
@@ -80,6 +83,8 @@ class ArchiveReader:
 
         :raises InvalidArchive: the data is damaged, or is not an archive.
         """
+        if self.is_complete:
+            return
         self._buffer += data
         if not self._started:
             if len(self._buffer) < len(MAGIC):
@@ -107,8 +112,12 @@ class ArchiveReader:
             number, at = self._number(at)
             numbers.append(number)
         named, zigzag, seq, headed, filled = numbers
-        if named > _LONGEST_NAME or headed + filled > _LARGEST:
-            raise InvalidArchive("an entry is too large")
+        check_size("the name of an entry", named, _LONGEST_NAME)
+        if seq:
+            check_size(f"message {seq}", headed + filled, self._bounds.message)
+        else:
+            check_size("an entry", headed + filled, _LARGEST)
+            self._bounds.check_held(min(headed + filled, len(self._buffer) - at))
         name_end, head_end = at + named, at + named + headed
         end = head_end + filled
         if end > len(self._buffer):
@@ -117,7 +126,8 @@ class ArchiveReader:
         name, headers = bytes(self._buffer[at:name_end]), bytes(self._buffer[name_end:head_end])
         if filled >= _LARGE and not seq and name.startswith(CONSUMERS):
             return ArchiveEntry(name, time, seq, headers, self._take(head_end, end)), 0
-        return ArchiveEntry(name, time, seq, headers, bytes(self._buffer[head_end:end])), end
+        with memoryview(self._buffer) as view:
+            return ArchiveEntry(name, time, seq, headers, bytes(view[head_end:end])), end
 
     def _take(self, start: int, end: int) -> bytes:
         """Return a part of the buffer without copying it, as a ``bytearray``. The buffer continues

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 
 from pubsub.store_interfaces import StoredMessage
 
-__all__ = ["Content", "InvalidArchive", "Removal", "SavedConsumer", "SequenceRange"]
+__all__ = [
+    "Content",
+    "Creation",
+    "InvalidArchive",
+    "Removal",
+    "SavedConsumer",
+    "SavedRecord",
+    "SequenceRange",
+]
 
 
 class InvalidArchive(ValueError):
@@ -40,5 +48,26 @@ class SavedConsumer(NamedTuple):
     text: bytes
 
 
+class Creation(NamedTuple):
+    """When the saved stream was created, in nanoseconds since 1970."""
+
+    time: int
+
+
+class SavedRecord(NamedTuple):
+    """A record of the server, see :func:`pubsub.jetstream.names.is_record`.
+
+    :ivar position: what its store keeps as the last delivery.
+    :ivar pending: three numbers for each pending message, as in ``progress.ProgressCopy``.
+    """
+
+    name: str
+    data: bytes
+    position: tuple[int, int] = (0, 0)
+    pending: Sequence[int] = ()
+
+
 #: Messages are in the order of the stream.
-Content: TypeAlias = StoredMessage | SequenceRange | Removal | SavedConsumer
+Content: TypeAlias = (
+    StoredMessage | SequenceRange | Removal | SavedConsumer | Creation | SavedRecord
+)

@@ -8,29 +8,46 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import lru_cache
-from typing import TYPE_CHECKING
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import as_json_object, go_json
+from pubsub.jetstream import errors
+from pubsub.jetstream.backups.bounds import (
+    LARGEST_JSON,
+    PER_DELIVERY,
+    Bounds,
+    check_size,
+    decode_bounded,
+)
 from pubsub.jetstream.backups.contents import (
     Content,
+    Creation,
     InvalidArchive,
     Removal,
     SavedConsumer,
+    SavedRecord,
     SequenceRange,
 )
-from pubsub.jetstream.backups.progress import read_pending, store_progress
+from pubsub.jetstream.backups.progress import read_pending, read_redelivered, store_progress
 from pubsub.jetstream.consumers.config import ConsumerConfig
+from pubsub.jetstream.consumers.record import SNAPSHOT, ConsumerRecord
 from pubsub.jetstream.consumers.rules import check_consumer
+from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import parse_moment
 from pubsub.jetstream.limits import MAX_SEQ
-from pubsub.jetstream.names import is_valid_name
+from pubsub.jetstream.names import MAX_NAME, is_record, is_valid_name
+from pubsub.jetstream.origins.identity import add_ancestor
+from pubsub.jetstream.origins.positions import is_origin_record
 from pubsub.long_json import decode_long, release
 from pubsub.router.subjects import is_publishable
-from pubsub.store_interfaces import StoredMessage
+from pubsub.store_interfaces import ConsumerProgress, StoredMessage
 
 if TYPE_CHECKING:
+    from array import array
+
     from twisted.internet.defer import Deferred
+    from twisted.python.failure import Failure
 
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.streams.config import StreamConfig
@@ -42,8 +59,10 @@ __all__ = ["INCOMPLETE", "StreamFiller"]
 
 #: the stored configuration of a stream whose contents are not complete
 INCOMPLETE = b""
-#: many messages have the same subjects
-_is_publishable = lru_cache(4096)(is_publishable)
+#: many messages have the same subjects; long ones are not remembered
+_is_publishable, _SHORT = lru_cache(4096)(is_publishable), 256
+#: The memory that a consumer takes without messages, about.
+_PER_CONSUMER = 8192
 #: nanoseconds since 1970: in the year 2262
 _LATEST = 2**63 - 1
 #: the subject of a message that is removed at once
@@ -57,6 +76,15 @@ def _in_range(time: int) -> int:
     return min(max(time, 0), _LATEST)
 
 
+class _ReadConsumer(NamedTuple):
+    """A saved consumer, whose lists of messages were taken out of its text."""
+
+    name: str
+    text: bytes
+    pending: array[int]
+    redelivered: array[int]
+
+
 class StreamFiller:
     """Fills one stream.
 
@@ -65,6 +93,8 @@ class StreamFiller:
         called with the sequence of the first message.
     :param check_space: called with the bytes before each message is stored; may raise an error.
     :param now: returns the time in nanoseconds since 1970.
+    :param bounds: those of the backup.
+    :param is_restore: the new stream has another time of creation than the saved one.
     :ivar store: ``None`` until it is created.
     """
 
@@ -75,6 +105,9 @@ class StreamFiller:
         limits: tuple[JetStreamLimits, ServerLimits],
         check_space: Callable[[int], object],
         now: Callable[[], int],
+        bounds: Bounds | None = None,
+        *,
+        is_restore: bool = False,
     ) -> None:
         self.store: IStreamStore | None = None
         self._config = config
@@ -83,7 +116,15 @@ class StreamFiller:
         self._check_space = check_space
         self._now = now
         self._next, self._last, self._time = 1, MAX_SEQ, 0
-        self._consumers: list[SavedConsumer] = []
+        self._bounds = bounds or Bounds()
+        self._is_restore = is_restore
+        #: Consumers and records are created when all messages are stored.
+        self._consumers: dict[str, _ReadConsumer] = {}
+        self._records: dict[str, SavedRecord] = {}
+        self._created: int | None = None
+        #: the number of consumers that limits apply to
+        self._counted = 0
+        self._failure: Failure | None = None
 
     def add(self, content: Content) -> Steps[None]:
         """Store a part of the contents.
@@ -96,9 +137,23 @@ class StreamFiller:
             self._set_range(content)
         elif isinstance(content, Removal):
             yield from self._remove(content)
+        elif isinstance(content, Creation):
+            self._created = _in_range(content.time)
+        elif isinstance(content, SavedRecord):
+            self._records[content.name] = content
         else:
-            # consumers are created when all messages are stored
-            self._consumers.append(content)
+            yield from self._read_consumer(content)
+
+    def _read_consumer(self, saved: SavedConsumer) -> Steps[None]:
+        name = saved.name[: MAX_NAME + 1].decode(errors="replace")
+        if not is_valid_name(name) or len(saved.name) > MAX_NAME or name in self._consumers:
+            raise InvalidArchive(f"invalid name of a consumer: {name!r}")
+        text, pending = yield from read_pending(saved.text)
+        text, again = yield from read_redelivered(text)
+        check_size(f"consumer {name}", len(text), LARGEST_JSON)
+        values = len(pending) // 3 + len(again) // 2 + text.count(b",") // 2
+        self._bounds.hold(_PER_CONSUMER + len(text) + PER_DELIVERY * values)
+        self._consumers[name] = _ReadConsumer(name, bytes(text), pending, again)
 
     def _begin(self, first: int) -> IStreamStore:
         if not 0 < first <= MAX_SEQ:
@@ -120,7 +175,7 @@ class StreamFiller:
         store = self.store or self._begin(seq)
         if not self._next <= seq <= self._last:
             raise InvalidArchive(f"message {seq} is out of order or out of range")
-        if not _is_publishable(subject):
+        if not (_is_publishable if len(subject) <= _SHORT else is_publishable)(subject):
             raise InvalidArchive(f"message {seq} has an invalid subject")
         self._check_space(store.size + store.size_of(subject, headers, payload))
         if seq > self._next:
@@ -153,8 +208,19 @@ class StreamFiller:
         if store is None or self._last == MAX_SEQ:
             raise InvalidArchive("the backup is not complete")
         self._end_at_last(store)
-        for consumer in self._consumers:
+        for number, record in enumerate(self._records.values()):
+            yield from self._add_record(store, record)
+            if number % _TOGETHER == 0:
+                self._commit()
+            yield
+        if self._is_restore:
+            add_ancestor(store, self._created)
+        for consumer in self._consumers.values():
             yield from self._add_consumer(store, consumer)
+        # The store reverts the changes of a commit that fails, and those since, whose commit then
+        # fails, too. So the last commit succeeds only if no earlier one is known to have failed.
+        if self._failure is not None:
+            self._failure.raiseException()
         store.update(go_json(self._config.to_json()))
         return store.commit()
 
@@ -168,15 +234,44 @@ class StreamFiller:
             store.append(_in_range(self._time), _DELETED, b"", b"")
             store.remove(self._last)
 
-    def _add_consumer(self, store: IStreamStore, saved: SavedConsumer) -> Steps[None]:
-        text, pending = yield from read_pending(saved.text)
+    def _commit(self) -> None:
+        """Commit a part, since a large commit would take long."""
+        assert self.store is not None, "there are changes"
+        self.store.commit().addErrback(partial(setattr, self, "_failure"))
+
+    def _add_record(self, store: IStreamStore, record: SavedRecord) -> Steps[None]:
+        name, data, (number, last), pending = record
+        if not is_record(name) or len(name.encode()) > MAX_NAME or not name.isprintable():
+            raise InvalidArchive(f"invalid name of a record: {name[:MAX_NAME]!r}")
+        check_size(f"record {name}", len(data), LARGEST_JSON)
+        if is_origin_record(name):
+            decode_bounded(f"record {name}", data)
+        elif number > MAX_SEQ:
+            raise InvalidArchive(f"record {name} has an invalid progress")
+        kept = store.add_consumer(name, data)
+        for count, at in enumerate(range(0, len(pending), 3), 1):
+            seq, delivery, time = pending[at : at + 3]
+            kept.delivered(min(delivery, MAX_SEQ), min(seq, MAX_SEQ), _in_range(time), 1)
+            if count % _TOGETHER**2 == 0:
+                self._commit()
+            if count % _TOGETHER == 0:
+                yield
+        if number or last:
+            kept.passed(number, min(last, store.last_seq))
+
+    def _add_consumer(self, store: IStreamStore, saved: _ReadConsumer) -> Steps[None]:
+        name, text, pending, again = saved
         # No limit for names: the object "redelivered" has one for each message.
         fields = as_json_object((yield from decode_long(text, most_names=len(text))))
-        name = saved.name.decode(errors="replace")
-        if not is_valid_name(name) or name in store.consumers():
-            raise InvalidArchive(f"invalid name of a consumer: {name!r}")
         given = fields.get("config")
         config = ConsumerConfig.from_json(given, unknown=lambda name: None)
+        if config.direct:
+            # of a mirror or a source, which requests a new one
+            yield from release(fields)
+            return
+        self._counted += not config.is_for_copies
+        if 0 < self._limits[0].max_consumers < self._counted:
+            raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
         if config.num_replicas != self._config.num_replicas:
             # the stream had replicas in a cluster
             config = replace(config, num_replicas=0)
@@ -184,12 +279,15 @@ class StreamFiller:
         # only archives of nats-server before 2.15 have the time of the creation
         created = as_json_object(given).get("Created")
         moment = parse_moment(created) if isinstance(created, str) else self._now()
-        record = go_json({"created": moment, "config": config.to_json()})
-        consumer = store.add_consumer(name, record)
-
-        def commit() -> None:
-            # if it fails, so does the last commit
-            store.commit().addErrback(lambda _: None)
-
-        yield from store_progress(fields.get("state") or {}, pending, consumer, commit)
+        # in the older format, it is among the fields of the configuration
+        snapshot = fields.get(SNAPSHOT) or as_json_object(given).get(SNAPSHOT)
+        snapshot = snapshot if type(snapshot) is int and 0 <= snapshot <= MAX_SEQ else 0
+        consumer = store.add_consumer(
+            name, go_json(ConsumerRecord(moment, config, snapshot).to_json())
+        )
+        yield from store_progress(fields.get("state") or {}, pending, consumer, self._commit, again)
+        if config.opt_start_seq > store.last_seq + 1 and not consumer.progress().delivered[0]:
+            # archives end each position at the last message
+            start = 0, config.opt_start_seq - 1
+            consumer.replace(ConsumerProgress(start, start))
         yield from release(fields)

@@ -1,21 +1,24 @@
 """Reads the backups of all versions of nats-server, and of this server.
 
 Since nats-server 2.15, a backup is an archive of messages (``archive``). Before, it was a tar file
-with the files of the stream (``natsfiles``). Both are compressed.
+with the files of the stream (``natsfiles``). Both are compressed, and ``records`` can be
+added to both.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream.backups.archive import CONSUMERS, MAGIC, ArchiveReader
+from pubsub.jetstream.backups.bounds import Bounds, decode_bounded
 from pubsub.jetstream.backups.contents import (
     Content,
+    Creation,
     InvalidArchive,
     SavedConsumer,
     SequenceRange,
 )
+from pubsub.jetstream.backups.records import CHUNK_TYPE, RecordReader
 from pubsub.jetstream.fields import parse_moment
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.s2 import S2Reader
@@ -26,8 +29,8 @@ __all__ = ["BackupReader"]
 class _Messages:
     """An archive of messages."""
 
-    def __init__(self) -> None:
-        self._archive = ArchiveReader()
+    def __init__(self, bounds: Bounds) -> None:
+        self._archive = ArchiveReader(bounds)
         self._started = False
 
     @property
@@ -48,7 +51,7 @@ class _Messages:
 
 
 def _sequence_range(text: bytes) -> SequenceRange:
-    state = decode_object(text).fields
+    state = decode_bounded("state.json", text).fields
     first, last = state.get("first_seq") or 1, state.get("last_seq") or 0
     if type(first) is not int or type(last) is not int:
         raise InvalidArchive("invalid stream state: inconsistent sequence range")
@@ -59,32 +62,35 @@ def _sequence_range(text: bytes) -> SequenceRange:
 class _Files:
     """A tar file with the files of a stream."""
 
-    def __init__(self) -> None:
+    def __init__(self, bounds: Bounds) -> None:
         # Imported here, because a server rarely needs them.
         from pubsub.jetstream.backups.tar import TarReader
         from pubsub.jetstream.natsfiles.stream import StreamFiles
 
-        self._tar = TarReader()
-        self._files = StreamFiles()
+        self._tar = TarReader(bounds)
+        self._files = StreamFiles(bounds=bounds)
 
     @property
     def is_complete(self) -> bool:
         return self._tar.is_complete
 
     def feed(self, data: bytes) -> Iterator[Content]:
-        if self.is_complete:
-            return
         for path, content in self._tar.feed(data):
             yield from self._files.add(path, content)
         if self.is_complete:
             yield from self._files.end()
+            created = self._files.config.get("Created")
+            if isinstance(created, str):
+                yield Creation(parse_moment(created))
 
 
 class BackupReader:
     """Decodes a backup that arrives in pieces of any size."""
 
-    def __init__(self) -> None:
-        self._frames = S2Reader()
+    def __init__(self, bounds: Bounds | None = None) -> None:
+        self._bounds = bounds or Bounds()
+        self._records = RecordReader(self._bounds)
+        self._frames = S2Reader(known={CHUNK_TYPE: self._records.add})
         self._start = b""
         self._format: _Messages | _Files | None = None
 
@@ -94,16 +100,27 @@ class BackupReader:
         return self._format is not None and self._format.is_complete
 
     def feed(self, data: bytes) -> Iterator[Content]:
-        """Add data, and yield the contents that are complete.
+        """Add data, and yield the contents that are complete. Each is decompressed when it is
+        requested, and what follows the end is not.
 
         :raises pubsub.wire.s2.InvalidS2: the data is damaged.
-        :raises ValueError: the same, or it is not a backup.
+        :raises ValueError: the same, or it is not a backup, or expands too much.
         """
-        for part in self._frames.feed(data):
+        if self.is_complete:
+            return
+        self._bounds.received += len(data)
+        self._frames.add(data)
+        while not self.is_complete:
+            part = self._frames.read()
+            yield from self._records.read()
+            if part is None:
+                return
             if self._format is None:
                 self._start += part
                 if len(self._start) < len(MAGIC):
                     continue
-                part = self._start
-                self._format = _Messages() if part.startswith(MAGIC) else _Files()
+                part, self._start = self._start, b""
+                self._format = (_Messages if part.startswith(MAGIC) else _Files)(self._bounds)
             yield from self._format.feed(part)
+        if not self._records.is_complete:
+            raise InvalidArchive("the records of the backup are not complete")

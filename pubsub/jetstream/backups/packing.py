@@ -1,14 +1,16 @@
 """Encodes a stream as an archive, in one of two formats: see ``formats``.
 
 An archive has the messages that exist when its encoding begins, without those that are removed
-meanwhile. It comes in parts, with ``None`` where the work can be interrupted, and Deferreds to wait
-for.
+meanwhile, and the positions in sources of that moment. It comes in parts, with ``None`` where the
+work can be interrupted, and Deferreds to wait for.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from twisted.internet.defer import Deferred
 
 from pubsub.gojson import go_json
 from pubsub.jetstream.backups.archive import (
@@ -19,40 +21,106 @@ from pubsub.jetstream.backups.archive import (
     pack_entry,
     pack_head,
 )
+from pubsub.jetstream.backups.contents import SavedRecord
 from pubsub.jetstream.backups.progress import copy_progress, progress_to_json
+from pubsub.jetstream.backups.records import pack_end, pack_record, pack_start
+from pubsub.jetstream.consumers.record import SNAPSHOT
+from pubsub.jetstream.names import is_record
+from pubsub.jetstream.origins.positions import is_origin_record
 from pubsub.jetstream.streams.search import each_message
+from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
-
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.host import HostedStream
     from pubsub.steps import Steps
 
-__all__ = ["FILES", "PACKERS", "Parts"]
+__all__ = ["FILES", "PACKERS", "EncodedChunk", "Parts"]
 
 #: The formats by the oldest nats-server that restores them: the values of ``backup_format``.
 MESSAGES, FILES = "2.15", "2.9"
 
-Parts: TypeAlias = "Iterator[bytes | Deferred[Any] | None]"
+
+class EncodedChunk(NamedTuple):
+    """A chunk of the S2 stream, which is no part of the archive in it."""
+
+    data: bytes
+
+
+Parts: TypeAlias = "Iterator[bytes | EncodedChunk | Deferred[Any] | None]"
 
 #: The number of messages to read at once.
 _ENTRIES = 32
 _SECOND = 1_000_000_000
 
 
+class _Records:
+    """The records of a stream whose backup begins now."""
+
+    def __init__(self, hosted: HostedStream) -> None:
+        self._store, self._commits = hosted.stream.store, hosted.stream.context.commits
+        self._last = self._store.last_seq
+        self._packed: set[str] = set()
+
+    def pack_first(self) -> Parts:
+        """Encode those that say how far the stream has come, and wait until that is durable.
+
+        :raises pubsub.store_interfaces.StoreFailed: the last messages could not be written.
+        """
+        found = self._store.consumers()
+        positions = [
+            SavedRecord(name, data, kept.progress().delivered)
+            for name, (data, kept) in found.items()
+            if is_origin_record(name)
+        ]
+        others = [(name, *found[name]) for name in found if is_record(name)]
+        if not self._commits.idle:
+            durable: Deferred[None] = Deferred()
+            self._commits.after(lambda: durable.callback(None), durable.errback)
+            yield from awaited(durable)
+        yield EncodedChunk(pack_start(self._store.created))
+        for record in positions:
+            yield from self._pack(record)
+        for name, data, kept in others:
+            if name not in self._packed and any(kept.progress().delivered):
+                progress = yield from copy_progress(kept, self._last)
+                yield from self._pack(SavedRecord(name, data, progress.delivered, progress.pending))
+
+    def pack_rest(self) -> Parts:
+        """Encode the others, after the messages: they have the ids of those removed meanwhile."""
+        self._commits.flush()
+        for name, (data, kept) in [*self._store.consumers().items()]:
+            is_new = name not in self._packed and not is_origin_record(name)
+            if is_record(name) and is_new and not any(kept.progress().delivered):
+                yield from self._pack(SavedRecord(name, data))
+        yield EncodedChunk(pack_end())
+
+    def _pack(self, record: SavedRecord) -> Parts:
+        self._packed.add(record.name)
+        return map(EncodedChunk, pack_record(record))
+
+
+def _saved_consumers(hosted: HostedStream, consumers: bool) -> list[Consumer]:
+    """The consumers in a backup. Mirrors and sources request their hidden ones again."""
+    return [each for each in hosted.consumers.values() if consumers and not each.config.direct]
+
+
 def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
     """Encode an archive of messages."""
     stream = hosted.stream
-    store, last, now = stream.store, stream.context.visible, stream.context.now()
-    included = list(hosted.consumers.items()) if consumers else []
+    store, last, now = stream.store, stream.store.last_seq, stream.context.now()
+    included = _saved_consumers(hosted, consumers)
     state = {**stream.state(), "consumer_count": len(included)}
+    # a list of any length, about messages that the archive does not have
+    state.pop("lost", None)
+    records = _Records(hosted)
+    yield from records.pack_first()
     yield MAGIC + pack_entry(ArchiveEntry(b"state.json", now, payload=go_json(state)))
-    for name, consumer in included:
+    for consumer in included:
         pieces = yield from _describe(consumer, last)
-        entry = ArchiveEntry(CONSUMERS + name.encode(), now)
+        entry = ArchiveEntry(CONSUMERS + consumer.name.encode(), now)
         yield pack_head(entry, sum(map(len, pieces)))
         yield from pieces
     messages = each_message(store, None, store.first_seq, fetching=True)
@@ -69,6 +137,7 @@ def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
         )
         if number % _ENTRIES == 0:
             yield None
+    yield from records.pack_rest()
     yield pack_entry(END)
 
 
@@ -76,7 +145,9 @@ def _describe(consumer: Consumer, last: int) -> Steps[list[bytes]]:
     """Encode the configuration and the state of a consumer."""
     state = yield from progress_to_json((yield from copy_progress(consumer.store, last)))
     config = yield from go_json_pieces(consumer.config.to_json())
-    return [b'{"config":', *config, b',"state":', *state, b"}"]
+    snapshot = consumer.record.snapshot
+    end = b',"%b":%d}' % (SNAPSHOT.encode(), snapshot) if snapshot else b"}"
+    return [b'{"config":', *config, b',"state":', *state, end]
 
 
 def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
@@ -86,21 +157,23 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
     from pubsub.jetstream.natsfiles.writing import StreamFile, WrittenConsumer, stream_files
 
     stream = hosted.stream
-    store, now = stream.store, stream.context.now()
+    store, last, now = stream.store, stream.store.last_seq, stream.context.now()
     included = (
         WrittenConsumer(
             each.name,
-            {"created": each.created, "config": each.config.to_json()},
+            each.record.to_json(),
             each.store,
         )
-        for each in (list(hosted.consumers.values()) if consumers else ())
+        for each in _saved_consumers(hosted, consumers)
     )
+    records = _Records(hosted)
+    yield from records.pack_first()
     files = stream_files(
         store,
         stream.config.to_json(),
         included,
         each_message(store, None, store.first_seq, fetching=True),
-        stream.context.visible,
+        last,
         now,
     )
     for file in files:
@@ -108,6 +181,7 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
             yield from pack_file(file.path, file.data, now // _SECOND)
         else:
             yield file
+    yield from records.pack_rest()
     yield TAR_END
 
 

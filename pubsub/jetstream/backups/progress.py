@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from array import array
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import InvalidJson
@@ -20,16 +20,30 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore
 
-__all__ = ["ProgressCopy", "copy_progress", "progress_to_json", "read_pending", "store_progress"]
+__all__ = [
+    "ProgressCopy",
+    "copy_progress",
+    "progress_to_json",
+    "read_pending",
+    "read_redelivered",
+    "store_progress",
+]
 
 _PAIR = b'{"consumer_seq":%d,"stream_seq":%d}'
 _PENDING = b'"pending":{'
 #: one of them: the stream sequence, the consumer sequence, and the time of the delivery
-_ACK = re.compile(rb'"(\d{1,18})":\{"Sequence":(\d{1,18}),"Timestamp":(-?\d{1,19})\}(,?)')
+_ACK = re.compile(rb'"(\d{1,19})":\{"Sequence":(\d{1,19}),"Timestamp":(-?\d{1,19})\}(,?)')
+_REDELIVERED = b'"redelivered":{'
+#: one of them: the stream sequence, and the number of deliveries after the first one
+_AGAIN = re.compile(rb'"(\d{1,19})":(\d{1,19})(?=[,}])(,?)')
+#: nanoseconds are 64 bits with a sign
+_LAST_TIME = 2**63 - 1
 #: The type of the array with three numbers for each message: signed, 64 bits.
 _NUMBER = "q"
 #: The numbers to process in one step, and before a commit.
 _STEP, _COMMIT = 3 * 64, 3 * 4096
+#: The bytes to search in one step.
+_SEARCHED = 1024 * 1024
 #: The number of messages in one piece of the text.
 _MEMBERS = 256
 
@@ -82,11 +96,13 @@ def _copy(progress: ConsumerProgress, last: int) -> Steps[ProgressCopy]:
         seq, ack = item
         if seq <= last:
             # a message may have been delivered again meanwhile
-            copy.pending.extend((seq, min(ack.consumer_seq, delivered[0]), ack.time))
+            time = min(ack.time, _LAST_TIME)
+            copy.pending.extend((seq, min(ack.consumer_seq, delivered[0]), time))
 
     def add_again(item: tuple[int, int]) -> None:
         seq, count = item
-        if seq <= last and count > 1:
+        # a message that was given up after one delivery is neither pending nor acknowledged
+        if seq <= last and (count > 1 or (count and seq not in progress.pending)):
             copy.redelivered.extend((seq, count - 1))
 
     yield from for_each(current_items(progress.pending), add_pending)
@@ -119,24 +135,47 @@ def read_pending(text: bytes) -> Steps[tuple[bytes, array[int]]]:
 
     Decoded JSON objects would need a gigabyte for a million messages.
 
-    :param text: may be a ``bytearray``.
+    :param text: may be a ``bytearray``, and then the result is one.
     :returns: the text without them, and their numbers. If they are written in an unusual way, they
         stay in the text.
     """
-    start = text.find(_PENDING)
+    return _read_members(text, _PENDING, _ACK)
+
+
+def read_redelivered(text: bytes) -> Steps[tuple[bytes, array[int]]]:
+    """The same for the redelivered messages."""
+    return _read_members(text, _REDELIVERED, _AGAIN)
+
+
+def _read_members(
+    text: bytes, name: bytes, member: re.Pattern[bytes]
+) -> Steps[tuple[bytes, array[int]]]:
+    start = -1
+    for at in range(0, len(text), _SEARCHED):
+        start = text.find(name, at, at + _SEARCHED + len(name))
+        if start >= 0:
+            break
+        yield
     if start < 0:
-        return bytes(text), array(_NUMBER)
-    start = at = start + len(_PENDING)
-    found, more = array(_NUMBER), True
+        return text, array(_NUMBER)
+    start = at = start + len(name)
+    found, more = array(_NUMBER), b","
     while more:
-        each = _ACK.match(text, at)
+        each = member.match(text, at)
         if each is None:
-            return bytes(text), array(_NUMBER)
-        found.extend(map(int, each.group(1, 2, 3)))
-        at, more = each.end(), each[4] == b","
+            return text, array(_NUMBER)
+        *numbers, more = each.groups()
+        try:
+            found.extend(map(int, numbers))
+        except OverflowError:
+            raise InvalidJson("invalid consumer state: a number is too large") from None
+        at = each.end()
         if len(found) % _STEP == 0:
             yield
-    return bytes(text[:start] + text[at:]), found
+    if isinstance(text, bytearray):
+        del text[start:at]
+        return text, found
+    return text[:start] + text[at:], found
 
 
 def store_progress(
@@ -144,11 +183,13 @@ def store_progress(
     pending: array[int],
     store: IConsumerStore,
     commit: Callable[[], object],
+    redelivered: Sequence[int] = (),
 ) -> Steps[None]:
     """Write the state of a consumer to its store.
 
     :param state: the decoded state; ``pending``: the messages from :func:`read_pending`.
     :param commit: called several times, since a large commit would take long.
+    :param redelivered: the messages from :func:`read_redelivered`.
     :raises InvalidJson: the state is not valid.
     """
     again: SequenceDict[int] = SequenceDict()
@@ -157,7 +198,7 @@ def store_progress(
         seq, ack = item
         pending.extend((int(seq), int(ack["Sequence"]), int(ack["Timestamp"])))
 
-    def add_again(item: tuple[str, int]) -> None:
+    def add_again(item: tuple[str | int, int]) -> None:
         again[_seq(item[0])] = _seq(item[1]) + 1
 
     try:
@@ -167,6 +208,8 @@ def store_progress(
         )
         yield from for_each((state.get("pending") or {}).items(), add_pending)
         yield from for_each((state.get("redelivered") or {}).items(), add_again)
+        numbers = iter(redelivered)
+        yield from for_each(zip(numbers, numbers, strict=True), add_again)
     except (KeyError, TypeError, ValueError, OverflowError, AttributeError) as error:
         raise InvalidJson(f"invalid consumer state: {error}") from None
     store.replace(ConsumerProgress(floor, floor))

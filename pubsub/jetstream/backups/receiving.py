@@ -6,21 +6,24 @@ would be stored between the old ones.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson, go_json
 from pubsub.jetstream import errors
-from pubsub.jetstream.backups.contents import Content, InvalidArchive
+from pubsub.jetstream.backups.bounds import Bounds
+from pubsub.jetstream.backups.contents import Content, InvalidArchive, SavedConsumer
 from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
 from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.names import random_name
-from pubsub.store_interfaces import StoreFailed
+from pubsub.steps import awaited
+from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.s2 import InvalidS2
 
 if TYPE_CHECKING:
@@ -36,8 +39,32 @@ __all__ = ["Restore"]
 
 #: Seconds without a chunk after which the restore is aborted.
 _PATIENCE = 5.0
-#: The number of messages to store in one step.
-_TOGETHER = 64
+#: The messages to store in one step, and to decompress and commit together: their number, and their
+#: bytes.
+_STEP, _STEP_BYTES = 64, 256 * 1024
+_PART, _PART_BYTES = 8192, 2 * 1024 * 1024
+#: The bytes of chunks that may wait. Clients send the next one after the answer, or a few ahead.
+_MOST_QUEUED = 128 * 1024 * 1024
+#: The number of restores that an account may have under way: each takes memory, see ``bounds``.
+_MOST_RESTORES = 16
+
+
+def _size_of(content: Content) -> int:
+    if isinstance(content, StoredMessage):
+        return len(content.subject) + len(content.headers) + len(content.payload)
+    return len(content.text) if isinstance(content, SavedConsumer) else 0
+
+
+def _next_part(contents: Iterator[Content]) -> list[Content]:
+    """Decompress and parse a part of a chunk, which is empty at its end. Runs in a thread, since a
+    megabyte takes up to half a second."""
+    part, size = [], 0
+    for content in contents:
+        part.append(content)
+        size += _size_of(content)
+        if len(part) >= _PART or size >= _PART_BYTES:
+            break
+    return part
 
 
 class Restore:
@@ -47,7 +74,11 @@ class Restore:
     :param finished: called at the end with the name of the stream, or with the error; returns the
             answer to the last chunk.
     :ivar subject: the subject to which the client sends the chunks.
+    :ivar received: their bytes so far.
+    :raises ApiError: the account has too many restores under way.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -55,23 +86,47 @@ class Restore:
         config: StreamConfig,
         finished: Callable[[str | ApiError], dict[str, Any]],
     ) -> None:
+        if account.restores >= _MOST_RESTORES:
+            raise ApiError(
+                errors.STREAM_RESTORE, f"{_MOST_RESTORES} restores are under way already"
+            )
+        account.restores += 1
         self.subject = f"$JS.SNAPSHOT.RESTORE.{config.name}.{random_name()}"
         self._account = account
         self._config = config
         self._finished = finished
-        self._backup = BackupReader()
+        bounds = Bounds(account.free_space(config.storage))
+        self._backup = BackupReader(bounds)
         self._filler = StreamFiller(
             config,
             partial(account.create_store, config, INCOMPLETE),
             (account.limits, account.server_limits),
-            partial(account.check_space, config.storage),
+            self._take_space,
             account.now,
+            bounds,
+            is_restore=True,
         )
+        #: the bytes that the account counts for the messages so far
+        self._taken = 0
+        #: the chunks that were not answered yet, and their bytes
+        self._queued = self._queued_bytes = 0
+        self.received = 0
         self._timer: IDelayedCall | None = None
         self._turn: Deferred[Any] = succeed(None)
         self._ended = self._is_admitted = False
         self._sid = account.client.subscribe(self.subject.encode(), self._received)
         self._wait()
+
+    def _take_space(self, size: int) -> None:
+        """Let the account count so many bytes, so that nothing else can take their space.
+
+        :raises ApiError: they exceed a limit.
+        """
+        storage, more = self._config.storage, size - self._taken
+        if more > 0:
+            self._account.check_space(storage, more)
+        self._account.stored(storage, more)
+        self._taken = size
 
     def _hold(self) -> None:
         """Stop the timeout while the server processes a chunk."""
@@ -86,55 +141,64 @@ class Restore:
     def _received(self, message: InternalMessage) -> None:
         """Queue a chunk, as clients send several at once. An empty message ends the archive."""
         self._hold()
+        self._queued += 1
+        self.received += len(message.payload)
+        self._queued_bytes += len(message.payload)
+        if self._queued_bytes > _MOST_QUEUED:
+            text = f"more than {_MOST_QUEUED} bytes were sent without waiting for answers"
+            self._fail(text, message.reply)
+            return
         self._turn = self._turn.addCallback(lambda _: self._read(message))
 
-    def _read(self, message: InternalMessage) -> Deferred[Any]:
-        reading = (
-            self._account.defer_to_thread(self._unpack, message.payload)
-            if message.payload
-            else succeed(None)
-        )
-        return reading.addCallback(self._process, message.reply).addErrback(
-            self._refuse, message.reply
-        )
-
-    def _unpack(self, data: bytes) -> list[Content]:
-        """Decompress and parse a chunk. Runs in a thread, since large chunks take half a second."""
-        return list(self._backup.feed(data))
-
-    def _process(self, contents: list[Content] | None, reply: bytes) -> Deferred[None] | None:
-        """Store the contents, then acknowledge the chunk when they are on disk."""
+    def _read(self, message: InternalMessage) -> Deferred[Any] | None:
         if self._ended:
             return None
-        if contents is None:
-            return self._account.slices.begin(self._complete()).addCallback(self._start, reply)
+        slices, reply = self._account.slices, message.reply
+        if message.payload:
+            done = slices.begin(self._store_chunk(message.payload, reply))
+        else:
+            done = slices.begin(self._complete()).addCallback(self._start, reply)
+        return done.addErrback(self._refuse, reply)
 
-        def go_on(_: object) -> None:
-            self._wait()
-            self._account.client.publish(reply, b"")
-
-        return self._account.slices.begin(self._store_all(contents)).addCallback(go_on)
-
-    def _store_all(self, contents: list[Content]) -> Steps[Deferred[None]]:
-        """Store the contents of a chunk in steps, and return a Deferred for the last commit."""
-        for number, content in enumerate(contents, 1):
-            yield from self._filler.add(content)
-            if number % _TOGETHER == 0:
-                yield
-        store = self._filler.store
-        return store.commit() if store is not None else succeed(None)
+    def _store_chunk(self, data: bytes, reply: bytes) -> Steps[None]:
+        """Store the contents of a chunk part by part, then acknowledge it when they are on disk."""
+        account, contents = self._account, self._backup.feed(data)
+        while part := (yield from awaited(account.defer_to_thread(_next_part, contents))):
+            work = 0
+            for content in part:
+                if self._ended:
+                    return
+                yield from self._filler.add(content)
+                work += _size_of(content) + _STEP_BYTES // _STEP
+                if work >= _STEP_BYTES:
+                    work = 0
+                    yield
+            if self._filler.store is not None and not self._ended:
+                yield from awaited(self._filler.store.commit())
+        self._queued -= 1
+        self._queued_bytes -= len(data)
+        if not self._ended:
+            if not self._queued:
+                self._wait()
+            if reply:
+                account.client.publish(reply, b"")
 
     def _complete(self) -> Steps[Deferred[None]]:
         """Create the consumers, and commit the complete backup."""
         if not self._backup.is_complete:
             raise InvalidArchive("the backup is not complete")
+        # later chunks could end the restore in the middle of this
+        self._account.client.unsubscribe(self._sid)
         yield from self._account.admit_restored(self._config)
         self._is_admitted = True
         return (yield from self._filler.complete())
 
     def _refuse(self, failure: Failure, reply: bytes) -> None:
-        failure.trap(ApiError, InvalidS2, InvalidArchive, InvalidJson, InvalidField, StoreFailed)
         error = failure.value
+        if not isinstance(
+            error, (ApiError, InvalidS2, InvalidArchive, InvalidJson, InvalidField, StoreFailed)
+        ):
+            self._log.failure("Cannot restore stream {stream}", failure, stream=self._config.name)
         self._fail(error if isinstance(error, ApiError) else str(error), reply)
 
     def _start(self, _: object, reply: bytes) -> Deferred[None]:
@@ -152,7 +216,8 @@ class Restore:
             return
         self._stop()
         if self._filler.store is not None:
-            self._filler.store.destroy()
+            # otherwise the next start removes it
+            self._filler.store.destroy().addErrback(lambda failure: failure.trap(StoreFailed))
         if self._is_admitted:
             self._account.slices.run(self._account.refuse_restored(self._config))
         known = isinstance(error, ApiError)
@@ -160,6 +225,8 @@ class Restore:
 
     def _stop(self) -> None:
         self._ended = True
+        self._account.restores -= 1
+        self._take_space(0)
         self._hold()
         self._account.client.unsubscribe(self._sid)
 

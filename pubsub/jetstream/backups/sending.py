@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
 
+from pubsub.jetstream.backups.packing import EncodedChunk
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.status import status
 from pubsub.store_interfaces import StoreFailed
@@ -142,15 +143,18 @@ class Backup:
 
 def _compressed(parts: Parts) -> Iterator[bytes | Deferred[Any]]:
     """Encode the archive as S2 frames. Some parts are empty, so that none takes long."""
-    collected, first = b"", True
+    collected = b""
+    yield frames(b"", first=True)
     for part in parts:
+        if isinstance(part, EncodedChunk):
+            yield part.data
+            continue
         if not isinstance(part, bytes):
             yield part or b""
             continue
         collected += part
         end = len(collected) // _PART * _PART
         for at in range(0, end, _PART):
-            yield frames(collected[at : at + _PART], first=first)
-            first = False
+            yield frames(collected[at : at + _PART], first=False)
         collected = collected[end:]
-    yield frames(collected, first=first)
+    yield frames(collected, first=False)

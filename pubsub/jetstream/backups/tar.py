@@ -9,17 +9,16 @@ import re
 import tarfile
 from collections.abc import Iterator
 
+from pubsub.jetstream.backups.bounds import Bounds, check_size
 from pubsub.jetstream.backups.contents import InvalidArchive
 
 __all__ = ["TAR_END", "TarReader", "pack_file"]
 
 _BLOCK = 512
-#: The maximum size of a file in the archive: usual ones have up to 8 MiB, and one message more.
-_LARGEST = 64 * 1024 * 1024
 #: The maximum size of additional fields, such as the time with nanoseconds.
 _LONGEST_FIELDS = 64 * 1024
-#: one additional field: its length, name and value
-_FIELD = re.compile(rb"\d{1,5} ([^=\n]{1,100})=([^\n]*)\n")
+#: the additional field with the path, after its length
+_PATH = re.compile(rb"^\d{1,5} path=(.*)$", re.MULTILINE)
 
 #: the end of an archive
 TAR_END = bytes(2 * _BLOCK)
@@ -46,10 +45,12 @@ class TarReader:
     :ivar is_complete: whether the end of the archive has been read.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, bounds: Bounds | None = None) -> None:
+        self._bounds = bounds or Bounds()
         self.is_complete = False
         self._buffer = bytearray()
-        self._fields: dict[bytes, bytes] = {}
+        #: the path of the next file, if its header has no room for it
+        self._path: re.Match[bytes] | None = None
         #: the file whose content comes next, ``None`` before its header
         self._file: tarfile.TarInfo | None = None
         #: the number of bytes until something can be done
@@ -67,15 +68,15 @@ class TarReader:
                 del self._buffer[:_BLOCK]
                 continue
             file, self._file = self._file, None
-            content = bytes(self._buffer[: file.size])
+            with memoryview(self._buffer) as view:
+                content = bytes(view[: file.size])
             del self._buffer[: self._needed]
             self._needed = _BLOCK
             if file.type == tarfile.XHDTYPE:
-                self._fields = dict(_FIELD.findall(content))
+                self._path = _PATH.search(content)
             else:
-                path = self._fields.get(b"path")
-                self._fields = {}
-                yield file.name if path is None else path.decode(errors="replace"), content
+                path, self._path = self._path, None
+                yield file.name if path is None else path[1].decode(errors="replace"), content
 
     def _begin(self, head: bytes) -> None:
         """Read the header of a file, or the end of the archive."""
@@ -95,6 +96,11 @@ class TarReader:
         extra = file.type == tarfile.XHDTYPE
         if not extra and file.type not in (tarfile.REGTYPE, tarfile.AREGTYPE):
             raise InvalidArchive("the backup contains an entry that is not a regular file")
-        if not 0 <= file.size <= (_LONGEST_FIELDS if extra else _LARGEST):
-            raise InvalidArchive(f"a file in the backup is too large: {file.size} bytes")
+        if file.size < 0:
+            raise InvalidArchive("the data is damaged or is not a backup")
+        check_size(
+            "a file in the backup", file.size, _LONGEST_FIELDS if extra else self._bounds.file
+        )
+        self._bounds.skip()
+        self._bounds.expand(_BLOCK + file.size)
         return file

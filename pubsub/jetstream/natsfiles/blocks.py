@@ -21,7 +21,7 @@ import struct
 from collections.abc import Callable, Iterator
 from hashlib import sha256
 
-from pubsub.jetstream.backups.contents import InvalidArchive
+from pubsub.jetstream.backups.bounds import Bounds, check_size
 from pubsub.jetstream.natsfiles.numbers import Numbers
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.highwayhash import highway_hash
@@ -46,12 +46,12 @@ _COMPRESSED = b"cmp\x01"
 _S2 = b"\xff\x06\x00\x00S2sTwO"
 #: the maximum size of everything up to there
 _LONGEST_HEAD = 24
-#: The maximum size of a file after decompression. Usual ones have up to 8 MiB, and one message
-#: more.
-_LARGEST_FILE = 128 * 1024 * 1024
+#: The bytes to hash in search of records behind damage, for each byte of the file and besides. Text
+#: that looks like the start of long records everywhere would take hours.
+_SEARCH, _LEAST_SEARCH = 16, 256 * 1024 * 1024
 
 
-def decompress(data: bytes) -> tuple[bytes, bool]:
+def decompress(data: bytes, bounds: Bounds | None = None) -> tuple[bytes, bool]:
     """Return the records in a file, and whether they are complete.
 
     :raises InvalidArchive: they are too large.
@@ -62,15 +62,18 @@ def decompress(data: bytes) -> tuple[bytes, bool]:
     if start < 0:
         return data, True
     size = Numbers(data, len(_COMPRESSED)).unsigned()
-    if size > _LARGEST_FILE:
-        raise InvalidArchive(f"a message file is too large: {size} bytes")
+    bounds = bounds or Bounds()
+    check_size("a message file", size, bounds.file)
+    bounds.expand(size)
     found = bytearray()
     reader = S2Reader()
     try:
         for part in reader.feed(data[start:-_CHECKSUM]):
             found += part
             if len(found) > size:
-                return bytes(found[:size]), False
+                bounds.expand(len(found) - size)
+                del found[size:]
+                return bytes(found), False
     except InvalidS2:
         return bytes(found), False
     found += data[-_CHECKSUM:]
@@ -91,11 +94,12 @@ def read_block(
     """
     key = sha256(f"{stream}-{number}".encode()).digest()
     at = last = 0
+    effort = _LEAST_SEARCH + _SEARCH * len(data)
     while at < len(data):
         size = _size_of(data, at, key)
         if not size:
             damaged(at, last)
-            at = _next_record(data, at + 1, key)
+            at, effort = _next_record(data, at + 1, key, effort - _claimed(data, at))
             if at < 0:
                 return
             continue
@@ -141,9 +145,19 @@ def _read_record(data: bytes, at: int, end: int) -> tuple[int, StoredMessage]:
 _candidate = re.compile(rb"(?s)(?=...[\x00-\x03\x80-\x83].{6}\x00[\x00\x40\x80])")
 
 
-def _next_record(data: bytes, at: int, key: bytes) -> int:
-    """The offset of the first undamaged record from an offset on; -1 if there is none."""
+def _claimed(data: bytes, at: int) -> int:
+    """The effort to check whether there is a record at an offset, in bytes."""
+    size = int.from_bytes(data[at : at + _length.size], "little") & ~_HEADERS
+    return (size if size <= min(LARGEST, len(data) - at) else 0) + _SEARCH // 2
+
+
+def _next_record(data: bytes, at: int, key: bytes, effort: int) -> tuple[int, int]:
+    """The offset of the first undamaged record from an offset on, -1 if none is found with this
+    effort; and the effort that is left."""
     for found in _candidate.finditer(data, at):
+        if effort < 0:
+            break
         if _size_of(data, found.start(), key):
-            return found.start()
-    return -1
+            return found.start(), effort
+        effort -= _claimed(data, found.start())
+    return -1, effort

@@ -14,6 +14,7 @@ before 2.2, and has no sequence of the delivery.
 from __future__ import annotations
 
 from pubsub.gojson import go_json
+from pubsub.jetstream.backups.bounds import PER_DELIVERY, Bounds
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.natsfiles.numbers import Numbers
 
@@ -23,11 +24,11 @@ _MAGIC, _VERSION = 22, 2
 _SECOND = 1_000_000_000
 
 
-def consumer_state(data: bytes) -> bytes:
+def consumer_state(data: bytes, bounds: Bounds | None = None) -> bytes:
     """Convert ``o.dat`` to the JSON text of archives.
 
     :param data: ``b""`` for a consumer that has delivered nothing.
-    :raises InvalidArchive: it is damaged.
+    :raises InvalidArchive: it is damaged, or has too many messages.
     """
     numbers = Numbers(data or bytes((_MAGIC, _VERSION, 0, 0, 0, 0, 0, 0)))
     magic, version = numbers.take(2)
@@ -39,27 +40,21 @@ def consumer_state(data: bytes) -> bytes:
         name: {"consumer_seq": pair[0], "stream_seq": pair[1]}
         for name, pair in (("delivered", delivered), ("ack_floor", floor))
     }
-    pending = _pending(numbers, floor)
-    again = [
-        b'"%d":%d' % (floor[1] + numbers.unsigned(), numbers.unsigned())
-        for _ in range(numbers.count(2))
-    ]
     # the form that nats-server writes, which ``read_pending`` reads without decoded objects
-    parts = [go_json(pairs)[:-1]]
-    if pending:
-        parts.append(b',"pending":{%s}' % b",".join(pending))
-    if again:
-        parts.append(b',"redelivered":{%s}' % b",".join(again))
-    return b"".join([*parts, b"}"])
-
-
-def _pending(numbers: Numbers, floor: tuple[int, int]) -> list[bytes]:
-    """Decode the messages without an acknowledgement."""
-    count = numbers.count(3)
-    latest = numbers.signed() if count else 0
-    found = []
-    for _ in range(count):
+    text, bounds = bytearray(go_json(pairs)[:-1]), bounds or Bounds()
+    pending = numbers.count(3)
+    bounds.check_held(PER_DELIVERY * pending)
+    latest = numbers.signed() if pending else 0
+    for at in range(pending):
         seq, number = floor[1] + numbers.unsigned(), floor[0] + numbers.unsigned()
         time = (latest - numbers.signed()) * _SECOND
-        found.append(b'"%d":{"Sequence":%d,"Timestamp":%d}' % (seq, number, time))
-    return found
+        text += b"," if at else b',"pending":{'
+        text += b'"%d":{"Sequence":%d,"Timestamp":%d}' % (seq, number, time)
+    text += b"}" * bool(pending)
+    again = numbers.count(2)
+    bounds.check_held(PER_DELIVERY * (pending + again))
+    for at in range(again):
+        text += b"," if at else b',"redelivered":{'
+        text += b'"%d":%d' % (floor[1] + numbers.unsigned(), numbers.unsigned())
+    text += b"}" * bool(again) + b"}"
+    return bytes(text)

@@ -11,11 +11,13 @@ import contextlib
 import glob
 import os
 import re
+import stat
 from collections.abc import Callable, Iterator
 from hashlib import sha256
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream.backups.bounds import LARGEST_JSON, check_size
 from pubsub.jetstream.backups.contents import Content, InvalidArchive
 from pubsub.jetstream.natsfiles.keys import FileKey, open_key
 from pubsub.jetstream.natsfiles.stream import StreamFiles, check_config
@@ -30,6 +32,8 @@ __all__ = ["StreamDirectory", "nats_directory", "find_streams", "user_of"]
 _DIRECTORY = "jetstream"
 _BLOCK = re.compile(r"(\d{1,10})\.blk")
 _CHECKSUM = 8
+#: The bytes of ``index.db``, which lists all subjects: some twenty million.
+_LARGEST_INDEX = 1024 * 1024 * 1024
 
 
 class StreamDirectory:
@@ -58,7 +62,9 @@ class StreamDirectory:
         :raises OSError: a file cannot be read.
         """
         for name, stamp in self._stamps.items():
-            raw = (self.path / name).read_bytes()
+            most = _LARGEST_INDEX if name.endswith("index.db") else files.bounds.file
+            raw = _read(self.path / name, most)
+            files.bounds.received += len(raw)
             # an interrupted purge has replaced the other directory
             known = name.replace(_NEW_MESSAGES, _MESSAGES).removesuffix(_NEW)
             if known.endswith(_CONFIG):
@@ -76,7 +82,7 @@ class StreamDirectory:
         """
         sums = name.replace(_CONFIG, _SUM)
         with contextlib.suppress(FileNotFoundError):
-            check_config(self.name, sums, data, (self.path / sums).read_bytes())
+            check_config(self.name, sums, data, _read(self.path / sums))
 
     def _decrypt(self, name: str, data: bytes) -> bytes:
         """Decrypt a file, if there is a key for it."""
@@ -110,7 +116,7 @@ class StreamDirectory:
         :raises InvalidArchive: the key of the server is missing or wrong.
         """
         try:
-            data = path.read_bytes()
+            data = _read(path)
         except FileNotFoundError:
             return None
         if self._keys is None:
@@ -127,6 +133,19 @@ _MESSAGES, _NEW_MESSAGES = "msgs", "__new_msgs__"
 _CONFIG, _SUM, _NEW = "meta.inf", "meta.sum", ".new"
 
 
+def _read(path: Path, most: int = LARGEST_JSON) -> bytes:
+    """Read a file of at most so many bytes.
+
+    :raises InvalidArchive: it is larger, or no regular file, whose size would say nothing.
+    """
+    found = path.stat()
+    if not stat.S_ISREG(found.st_mode):
+        raise InvalidArchive(f"{path} is not a regular file")
+    check_size(str(path), found.st_size, most)
+    with path.open("rb") as file:
+        return file.read(found.st_size)
+
+
 def _stamp(path: Path) -> tuple[int, int]:
     found = path.stat()
     return found.st_size, found.st_mtime_ns
@@ -139,8 +158,8 @@ def _config_of(path: Path, stream: str) -> str:
     """
     consumer = f"{path.name}/" if path.parent.name == "obs" else ""
     with contextlib.suppress(FileNotFoundError, NotADirectoryError, InvalidArchive):
-        new = (path / f"{_CONFIG}{_NEW}").read_bytes()
-        check_config(stream, f"obs/{consumer}{_SUM}", new, (path / _SUM).read_bytes())
+        new = _read(path / f"{_CONFIG}{_NEW}")
+        check_config(stream, f"obs/{consumer}{_SUM}", new, _read(path / _SUM))
         return f"{_CONFIG}{_NEW}"
     return _CONFIG
 

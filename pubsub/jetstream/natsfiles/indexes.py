@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from hashlib import sha256
 
 from pubsub.dataclass import dataclass
+from pubsub.jetstream.backups.bounds import Bounds
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.natsfiles.numbers import Numbers
 from pubsub.wire.highwayhash import highway_hash
@@ -28,6 +29,8 @@ _CHECKSUM = 8
 _PART = 2048
 #: The number of bytes for the bits of a node, by the version of the encoding.
 _NODE_BYTES = {1: 512, 2: 256}
+#: The memory that a decoded index takes for each file, and for each part of a set, about.
+_PER_ITEM = 512
 
 
 class SequenceSet:
@@ -94,7 +97,7 @@ class BlockIndex:
         return seq < self.first or (seq <= self.last and seq in self.deleted)
 
 
-def read_block_index(data: bytes) -> BlockIndex:
+def read_block_index(data: bytes, bounds: Bounds | None = None) -> BlockIndex:
     """Decode ``N.idx``.
 
     :raises InvalidArchive: it is damaged.
@@ -111,11 +114,15 @@ def read_block_index(data: bytes) -> BlockIndex:
         raise InvalidArchive("the number of messages in the index is wrong")
     numbers.take(_CHECKSUM)
     deleted = SequenceSet()
+    # a set has a part for some sequences of the range, and for each number in the worst case
+    parts = 0 if version > 1 else min(count, (last - first) // _PART + 2)
+    (bounds or Bounds()).hold(2 * len(data) + _PER_ITEM * (1 + max(parts, 0)))
     if count and version > 1:
         deleted.read(numbers)
     elif count:
         for _ in range(count):
-            deleted.add(first + numbers.unsigned())
+            if (seq := first + numbers.unsigned()) <= last:
+                deleted.add(seq)
     return BlockIndex(first, last, deleted, time)
 
 
@@ -151,7 +158,7 @@ class StreamIndex:
             yield last + 1, self.last
 
 
-def read_stream_index(stream: str, data: bytes) -> StreamIndex:
+def read_stream_index(stream: str, data: bytes, bounds: Bounds | None = None) -> StreamIndex:
     """Decode ``index.db``.
 
     :param stream: the name of the stream.
@@ -169,12 +176,17 @@ def read_stream_index(stream: str, data: bytes) -> StreamIndex:
     numbers.signed()
     last, time = numbers.unsigned(), numbers.signed()
     for _ in range(numbers.count()):
-        numbers.take(numbers.unsigned())
+        if not numbers.take(numbers.unsigned()):
+            raise InvalidArchive("the index has an empty subject")
+        if bounds is not None:
+            bounds.skip()
         total = numbers.unsigned()
         numbers.unsigned()
         if total > 1 or version >= 4:
             numbers.unsigned()
-    blocks = [_read_block(numbers, version) for _ in range(numbers.count())]
+    count = numbers.count(7)
+    (bounds or Bounds()).hold(2 * (len(data) - numbers.at) + _PER_ITEM * count)
+    blocks = [_read_block(numbers, version) for _ in range(count)]
     return StreamIndex(last, time, blocks)
 
 

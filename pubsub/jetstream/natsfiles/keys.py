@@ -64,7 +64,7 @@ def open_key(keys: EncryptionKeys, account: str, name: str, data: bytes) -> File
 
     :param name: what the key is for: ``STREAM``, ``STREAM:NUMBER`` or ``STREAM.CONSUMER``.
     """
-    for key in filter(None, (keys.current, keys.previous)):
+    for key in (*keys.spellings(keys.current), *keys.spellings(keys.previous)):
         secret = hmac.digest(key.encode(), f"{account}{name}".encode(), "sha256")
         for cipher, size in _NONCES.items():
             nonce = data[:size]

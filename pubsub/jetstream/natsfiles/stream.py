@@ -7,7 +7,14 @@ from array import array
 from collections.abc import Callable, Iterator
 from hashlib import sha256
 
-from pubsub.gojson import JsonObject, decode_object
+from pubsub.gojson import JsonObject
+from pubsub.jetstream.backups.bounds import (
+    LARGEST_JSON,
+    Bounds,
+    TooLarge,
+    check_size,
+    decode_bounded,
+)
 from pubsub.jetstream.backups.contents import (
     Content,
     InvalidArchive,
@@ -31,6 +38,8 @@ _BLOCK = re.compile(r"msgs/(\d{1,10})\.(blk|idx)")
 _CONSUMER = re.compile(r"obs/([^/]+)/(meta\.inf|o\.dat)")
 #: the error that has ended the backup
 _ERROR = "errors.txt"
+#: its bytes that an answer contains
+_SHOWN = 1000
 
 
 def refuse_damage(path: str, offset: int, last: int) -> None:
@@ -61,9 +70,15 @@ class StreamFiles:
         it. If it raises no error, reading continues behind the damage. An index is then ignored.
     :ivar config: the configuration of the stream; it has the name that nats-server uses in
         checksums.
+    :ivar bounds: the limits of what the files expand to.
     """
 
-    def __init__(self, damaged: Callable[[str, int, int], object] = refuse_damage) -> None:
+    def __init__(
+        self,
+        damaged: Callable[[str, int, int], object] = refuse_damage,
+        bounds: Bounds | None = None,
+    ) -> None:
+        self.bounds = bounds or Bounds()
         self.config = JsonObject()
         self._damaged = damaged
         self._indexes: dict[int, BlockIndex] = {}
@@ -86,16 +101,17 @@ class StreamFiles:
         :raises InvalidArchive: the file is damaged.
         """
         if path.endswith("meta.inf"):
+            check_size(path, len(data), LARGEST_JSON)
             self._last_config = data
         if path == "meta.inf":
-            self.config = decode_object(data)
+            self.config = decode_bounded(path, data)
         elif path.endswith("meta.sum"):
             # it follows its file
             check_config(self.name, path, self._last_config, data)
         elif path == "msgs/index.db":
             self._read_index(path, data, 0)
         elif path == _ERROR:
-            raise InvalidArchive(f"the backup has failed: {data.decode(errors='replace')}")
+            raise InvalidArchive(f"the backup has failed: {data[:_SHOWN].decode(errors='replace')}")
         elif found := _BLOCK.fullmatch(path):
             number = int(found[1])
             if found[2] == "blk":
@@ -103,6 +119,7 @@ class StreamFiles:
             elif data:
                 self._read_index(path, data, number)
         elif found := _CONSUMER.fullmatch(path):
+            self.bounds.hold(len(path) + len(data))
             self._consumers.setdefault(found[1], {})[found[2]] = data
 
     def _read_index(self, path: str, data: bytes, number: int) -> None:
@@ -112,11 +129,13 @@ class StreamFiles:
         """
         try:
             if number:
-                index = self._indexes[number] = read_block_index(data)
+                index = self._indexes[number] = read_block_index(data, self.bounds)
                 self._reach(index.last, index.time)
             else:
-                self._index = read_stream_index(self.name, data)
+                self._index = read_stream_index(self.name, data, self.bounds)
                 self._reach(self._index.last, self._index.time)
+        except TooLarge:
+            raise
         except InvalidArchive:
             self._damaged(path, 0, 0)
 
@@ -127,7 +146,7 @@ class StreamFiles:
 
     def _messages(self, path: str, number: int, data: bytes) -> Iterator[Content]:
         """Yield the messages in a file that were not deleted, as far as known yet."""
-        data, complete = decompress(data)
+        data, complete = decompress(data, self.bounds)
         index, whole = self._indexes.pop(number, None), self._index
 
         def damaged(offset: int, last: int) -> None:
@@ -137,6 +156,7 @@ class StreamFiles:
             seq = message.seq
             self._reach(seq, message.time)
             if flag == DELETED:
+                self.bounds.hold(self._deleted.itemsize)
                 self._deleted.append(seq)
             if (
                 flag
@@ -145,7 +165,9 @@ class StreamFiles:
                 or (index is not None and index.is_deleted(seq))
                 or (whole is not None and whole.is_deleted(seq))
             ):
+                self.bounds.skip()
                 continue
+            self.bounds.used += len(message.subject) + len(message.headers) + len(message.payload)
             self._last_message = seq
             yield message
         if not complete:
@@ -167,5 +189,5 @@ class StreamFiles:
             config = files.get("meta.inf")
             if config is None:
                 raise InvalidArchive(f"obs/{name}/meta.inf is missing")
-            text = b'{"config":%s,"state":%s}' % (config, consumer_state(files.get("o.dat", b"")))
-            yield SavedConsumer(name.encode(), text)
+            state = consumer_state(files.get("o.dat", b""), self.bounds)
+            yield SavedConsumer(name.encode(), b'{"config":%s,"state":%s}' % (config, state))

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import decode_object
 from pubsub.jetstream.backups.progress import copy_progress
+from pubsub.jetstream.consumers.record import SNAPSHOT
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.natsfiles.blocks import ERASED, LARGEST
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
-__all__ = ["StreamFile", "WrittenConsumer", "stream_files", "write_stream"]
+__all__ = ["StreamFile", "WrittenConsumer", "exported_consumers", "stream_files", "write_stream"]
 
 #: The size from which on a file is complete. nats-server reads whole files.
 _LARGE = 4 * 1024 * 1024
@@ -196,6 +197,8 @@ def stream_files(
         place = f"obs/{name}/"
         settings = {"Name": name, **record["config"]}
         settings.pop("mem_storage", None)
+        if SNAPSHOT in record:
+            settings[SNAPSHOT] = record[SNAPSHOT]
         yield from _config_files(place, f"{stream.name}/{name}", record["created"], settings)
         yield StreamFile(f"{place}o.dat", (yield from _encode_state(kept, last, now)))
     blocks = _Blocks(stream.name)
@@ -251,6 +254,14 @@ def _encode_state(kept: IConsumerStore, last: int, now: int) -> Steps[bytearray]
     return data
 
 
+def exported_consumers(stream: IStreamStore) -> Iterator[WrittenConsumer]:
+    """The consumers of a store, without records of the server and hidden consumers. nats-server
+    finds the positions in sources in the messages."""
+    for name, (text, kept) in stream.consumers().items():
+        if not is_record(name) and not (record := decode_object(text))["config"].get("direct"):
+            yield WrittenConsumer(name, record, kept)
+
+
 def write_stream(directory: Path, stream: IStreamStore, progress: Callable[[int], object]) -> int:
     """Write a stream to a new directory; return the number of its messages.
 
@@ -270,12 +281,7 @@ def write_stream(directory: Path, stream: IStreamStore, progress: Callable[[int]
             progress(stream.size_of(message.subject, message.headers, message.payload))
             message = stream.next_message(None, message.seq + 1)
 
-    consumers = (
-        WrittenConsumer(name, decode_object(record), kept)
-        for name, (record, kept) in stream.consumers().items()
-        # nats-server finds the positions in sources in the messages
-        if not is_record(name)
-    )
+    consumers = exported_consumers(stream)
     config = decode_object(stream.config)
     for file in stream_files(
         stream, config, consumers, messages(), stream.last_seq, time.time_ns()

@@ -7,6 +7,7 @@ import pytest
 from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entry
 from pubsub.jetstream.backups.contents import (
     Content,
+    Creation,
     InvalidArchive,
     SavedConsumer,
     SequenceRange,
@@ -46,7 +47,10 @@ def test_archives_of_files_are_read() -> None:
     files = {"meta.inf": meta(name="S"), "msgs/1.blk": make_block([_MESSAGE])}
     archive = make_tar(files)
     data = frames(archive, first=True)
-    assert _read(data) == ([_MESSAGE, SequenceRange(4, 3, 100)], True)
+    assert _read(data) == (
+        [_MESSAGE, SequenceRange(4, 3, 100), Creation(1767323045000000006)],
+        True,
+    )
     end = archive.rindex(b"S.a") + 512
     assert _read(frames(archive[:end], first=True)) == ([_MESSAGE], False)
 
