@@ -50,7 +50,13 @@ def repeated(unit: bytes, mib: int) -> bytes:
     literal = b"\xf4" + struct.pack("<H", len(unit) - 1) + unit
     copy = b"\x0e" + struct.pack("<H", len(unit))
     repeat = b"\x1d\x00" + (size - len(unit) - 8 - 65536).to_bytes(3, "little")
-    body = struct.pack("<I", s2._checksum(unit * (size // len(unit)))) + number(size) + literal + copy + repeat
+    body = (
+        struct.pack("<I", s2._checksum(unit * (size // len(unit))))
+        + number(size)
+        + literal
+        + copy
+        + repeat
+    )
     return (b"\x00" + len(body).to_bytes(3, "little") + body) * mib
 
 

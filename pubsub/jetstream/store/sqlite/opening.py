@@ -23,7 +23,7 @@ from pubsub.jetstream.store.sqlite.findings import SUSPECT
 from pubsub.jetstream.store.sqlite.migration import migrate
 from pubsub.jetstream.store.sqlite.reading import StreamReader
 from pubsub.jetstream.store.sqlite.rebuild import copy_readable, find_damage
-from pubsub.jetstream.store.sqlite.reserve import RESERVE, Reserve
+from pubsub.jetstream.store.sqlite.reserve import RESERVE, ReserveFile
 from pubsub.jetstream.store.sqlite.rows import APPLICATION, TABLES, VERSION
 from pubsub.jetstream.store.sqlite.upkeep import Upkeep
 from pubsub.jetstream.store.sqlite.wal import check_log
@@ -156,7 +156,7 @@ class OpenDatabase:
                 # only the user of this server may access it
                 os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
             page = check_format(path)
-            self._reserve = Reserve(f"{path}-reserve")
+            self._reserve = ReserveFile(f"{path}-reserve")
             try:
                 self._open(page, examine or os.path.exists(path + SUSPECT))
                 if not os.fstat(lock).st_size:

@@ -10,7 +10,7 @@ import errno
 import os
 from contextlib import suppress
 
-__all__ = ["RESERVE", "Reserve"]
+__all__ = ["RESERVE", "ReserveFile"]
 
 #: The bytes that new messages have to leave. Half of them are for the progress of consumers, and
 #: the rest is enough for a step of a removal.
@@ -19,7 +19,7 @@ RESERVE = 1024 * 1024
 _STEP = 64 * 1024
 
 
-class Reserve:
+class ReserveFile:
     """The reserve of one database. Its methods raise ``OSError``.
 
     :ivar size: the bytes that it occupies.

@@ -25,7 +25,7 @@ from pubsub.jetstream.store.sqlite.reserve import RESERVE
 from pubsub.jetstream.store.sqlite.rows import is_intact
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.store.sqlite.reserve import Reserve
+    from pubsub.jetstream.store.sqlite.reserve import ReserveFile
 
 __all__ = ["PAGE", "Upkeep"]
 
@@ -61,7 +61,7 @@ class Upkeep:
     :ivar is_erasing: whether the WAL may have text that was to be overwritten.
     """
 
-    def __init__(self, database: sqlite3.Connection, path: str, reserve: Reserve) -> None:
+    def __init__(self, database: sqlite3.Connection, path: str, reserve: ReserveFile) -> None:
         self._database = database
         self._path = path
         self._log = f"{path}-wal"
