@@ -44,7 +44,6 @@ class Reserve:
 
     :param became_short: called when the disk has become full.
     :ivar is_short: whether the disk is full.
-    :ivar problem: says so for the operator; ``""`` otherwise.
     :ivar waiting: functions to call once when there may be more space.
     """
 
@@ -54,8 +53,7 @@ class Reserve:
         self._disk = disk
         self._clock = clock
         self._became_short = became_short
-        self.is_short = False
-        self.problem = ""
+        self.is_short = self._is_logged = False
         self.waiting: dict[Callable[[], object], None] = {}
         self._directory = ""
         self._descriptor = -1
@@ -79,13 +77,21 @@ class Reserve:
 
     def close(self) -> None:
         """Leave the file for the next start, which may find the disk full."""
-        self._directory, self.is_short, self.problem = "", False, ""
+        self._directory, self.is_short = "", False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
         if self._descriptor >= 0:
             self._disk.close(self._descriptor)
             self._descriptor = -1
+
+    @property
+    def problem(self) -> str:
+        """What the operator has to know while the reserve is short."""
+        return (
+            f"the disk of {self._directory} is full, so messages are refused;"
+            " purge or delete streams, consume work queues, or free other space"
+        )
 
     # how large it has to be
 
@@ -201,9 +207,7 @@ class Reserve:
         else:
             self._shorten(self._size - self._refused)
         self._refused = 0
-        if self.is_short:
-            self.is_short, self.problem = False, ""
-            self._log.info("The disk of {path} has space again", path=self._directory)
+        self.is_short = False
 
     def _lengthen(self, size: int) -> None:
         if self._descriptor < 0:
@@ -236,11 +240,10 @@ class Reserve:
             self._timer = self._clock.callLater(_AGAIN, self._look_again)
         if not self.is_short:
             self.is_short, self._free = True, -1
-            self.problem = (
-                f"the disk of {self._directory} is full, so messages are refused;"
-                " purge or delete streams, consume work queues, or free other space"
-            )
-            self._log.error("{text}", text=self.problem)
+            # a disk that is almost full can change its state with each message
+            if not self._is_logged:
+                self._is_logged = True
+                self._log.error("{text}", text=self.problem)
             self._became_short()
 
     def _look_again(self) -> None:
@@ -252,3 +255,6 @@ class Reserve:
             wake()
         if self.is_short:
             self._be_short()
+        elif self._is_logged:
+            self._is_logged = False
+            self._log.info("The disk of {path} has space again", path=self._directory)
