@@ -28,6 +28,7 @@ CONTROLS = (
     Plan(0, "python", fault="trusts all bytes", decay=0.45, decaying=(".log",)),
     Plan(0, fault="trusts indexes", decay=0.45, decaying=(".hint",)),
     Plan(0, fault="deletes by name", kinds=("large", "short")),
+    Plan(0, fault="erases in replaced files", kinds=("large",), crowd=12, faults=0.0, pause=0.01),
     # only a power failure during a sync separates a batch
     Plan(
         0, fault="separates batches", kinds=("large",), pause=0.0, batches=1.0, faults=0.0,
@@ -137,6 +138,11 @@ class Campaign:
             decay=0.1 if backend == "file" else 0.0,
             faults=chance.choice((0.05, 0.5)),
         )
+        if chance.random() < 0.7:
+            # with few streams, the requests meet in the same segments
+            plan = plan._replace(crowd=chance.choice((4, 16)), kinds=plan.kinds[:4])
+        if backend == "file" and chance.random() < 0.3:
+            plan = plan._replace(archived=True, decay=0.0)
         encrypted, compressed = chance.random() < 0.3, chance.random() < 0.3
         if backend != "file" or not (encrypted or compressed):
             return plan

@@ -6,6 +6,7 @@ import asyncio
 import json
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from random import Random
 from typing import Any, NamedTuple
 
@@ -13,6 +14,7 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 from nats.errors import Error as NatsError
 
+from tests.crash.crowd import Crowd
 from tests.crash.lab import Broken
 from tests.crash.model import ConsumerModel, Found, Sent, StreamModel
 from tests.crash.recording import Control
@@ -126,6 +128,7 @@ class Clients:
         #: whether the disk has had a fault since the start of the server
         self._faulty = False
         self.broken: Broken | None = None
+        self._crowd = Crowd(client, slots, chance, totals, self.start, lambda: self._faulty)
 
     def start(self, function: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """Run a function until the server ends."""
@@ -166,7 +169,10 @@ class Clients:
             if model is None:
                 continue
             found = await read_stream(self._client, slot.name)
-            state = (await api(self._client, f"STREAM.INFO.{slot.name}"))["state"]
+            info = await api(self._client, f"STREAM.INFO.{slot.name}")
+            state, metadata = info["state"], info["config"].get("metadata", {})
+            if int(metadata.get("revision", 0)) < model.confirmed_revision and not model.damaged:
+                raise Broken(f"update {model.confirmed_revision} was confirmed, and is lost")
             lost = state.get("lost", {}).get("msgs") or []
             model.check(found, state["last_seq"], lost, time.time())
             self._totals.add("messages checked", len(found))
@@ -203,8 +209,13 @@ class Clients:
 
     # work
 
-    def work(self) -> None:
-        """Start to use the streams."""
+    def work(self, crowd: int = 0) -> None:
+        """Start to use the streams.
+
+        :param crowd: the number of further requests to keep under way.
+        """
+        for _ in range(crowd):
+            self.start(self._crowd.ask_for_ever, self._pause / 4)
         for slot in self._slots:
             self.start(self._consume, slot)
         for _ in range(PUBLISHERS):
@@ -440,44 +451,12 @@ class Clients:
 
     async def _delete(self, slot: Slot) -> None:
         model = slot.models[-1]
-        for seq in self._chance.sample([*model.by_seq], min(5, len(model.by_seq))):
-            model.request_removal([seq])
-            subject = f"STREAM.MSG.DELETE.{slot.name}"
-            try:
-                await api(self._client, subject, seq=seq, no_erase=self._chance.random() < 0.7)
-            except Refused:
-                # it was deleted before, or the disk is full
-                continue
-            model.confirm_removal([seq])
-            self._totals.add("messages deleted")
+        for _ in range(5):
+            await self._crowd.delete(model)
 
     async def _purge(self, slot: Slot) -> None:
-        model = slot.models[-1]
-        if not model.by_seq:
-            return
-        if self._chance.random() < 0.5:
-            subject = f"{model.config['description']}.{self._chance.randrange(SUBJECTS)}"
-            request: dict[str, object] = {"filter": subject}
-            chosen = [seq for seq, sent in model.by_seq.items() if sent.subject == subject]
-            doubtful = [sent for sent in model.sent.values() if sent.subject == subject]
-        else:
-            last = self._chance.choice([*model.by_seq])
-            request = {"seq": last}
-            chosen = [seq for seq in model.by_seq if seq < last]
-            # a message without an acknowledgement may have a lower sequence
-            doubtful = [sent for sent in model.sent.values() if sent.seq < last]
-        for sent in doubtful:
-            sent.may_be_gone = True
-        subject = str(request.get("filter", ""))
-        model.purging.append(subject)
-        try:
-            await api(self._client, f"STREAM.PURGE.{slot.name}", **request)
-        except Refused:
-            return
-        finally:
-            model.purging.remove(subject)
-        model.confirm_removal(chosen)
-        self._totals.add("purges")
+        with suppress(Refused):
+            await self._crowd.purge(slot.models[-1])
 
     async def _replace(self, slot: Slot) -> None:
         """Delete a stream, and create another one with its name: at once, or later."""

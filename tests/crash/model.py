@@ -116,6 +116,15 @@ class StreamModel:
         self.may_be_gone = False
         #: whether bits of its log were changed: then a damaged entry may undo a deletion
         self.damaged = 0
+        #: the beginnings of the payloads whose erasure was confirmed
+        self.erased: set[bytes] = set()
+        #: the number of the last update that was requested, and of the last confirmed one
+        self.revision = self.confirmed_revision = 0
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a request that is sent now reaches this stream."""
+        return self.created and not self.may_be_gone
 
     @property
     def on_disk(self) -> bool:
@@ -222,6 +231,21 @@ class StreamModel:
         if self.by_seq and last_seq < max(self.by_seq):
             raise Broken(f"the last sequence is {last_seq}, but {max(self.by_seq)} was used")
         self._forget_acknowledgements(min(found, default=last_seq + 1))
+
+    def check_copy(
+        self, found: Mapping[int, Found], before: Sequence[Sent], last_seq: int, now: float
+    ) -> None:
+        """Check messages that were read while the stream changed.
+
+        :param before: the messages that were stored when the reading began.
+        :param last_seq: the last sequence when it had ended.
+        """
+        for seq, each in found.items():
+            self.see(seq, each, "read at work")
+        excuse = _Excuses(self, last_seq, now)
+        for sent in before:
+            if sent.seq not in found and not excuse.has(sent):
+                raise Broken(f"message {sent.seq}, {sent.seen}, is missing among {len(found)}")
 
     def _check_limits(self, found: Mapping[int, Found]) -> None:
         config = self.config

@@ -11,10 +11,12 @@ from nats.aio.msg import Msg
 from nats.errors import NoRespondersError
 from nats.errors import TimeoutError as NatsTimeout
 
+from pubsub.jetstream.backups.archive import ArchiveReader
+from pubsub.wire.s2 import S2Reader
 from tests.crash.lab import Broken
 from tests.crash.model import Found
 
-__all__ = ["PATIENCE", "Refused", "Unanswered", "api", "ask", "read_stream"]
+__all__ = ["PATIENCE", "Refused", "Unanswered", "api", "ask", "back_up", "read_stream"]
 
 #: Maximum seconds for an answer, and for a start of the server. On a busy machine, a long run with
 #: a low priority may have to wait for minutes.
@@ -76,6 +78,28 @@ async def read_stream(client: Client, name: str) -> dict[int, Found]:
             return found
 
 
+async def back_up(client: Client, name: str) -> dict[int, Found]:
+    """The messages in a backup of a stream, by sequence."""
+    inbox = client.new_inbox()
+    subscription = await client.subscribe(inbox)
+    frames, entries, found = S2Reader(), ArchiveReader(), {}
+    try:
+        await api(client, f"STREAM.SNAPSHOT.{name}", deliver_subject=inbox, chunk_size=8192)
+        while (chunk := await subscription.next_msg(PATIENCE)).data:
+            for data in frames.feed(chunk.data):
+                for entry in entries.feed(data):
+                    if entry.seq:
+                        found[entry.seq] = Found(entry.name.decode(), entry.payload)
+            await client.publish(chunk.reply, b"")
+    except NatsTimeout:
+        raise Unanswered(f"the backup of {name} has stopped for {PATIENCE:g} seconds") from None
+    finally:
+        await subscription.unsubscribe()
+    if not entries.is_complete:
+        raise Broken(f"the backup of {name} is incomplete: {chunk.headers}")
+    return found
+
+
 async def _read_page(client: Client, name: str, seq: int) -> list[Msg]:
     """Read some messages; the last item is the status after them."""
     page: list[Msg] = []
@@ -96,6 +120,8 @@ async def _read_page(client: Client, name: str, seq: int) -> list[Msg]:
         raise Broken(f"stream {name} could not be read for {PATIENCE:g} seconds") from None
     await subscription.unsubscribe()
     status = (page[-1].headers or {})["Status"]
+    if status == "503":
+        raise Refused(0, "no responders")
     if status not in ("204", "404"):
         raise Broken(f"stream {name} cannot be read: {page[-1].headers}")
     return page

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import sys
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -11,10 +12,13 @@ from pathlib import Path
 from random import Random
 from threading import Thread
 from typing import NamedTuple
+from urllib.error import HTTPError
+from urllib.request import urlopen
 
 import nats
 from nats.errors import Error as NatsError
 
+from pubsub.jetstream.store.files.references import is_reference
 from pubsub.testing import child
 from pubsub.testing.child import ChildServer, ServerFailed
 from tests.crash.clients import KINDS, Clients, Slot, Totals
@@ -28,8 +32,10 @@ __all__ = ["BACKENDS", "ROUTERS", "Plan", "Scenario"]
 ROUTERS = ("native", "python")
 BACKENDS = ("file", "file", "sqlite")
 #: The files whose modification is an interesting moment for a crash: joined segments, the indexes
-#: of segments, the journal, deleted streams.
-_FATAL = (b"", b"", b".new", b".hint", b".journal", b"/deleted", b".log")
+#: of segments, the journal, deleted streams, packed segments, lists of messages to erase.
+_FATAL = (b"", b"", b".new", b".hint", b".journal", b"/deleted", b".log", b".pack", b".erase")
+#: the beginning of a payload
+_NAME = re.compile(rb"S\d+\.\d+ \d+\.\d{6} \d+(?=;)")
 
 
 class Plan(NamedTuple):
@@ -48,6 +54,9 @@ class Plan(NamedTuple):
     :ivar decaying: the ends of the names of files in which a bit may change.
     :ivar encrypted: whether the store is encrypted.
     :ivar compressed: whether the streams are compressed.
+    :ivar archived: whether older segments are moved to an archive.
+    :ivar crowd: the number of further requests that are under way at all times. With any, segments
+        are so small that the work on them never rests.
     """
 
     seed: int
@@ -66,6 +75,8 @@ class Plan(NamedTuple):
     decaying: tuple[str, ...] = (".log", ".hint")
     encrypted: bool = False
     compressed: bool = False
+    archived: bool = False
+    crowd: int = 0
 
 
 class Scenario:
@@ -89,12 +100,18 @@ class Scenario:
             " from tests.crash.server import main; sys.exit(main())"
         )
         variables = [f"{name}={value}" for name, value in self.storage.environment.items()]
+        variables += ["PUBSUB_CROWDED=1"] * bool(plan.crowd)
         command = ["env", *variables, sys.executable, "-c", code, plan.fault]
         root, options = self.storage.root, ""
         if plan.backend == "postgresql":
             # each start copies the streams from the database, so there are no disks to simulate
             root = directory / "copies"
             options = f', backend_options {{ url: "{database().new_schema()}" }}'
+        if plan.archived:
+            self.storage.make_directory(f"{root}/archive")
+            self.storage.sync_all()
+            self.storage.restore()
+            options += f', archive {{ options {{ path: "{root}/archive" }}, keep: 20K }}'
         config = (
             f'jetstream {{ store_dir: "{root}", backend: {plan.backend}{options}'
             f"{', key: secret' if plan.encrypted else ''}\n"
@@ -103,10 +120,13 @@ class Scenario:
             f'write_deadline: "{PATIENCE:g}s"\n'
         )
         child.START_TIMEOUT = child.STOP_TIMEOUT = PATIENCE
-        self.server = ChildServer(directory, config, ["--router", plan.router], command)
+        flags = ["--router", plan.router, "-m", "-1"]
+        self.server = ChildServer(directory, config, flags, command)
         self._log_end = 0
         #: whether the test has killed the server, rather than the recorder
         self._killed = False
+        #: whether a bit was changed
+        self._decayed = False
         #: the memory of the server before each crash
         self.memory: list[int] = []
 
@@ -122,6 +142,7 @@ class Scenario:
             self._start()
             asyncio.run(self._connected(self._finish))
             self._stop()
+            self._check_erased()
         except ServerFailed as error:
             raise Broken(f"the server failed: {error}"[-3000:]) from None
         finally:
@@ -177,6 +198,7 @@ class Scenario:
             )
             self.storage.restore()
             self.totals.add("changed bits")
+            self._decayed = True
             name = Path(path).parent.name.partition(".")[0]
             for slot in self.slots:
                 for model in slot.models:
@@ -219,6 +241,27 @@ class Scenario:
         self._check_log()
         self.storage.catch_up()
         self.storage.check()
+
+    def _check_erased(self) -> None:
+        """Check that no file has an erased message. Other tests look into frames."""
+        if self.plan.backend != "file" or self._decayed:
+            return
+        erased = {text for slot in self.slots for model in slot.models for text in model.erased}
+        files = {path: bytes(file.data) for path, file in self.storage.tree.items() if file}
+        references = b"".join(filter(is_reference, files.values()))
+        for path, data in files.items():
+            # a crash can leave a copy in the archive to which no file refers
+            is_used = "/archive/" not in path or Path(path).name.encode() in references
+            if is_used and (found := erased.intersection(_NAME.findall(data))):
+                raise Broken(f"{path} has {len(found)} erased messages, such as {min(found)!r}")
+
+    def _check_health(self) -> None:
+        """Check that a server reports no problem after nothing but crashes."""
+        try:
+            urlopen(f"{self.server.http_url}/healthz", timeout=PATIENCE).close()
+        except HTTPError as error:
+            if not self._decayed:
+                raise Broken(f"the server is not healthy: {error.read()!r}") from None
 
     def _check_log(self) -> None:
         new = self.server.log[self._log_end :]
@@ -273,7 +316,8 @@ class Scenario:
     async def _work(self, clients: Clients) -> None:
         """Use the streams for a random time, and kill the server."""
         await clients.check()
-        clients.work()
+        self._check_health()
+        clients.work(self.plan.crowd)
         share = 1.0 if self.plan.regular else self.chance.uniform(0.1, 1.0)
         end = time.monotonic() + share * self.plan.seconds
         while time.monotonic() < end and clients.broken is None:
@@ -291,5 +335,6 @@ class Scenario:
     async def _finish(self, clients: Clients) -> None:
         """Check what is left after the last crash."""
         await clients.check()
+        self._check_health()
         await clients.drain()
         await clients.expire()

@@ -28,8 +28,10 @@ from pubsub.jetstream.origins import stream as origins
 from pubsub.jetstream.store.files import (
     checkpoint,
     commit,
+    erase,
     hints,
     log,
+    reclaim,
     records,
     recovery,
     rollover,
@@ -161,12 +163,12 @@ def _delete_by_name() -> None:
 def _remove_what_is_unknown() -> None:
     """Remove directories without a stream."""
 
-    def remove(self: Any, directory: str) -> None:
+    def remove(self: Any, directory: str, error: Exception) -> None:
         for name in os.listdir(directory):
             os.remove(f"{directory}/{name}")
         os.rmdir(directory)
 
-    store.FileStore._put_aside = remove  # type: ignore[method-assign]
+    store.FileStore._keep_closed = remove  # type: ignore[method-assign]
 
 
 def _ignore_full_disks() -> None:
@@ -232,6 +234,44 @@ def _separate_batches() -> None:
     log.StreamLog.end_group = lambda self, place: None  # type: ignore[method-assign]
 
 
+def erase_unowned(replace: Callable[[Any, str, Any], None] = setattr) -> None:
+    """Erase at the offset that a message had in a file, even if that was replaced by a joined one.
+
+    :param replace: sets an attribute.
+    """
+    drop, choose = log.StreamLog.drop, erase.Eraser.choose
+
+    def remember(self: Any, segment: log.Segment) -> None:
+        vars(self).setdefault("dropped", {})[segment.key] = segment.path
+        drop(self, segment)
+
+    def choose_by_path(self: Any) -> Any:
+        keys = {each.path: each.key for each in self._log.segments.values()}
+        for seq, place in self._places.items():
+            if key := keys.get(vars(self._log).get("dropped", {}).get(place >> 32)):
+                self._places[seq] = key << 32 | place & 0xFFFFFFFF
+        return choose(self)
+
+    def trust(disk: Disk, descriptor: int, message: erase.Erased, salt: int) -> bytes:
+        offset = message.place & 0xFFFFFFFF
+        start = disk.read(descriptor, records.FIXED, offset)
+        if len(start) < records.FIXED:
+            return b""
+        # any bytes are taken for a length, but the test must not fill the disk
+        length = min(records.record_size(start, 0), disk.size(descriptor) - offset)
+        return max(length, records.FIXED).to_bytes(4, "little") + start[4:]
+
+    forget_copies(replace)
+    replace(log.StreamLog, "drop", remember)
+    replace(erase.Eraser, "choose", choose_by_path)
+    replace(erase, "_read_start", trust)
+
+
+def forget_copies(replace: Callable[[Any, str, Any], None] = setattr) -> None:
+    """Do not erase a message that was copied to a joined segment meanwhile."""
+    replace(erase.Eraser, "copied", lambda self, messages: None)
+
+
 #: Deliberate faults that break the guarantees of a store, by name.
 FAULTS: dict[str, Callable[[], None]] = {
     "-": lambda: None,
@@ -248,6 +288,7 @@ FAULTS: dict[str, Callable[[], None]] = {
     "separates batches": _separate_batches,
     "confirms copies early": _confirm_copies_early,
     "forgets positions": _forget_positions,
+    "erases in replaced files": erase_unowned,
 }
 
 
@@ -262,6 +303,10 @@ def main() -> int:
     else:
         rollover.SMALLEST_SEGMENT = 16 * 1024
         stream.RECLAIM_AFTER = 8 * 1024
+        if "PUBSUB_CROWDED" in os.environ:
+            # joining, packing and archiving never rest
+            rollover.SMALLEST_SEGMENT, rollover.LARGEST_SEGMENT = 8 * 1024, 32 * 1024
+            stream.RECLAIM_AFTER, reclaim._LITTLE, reclaim._SLICE = 1024, 512, 50
         # the checkpoint of two consumers takes several steps
         checkpoint.STEP = 3 * checkpoint._ENTRY
         commit.FULL = 64 * 1024

@@ -24,7 +24,6 @@ pytestmark = [
     pytest.mark.skipif(
         shutil.which("cc") is None, reason="needs a C compiler: apt-get install gcc"
     ),
-    pytest.mark.slow,
 ]
 
 
@@ -37,6 +36,21 @@ def run(directory: Path, plan: Plan) -> Totals:
     return totals
 
 
+@pytest.mark.parametrize(
+    "plan",
+    [
+        Plan(1, kinds=("large", "latest", "queue", "short")),
+        Plan(2, "python", kinds=("large",), archived=True, compressed=True, encrypted=True),
+    ],
+    ids=["plain", "packed"],
+)
+def test_many_requests_at_once_survive_crashes(tmp_path: Path, plan: Plan) -> None:
+    totals = run(tmp_path, plan._replace(crowd=12, crashes=2, seconds=1.5, regular=True))
+    assert totals["messages checked"]
+    assert totals["messages erased"]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["file", "sqlite"])
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_streams_survive_crashes(tmp_path: Path, router: str, backend: str) -> None:
@@ -45,6 +59,7 @@ def test_streams_survive_crashes(tmp_path: Path, router: str, backend: str) -> N
     assert totals["messages checked"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(bool(missing()), reason=missing())
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_streams_in_postgresql_survive_crashes(tmp_path: Path, router: str) -> None:
@@ -53,6 +68,7 @@ def test_streams_in_postgresql_survive_crashes(tmp_path: Path, router: str) -> N
     assert totals["messages checked"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_encrypted_and_compressed_streams_survive_crashes(tmp_path: Path, router: str) -> None:
     plan = Plan(2, router, crashes=3, seconds=1.0, encrypted=True, compressed=True)
@@ -64,6 +80,7 @@ def test_encrypted_and_compressed_streams_survive_crashes(tmp_path: Path, router
 RARE = "separates batches"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "plan", [plan for plan in CONTROLS if plan.fault != RARE], ids=lambda plan: plan.fault
 )

@@ -1,7 +1,8 @@
 """Random histories of a stream, with checks after each step.
 
 Every store must pass ``Histories``. Stores whose streams outlive a server must also pass
-``Crashes``.
+``Crashes``, in which commits and the work of threads stay under way over several steps.
+``interleavings`` goes much further in that for streams in files.
 """
 
 from __future__ import annotations
@@ -86,10 +87,10 @@ class Histories(RuleBasedStateMachine):
         self.model.skip(count)
 
     @precondition(lambda self: self.model.messages)
-    @rule(data=st.data())
-    def remove(self, data: st.DataObject) -> None:
+    @rule(data=st.data(), erase=st.booleans())
+    def remove(self, data: st.DataObject, erase: bool) -> None:
         seq = data.draw(st.sampled_from([*self.model.messages, self.model.last_seq + 1]))
-        assert self.stream.remove(seq) == self.model.remove(seq)
+        assert self.stream.remove(seq, erase) == self.model.remove(seq)
 
     @precondition(lambda self: self.model.messages)
     @rule(data=st.data(), share=st.sampled_from([0.1, 0.5, 0.9, 1.0]))
@@ -239,6 +240,14 @@ class Crashes(Histories):
             self.place.threads.hold()
         self._begin_commit()
         self.place.clock.advance(0)
+
+    @precondition(lambda self: self.place.threads.held is not None)
+    @rule(count=st.sampled_from([1, 2, 5]))
+    def go_on_a_little(self, count: int) -> None:
+        """Let the delayed work take some of its steps."""
+        for _ in range(count):
+            self.place.threads.step()
+            self.place.clock.advance(0)
 
     @rule()
     def release(self) -> None:

@@ -8,10 +8,20 @@ import pytest
 from hypothesis import Phase, settings
 from hypothesis.stateful import run_state_machine_as_test
 
+from pubsub.jetstream.store.files import reclaim, rollover, stream
 from tests.databases import missing
 from tests.jetstream.store.histories import Crashes, Histories
 from tests.jetstream.store.stores import EncryptedFiles, Files, Memory, Postgresql, Sqlite
 from tests.thorough import rounds
+
+
+@pytest.fixture(autouse=True)
+def _small(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a few messages fill a segment, and make its removed ones worth a join."""
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 1500)
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 1500)
+    monkeypatch.setattr(stream, "RECLAIM_AFTER", 100)
+    monkeypatch.setattr(reclaim, "_LITTLE", 100)
 
 
 class MemoryHistories(Histories):

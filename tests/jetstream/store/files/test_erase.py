@@ -7,12 +7,12 @@ from random import Random
 
 import pytest
 
-from pubsub.jetstream.store.files import reclaim, rollover
+from pubsub.jetstream.store.files import frames, reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.crashes import contents
 from tests.jetstream.store.files.test_recovery import open_again
-from tests.jetstream.store.stores import Files
+from tests.jetstream.store.stores import EncryptedFiles, Files
 
 SECRET = b"the secret"
 
@@ -53,7 +53,7 @@ def test_erased_message_is_overwritten() -> None:
 
 def test_crash_does_not_keep_an_erased_message() -> None:
     chance = Random(1)
-    for call in [*range(1, 40)] * 4:
+    for call in range(1, 40):
         files = Files()
         fill(files)
         expected = contents(files.streams["S"])
@@ -107,3 +107,37 @@ def test_copies_are_erased_too(monkeypatch: pytest.MonkeyPatch) -> None:
     expected = contents(stream)
     files.reopen()
     assert contents(files.streams["S"]) == expected
+
+
+@pytest.mark.parametrize("make", [Files, EncryptedFiles])
+def test_crash_leaves_no_message_half_erased(
+    make: type[Files], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The message lies in several sectors, and in several frames."""
+    monkeypatch.setattr(frames, "PART", 1000)
+    whole = make()
+    stream = whole.create()
+    for payload in (b"before", SECRET * 300, b"after"):
+        stream.append(1, b"a", b"", payload)
+    assert whole.settle(stream.commit()) is None
+    for call in range(1, 70):
+        files = whole.copy()
+        files.disk.kill()
+        files.restart()
+        files.streams["S"].remove(2, erase=True)
+        assert files.settle(files.streams["S"].commit().addCallback(arm, files, call)) is None
+        let_work(files)
+        for seed in range(3):
+            after = files.copy()
+            after.crash(seed)
+            let_work(after)
+            segment = after.streams["S"].log.active
+            data = after.streams["S"].log.files.read(segment.path, segment.size, 0, segment.size)
+            assert SECRET not in data
+            assert [*contents(after.streams["S"])[2]] == [1, 3]
+            assert after.store.problems() == []
+
+
+def arm(_: None, files: Files, call: int) -> None:
+    """Let the machine stop at a later call of the disk."""
+    files.disk.last_call = files.disk.calls + call

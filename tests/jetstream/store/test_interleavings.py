@@ -1,0 +1,38 @@
+"""Streams in files lose nothing, and keep no erased message, with many things under way at once."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from tests.crash.server import erase_unowned, forget_copies
+from tests.jetstream.store.interleavings import STORES, Interleaving, use_small_segments
+from tests.jetstream.store.stores import Files
+from tests.thorough import rounds
+
+
+@pytest.fixture(autouse=True)
+def _small(monkeypatch: pytest.MonkeyPatch) -> None:
+    use_small_segments(monkeypatch)
+
+
+@pytest.mark.parametrize("seed", range(rounds(6, 60)))
+def test_all_remaining_messages_are_read_back(seed: int) -> None:
+    totals: Counter[str] = Counter()
+    Interleaving(STORES[seed % len(STORES)], seed, totals).run(rounds(1200, 3000))
+    assert totals["messages"] > 100
+
+
+def test_erasing_in_a_segment_that_was_replaced_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    erase_unowned(monkeypatch.setattr)
+    with pytest.raises(AssertionError, match=r"is lost|has changed|has vanished"):  # noqa: PT012
+        for seed in range(10):
+            Interleaving(Files, seed).run(1200)
+
+
+def test_copy_of_an_erased_message_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    forget_copies(monkeypatch.setattr)
+    with pytest.raises(AssertionError, match="has the erased messages"):  # noqa: PT012
+        for seed in range(30):
+            Interleaving(Files, seed).run(600)
