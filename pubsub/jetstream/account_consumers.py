@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.host import HostedStream
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IConsumerStore
+    from pubsub.store_interfaces import IConsumerStore, StoreFailed
 
 __all__ = ["AccountConsumers"]
 
@@ -65,8 +65,15 @@ class AccountConsumers:
             stream.commits.changed()
         progress = Progress(kept)
         yield from progress.recall(stream.clock.seconds, config.wait_after, stream.now)
+        if progress.next_seq < config.opt_start_seq:
+            # a backup has no position after the end of its stream
+            progress.skip_to(config.opt_start_seq)
         cursor = yield from Cursor.resume(config, stream, progress.next_seq, record.snapshot)
-        return self._host(hosted, name, record, kept, cursor, progress)
+        consumer = self._host(hosted, name, record, kept, cursor, progress)
+        if progress.pending or progress.counts:
+            # a crash or a backup can come between a removal and its notice to the consumer
+            yield from consumer.purged()
+        return consumer
 
     def _in_memory(self) -> MemoryConsumer:
         """The store of a consumer that ends with the server."""
@@ -93,8 +100,13 @@ class AccountConsumers:
         """Undo the last update or the deletion of a consumer if the store loses it. Otherwise the
         client would get an error for a change that lasts, but only until the next restart."""
         stream = hosted.stream.context
+
+        def lost(failure: StoreFailed) -> None:
+            stream.work.run(self._revert, hosted, consumer.name)
+            consumer.wait_for_answer()
+
         if consumer.config.is_stored:
-            stream.commits.if_lost(lambda _: stream.work.run(self._revert, hosted, consumer.name))
+            stream.commits.if_lost(lost)
 
     def _revert(self, hosted: HostedStream, name: str) -> Steps[None]:
         # the stream and its other consumers return to the stored state first
@@ -140,6 +152,7 @@ class AccountConsumers:
         :param action: ``"create"`` or ``"update"`` to allow only one of these.
         :raises ApiError: the consumer cannot be created or updated.
         """
+        self._account.check_tier()
         stream = hosted.stream.config
         if requested.num_replicas > 1:
             raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
@@ -182,8 +195,6 @@ class AccountConsumers:
         consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
         consumer.wait_for_answer()
         self._advise("CREATED", "create", hosted, name)
-        if consumer.is_paused:
-            consumer.announce_pause()
         return consumer
 
     def _change(
@@ -207,7 +218,12 @@ class AccountConsumers:
         yield from self.update(hosted, known, config)
 
     def update(self, hosted: HostedStream, known: Consumer, config: ConsumerConfig) -> Steps[None]:
-        """Give a consumer another configuration, which is complete and allowed, in steps."""
+        """Give a consumer another configuration, which is complete and allowed, in steps.
+
+        :raises ApiError: the consumer has ended while the configuration was checked.
+        """
+        if hosted.consumers.get(known.name) is not known:
+            raise ApiError(errors.CONSUMER_DOES_NOT_EXIST)
         begun = hosted.stream.context.commits.begun
         yield from self._update(known, config)
         if hosted.stream.context.commits.failure_since(begun) and config.is_stored:

@@ -17,7 +17,7 @@ from pubsub.jetstream.patterns import PatternTree, in_parts
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.jetstream.streams.direct import DirectGet
-from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL
+from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, read_number
 from pubsub.router.subjects import is_subset, overlaps
 from pubsub.steps import for_each
 from pubsub.wire.headers import get_header
@@ -115,7 +115,9 @@ class HostedStream:
         yield from self.origins.leave()
 
     def _get(self, start: int, message: InternalMessage) -> None:
-        self._direct.answer(message.subject[start:], message.reply, message.payload)
+        self._direct.answer(
+            message.subject[start:], message.reply, message.payload, message.headers
+        )
 
     # consumers
 
@@ -226,7 +228,7 @@ class HostedStream:
 
     def _pull(self, consumer: Consumer, message: InternalMessage) -> None:
         level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None
-        if not level or (level.isdigit() and len(level) < 10 and int(level) <= API_LEVEL):
+        if not level or read_number(level) <= API_LEVEL:
             consumer.pull_requested(message.reply, message.payload)
         elif message.reply:
             self._client.publish(message.reply, b"", headers=status(412, "Required Api Level"))
@@ -256,7 +258,7 @@ class HostedStream:
             if stream.commits.failure_since(begun):
                 return
             if is_affected:
-                consumer.skip_to(kept if is_within else store.first_seq)
+                yield from consumer.skip_to(kept if is_within else store.first_seq)
             yield
 
     @property

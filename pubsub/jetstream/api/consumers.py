@@ -24,7 +24,9 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
 from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.names import random_name
+from pubsub.jetstream.origins.identity import IDENTITY
 from pubsub.jetstream.streams.config import LIMITS
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps
@@ -110,6 +112,8 @@ def _make(
     if is_continued:
         # the mirror may have lost messages that it has not acknowledged
         yield from consumer.reset(0)
+    if consumer.is_paused:
+        consumer.announce_pause()
     # An older mirror begins after the last delivered message of the answer. So a new consumer
     # delivers nothing before it.
     yield from _count(consumer)
@@ -253,7 +257,8 @@ def _unpin(request: ApiRequest) -> Answer:
 
 def _reset(request: ApiRequest) -> Steps[dict[str, Any]]:
     consumer = _consumer(request)
-    request.add_identity(request.stream())
+    if get_header(request.headers, IDENTITY) is not None:
+        request.add_identity(request.stream())
     seq = yield from consumer.reset(request.read(_ResetRequest).seq)
     yield from _count(consumer)
     return {**_shown(consumer), "reset_seq": seq}

@@ -113,7 +113,7 @@ class Consumer:
         self.name, self.config = name, config
         self.created, self.store = created, store
         self._stream, self._retention, self._outlet = stream, retention, outlet
-        self._events = ConsumerEvents(advisories, stream.config.name, name)
+        self._events = ConsumerEvents(advisories, stream.config.name, name, stream.account.name)
         self._ended = ended
         self._seconds: Callable[[], float] = stream.clock.seconds
         self.answers = AnswerSubjects(stream.account, stream.config.name, name)
@@ -162,19 +162,24 @@ class Consumer:
     @property
     def is_paused(self) -> bool:
         """Whether delivery is paused."""
-        return self.config.pause_until > self._stream.now()
+        until = self.config.pause_until
+        return until > 0 and until > self._stream.now()
 
     def wait_for_answer(self) -> None:
         """Deliver nothing until the current request about the stream has its answer. So the client
         gets the answer before the effects of its request, which are durable by then."""
 
-        def answered(failure: StoreFailed | None = None) -> None:
+        def answered() -> None:
             self._unanswered -= 1
             self.wake()
 
+        def refused(failure: StoreFailed) -> None:
+            # the stream and its consumers return to their stored state in this turn
+            self._stream.clock.callLater(0, self._stream.account.slices.call, answered)
+
         self._unanswered += 1
         # this work follows the request, whose answer waits for the commit by then
-        self._stream.work.run(self._stream.commits.after, answered, answered)
+        self._stream.work.run(self._stream.commits.after, answered, refused)
 
     def wake(self) -> None:
         """Deliver all messages that can be delivered."""
@@ -182,8 +187,10 @@ class Consumer:
             return
         self._busy = True
         try:
-            self._removed.update(self, self._cursor)
-            more = not self._cursor.advance(self._stream.visible)
+            cursor, visible = self._cursor, self._stream.visible
+            self._removed.update(self, cursor)
+            more = cursor.counted < visible or cursor.counted < cursor.horizon
+            more = more and not cursor.advance(visible)
             if self.is_paused:
                 self.pulls.at_end()
             elif not self._unanswered:
@@ -200,7 +207,7 @@ class Consumer:
                 return False
             seq, again = self._next()
             if not seq:
-                if not self._cursor.is_searching and not self._is_full():
+                if self.push is None or self._cursor.horizon > self._stream.visible:
                     self._at_end()
                 return self._cursor.is_searching
             done = 0 if again else self._run(seq)
@@ -216,8 +223,11 @@ class Consumer:
 
     def _at_end(self) -> None:
         """No durable message can be delivered now."""
-        if not self._delay():
-            self._ahead.begin(self._cursor)
+        cursor = self._cursor
+        if cursor.is_searching or self._is_full():
+            return
+        if cursor.horizon > self._stream.visible and not self._delay() and not cursor.is_short:
+            self._ahead.begin(cursor)
         if self.push is None and not self._ahead.is_waiting:
             self.pulls.at_end()
 
@@ -247,6 +257,8 @@ class Consumer:
         progress, most = self._progress, self.config.max_ack_pending
         acks = self.config.ack_policy != ACK_NONE
         most = most - len(progress.pending) if acks and most > 0 else UNLIMITED
+        if self._cursor.horizon and self._cursor.is_short:
+            most = min(most, self._cursor.left - 1)
         run = (target := self.push or self.pulls).next_run()
         seqs, size = self._runs.deliver(run, self._cursor, seq, progress.consumer_seq, most)
         if seqs:
@@ -256,6 +268,8 @@ class Consumer:
                 progress.delivered_all(seqs, now, self._deadline(1))
             else:
                 progress.passed(seqs[-1], len(seqs))
+                # an update of the stream may have changed its retention
+                self._retention.acknowledged_all(seqs)
             self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
             target.ran(len(seqs), size)
         return len(seqs)
@@ -272,6 +286,9 @@ class Consumer:
             return seq, True
         if self._is_full() or self._delay() or self._ahead.is_waiting:
             self._cursor.is_searching = False
+            return 0, False
+        if self._cursor.horizon and self._cursor.left <= 1 and self._cursor.is_short:
+            self._cursor.is_searching = True
             return 0, False
         return self._cursor.peek(self._stream.visible), False
 
@@ -343,6 +360,8 @@ class Consumer:
 
     def _delay(self) -> float:
         """Seconds until ``replay_policy`` and the rate limit allow the next new message."""
+        if not (self.config.rate_limit_bps or self._pace.until):
+            return 0.0
         limit = self.push.delay() if self.push is not None else 0.0
         pace = self._pace.delay(self._cursor.peek(self._stream.visible)) if self._pace else 0.0
         return max(limit, pace)
@@ -525,7 +544,8 @@ class Consumer:
             self.wake()
             return
         self._cursor.advance(self._stream.visible)
-        self.pulls.add(reply, text, self._cursor.left + self._progress.waiting_again)
+        left = self._cursor.left or int(self._cursor.is_short)
+        self.pulls.add(reply, text, left + self._progress.waiting_again)
         if self.config.priority_policy == PRIORITIZED:
             # requests that arrive together are served in the order of their priorities
             self._plan(soon=True)
@@ -535,6 +555,8 @@ class Consumer:
     def unpin(self) -> None:
         """Unpin the pinned client, so that another one can be pinned."""
         self.wait_for_answer()
+        if not self._pinned.id:
+            self._events.unpinned(self.config, "admin")
         self._pinned.unpin("admin")
 
     def reset(self, seq: int) -> Steps[int]:
@@ -583,14 +605,18 @@ class Consumer:
         yield from self._removed.drop_missing()
         self.wake()
 
-    def skip_to(self, seq: int) -> None:
-        """Move past purged messages: the stream has none for this consumer below a sequence."""
-        if self._closed:
-            return
+    def skip_to(self, seq: int) -> Steps[None]:
+        """Move past purged messages, in steps: the stream has none for this consumer below a
+        sequence."""
+        begun, progress = self._stream.commits.begun, self._progress
         self._removed.update(self, self._cursor)
+        if 0 < progress.pending.first() < seq:
+            yield from self._removed.drop_missing()
+        if self._closed or self._stream.commits.failure_since(begun):
+            return
         self._cursor.skip_to(seq)
-        if self._progress.skip_to(min(seq, self._cursor.first)):
-            self._stream.commits.changed()
+        progress.skip_to(min(seq, self._cursor.first))
+        self._stream.commits.changed()
 
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again."""

@@ -273,10 +273,19 @@ class Cursor:
             if state is None or state.last < first:
                 self.counted = visible
                 return True
-        found, after = store.search(self.selected, first)
-        self.left += bisect_right(found, visible)
-        self.counted = min(after - 1, visible) if after else visible
-        return self.counted == visible
+        for _ in range(_PARTS if self.horizon >= first else 1):
+            found, after = store.search(self.selected, self.counted + 1)
+            self.left += bisect_right(found, visible)
+            self.counted = min(after - 1, visible) if after else visible
+            if self.counted == visible:
+                return True
+        return False
+
+    @property
+    def is_short(self) -> bool:
+        """Whether ``left`` lacks the replacements of removed messages, as they are too many to
+        count at once. No message may say that it is the last one until :meth:`advance` has."""
+        return self.counted < self.horizon
 
     def _has_counted(self, seq: int, subject: bytes) -> bool:
         """Whether ``left`` includes a message that the filters select."""
@@ -428,8 +437,13 @@ class Cursor:
 
     def upcoming(self, most: int) -> Sequence[int]:
         """Some of the next messages in their order, durable or not, without leaving one out."""
-        later, _ = self._store.search(self.selected, max(self.seq, self._searched), most)
-        return [*islice(chain(self._only, later[: bisect_right(later, self.counted)]), most)]
+        seqs, seq = [*islice(self._only, most)], max(self.seq, self._searched)
+        for _ in range(_PARTS):
+            if len(seqs) == most or not 0 < seq <= self.counted:
+                break
+            found, seq = self._store.search(self.selected, seq, most - len(seqs))
+            seqs += found[: bisect_right(found, self.counted)]
+        return seqs
 
     def skip_to(self, seq: int) -> None:
         """Move to a sequence. The stream has no message below it that is left to deliver."""

@@ -25,8 +25,9 @@ class ConsumerEvents:
 
     _log = Logger()
 
-    def __init__(self, advisories: IAdvisories, stream: str, name: str) -> None:
+    def __init__(self, advisories: IAdvisories, stream: str, name: str, account: str = "") -> None:
         self._advisories = advisories
+        self._account = {"account": account} if account else {}
         self._names = {"stream": stream, "consumer": name}
         self._end = f"{stream}.{name}"
         self._sampled = 0
@@ -85,12 +86,16 @@ class ConsumerEvents:
 
     def pinned(self, config: ConsumerConfig, client: str) -> None:
         """A client was pinned: it gets all messages of its group."""
-        fields = {"group": config.priority_groups[0], "pinned_id": client}
+        fields = {**self._account, "group": config.priority_groups[0], "pinned_id": client}
         self._publish("CONSUMER.PINNED", "consumer_group_pinned", **fields)
 
     def unpinned(self, config: ConsumerConfig, reason: str) -> None:
         """The pinned client was unpinned."""
-        fields = {"group": next(iter(config.priority_groups), ""), "reason": reason}
+        fields = {
+            **self._account,
+            "group": next(iter(config.priority_groups), ""),
+            "reason": reason,
+        }
         self._publish("CONSUMER.UNPINNED", "consumer_group_unpinned", **fields)
 
 

@@ -227,19 +227,16 @@ class Progress:
         self._store.passed(self.consumer_seq, self.next_seq - 1)
         self._store.acknowledged((), self.floor)
 
-    def skip_to(self, seq: int) -> bool:
-        """Pass the messages below a sequence, none of which is left to deliver; return whether the
-        progress has changed."""
+    def skip_to(self, seq: int) -> None:
+        """Pass the messages below a sequence, none of which is left to deliver."""
         before = self.next_seq, self.floor
         self.next_seq = max(self.next_seq, seq)
         if not self.pending:
             self.floor = (self.consumer_seq, self.next_seq - 1)
         else:
             self.floor = (self.floor[0], max(self.floor[1], min(seq, self.pending.first()) - 1))
-        if before == (self.next_seq, self.floor):
-            return False
-        self._store_position()
-        return True
+        if before != (self.next_seq, self.floor):
+            self._store_position()
 
     def delivered_all(self, seqs: Sequence[int], now: int, deadline: float) -> None:
         """Record the deliveries of new messages, whose acknowledgements are due at the deadline."""

@@ -47,9 +47,9 @@ class ReadAhead:
         self.is_waiting = False
 
     def begin(self, cursor: Cursor) -> None:
-        """Read the next messages of a cursor that has no durable one left, if it needs that."""
+        """Read the next messages of a cursor that has no durable one left before its horizon."""
         stream = self._stream
-        if self.is_waiting or not cursor.left or cursor.horizon <= stream.visible:
+        if self.is_waiting or not cursor.left:
             return
         size, left = 0, cursor.left
         # the consumer reports an unreadable message when it gets there

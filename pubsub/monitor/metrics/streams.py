@@ -176,7 +176,7 @@ STREAMS = MetricGroup(
         Metric(
             "jetstream_stream_consumer_count",
             "Consumers.",
-            lambda hosted: len(hosted.consumers),
+            lambda hosted: hosted.stream.context.listed_readers,
         ),
         Metric(
             "jetstream_stream_limit_messages",
@@ -197,14 +197,16 @@ STREAMS = MetricGroup(
 def _consumer_rows(scrape: Scrape) -> Rows:
     for labels, hosted in _streams(scrape.state):
         for consumer in list(hosted.consumers.values()):
-            own = (hosted.stream.name, _LEADER, consumer.name, _LEADER)
-            yield Labelled((*labels, *own), consumer.state())
+            # those of mirrors and sources get another name each time, and so would a series
+            if not consumer.config.direct:
+                own = (hosted.stream.name, _LEADER, consumer.name, _LEADER)
+                yield Labelled((*labels, *own), consumer.state())
 
 
 def _count_consumers(state: IServerState) -> Steps[int]:
     number = 0
     for at, (_, hosted) in enumerate(_streams(state), 1):
-        number += len(hosted.consumers)
+        number += hosted.stream.context.listed_readers
         if at % _ADDED == 0:
             yield
     return number
