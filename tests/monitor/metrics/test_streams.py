@@ -41,6 +41,13 @@ def test_streams_have_the_numbers_of_jsz(busy: Everything) -> None:
     assert state["messages"] == 3
 
 
+def test_consumers_of_mirrors_are_left_out(busy: Everything) -> None:
+    busy.world.consumer("hidden", durable_name="", direct=True, deliver_subject="d")
+    found = samples(page_of(busy))
+    assert found["jetstream_stream_consumer_count"] == {STREAM: 1}
+    assert len(found["jetstream_consumer_num_pending"]) == 1
+
+
 def test_consumers_have_the_numbers_of_jsz(busy: Everything) -> None:
     found = samples(page_of(busy))
     page = finished(jsz(busy, JszOptions(consumers=True)))
