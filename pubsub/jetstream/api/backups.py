@@ -63,7 +63,7 @@ def _snapshot(request: ApiRequest) -> Answer:
         finished=finished,
     )
     # the client needs the answer before the first chunk
-    account.clock.callLater(0, hosted.stream.context.commits.after, send)
+    account.clock.callLater(0, hosted.stream.context.commits.after, send, lambda _: send())
     info = hosted.stream.info()
     fields = {"stream": name, "state": info["state"], "client": client}
     _advise(request, "snapshot_create", name, fields)

@@ -66,6 +66,7 @@ class Backup:
         finished: Callable[[str], object],
     ) -> None:
         self._client = client
+        self._stream = hosted.stream.context
         self._clock = hosted.stream.context.clock
         self._slices = hosted.stream.context.account.slices
         self._target = target
@@ -109,6 +110,10 @@ class Backup:
 
     def _send(self) -> Steps[None]:
         while len(self._buffer) < self._size:
+            if self._stream.closed:
+                # its remaining messages would be missing in an archive that looks complete
+                self._end(500, "stream was deleted or has stopped")
+                return
             try:
                 part = next(self._parts, None)
             except StoreFailed as error:

@@ -72,3 +72,17 @@ def test_subscription_with_wildcards_does_not_count(world: World) -> None:
     got = world.listen("in.x")
     world.advance(0.02)
     assert got[0].payload.startswith(b"\xff\x06\x00\x00S2sTwO")
+
+
+def test_stream_that_is_deleted_meanwhile_gives_no_archive(world: World) -> None:
+    world.stream()
+    for _ in range(40):
+        world.publish("S.a", bytes(5000))
+    got = world.listen("backup")
+    request = {"deliver_subject": "backup", "chunk_size": 1024, "window_size": 1024}
+    world.request("STREAM.SNAPSHOT.S", request)
+    world.advance(0.1)
+    world.request("STREAM.DELETE.S")
+    while got[-1].reply:
+        world.send(got[-1].reply)
+    assert got[-1].headers == ["NATS/1.0 500 stream was deleted or has stopped"]

@@ -325,6 +325,9 @@ class SqliteStream(IndexedStream):
         fresh = self._fresh.get(seq)
         if fresh is not None:
             return fresh
+        if self._is_destroyed:
+            # its missing rows are no damage
+            raise StoreFailed(f"stream {self.name} is deleted")
         key = self._key, rows.stored(seq)
         try:
             found = self._reader.execute(_SELECT, key).fetchall()

@@ -39,6 +39,18 @@ def test_message_that_another_program_has_deleted_is_reported() -> None:
     place.close()
 
 
+def test_reading_a_deleted_stream_finds_no_damage() -> None:
+    place = Sqlite()
+    stream = place.create()
+    stream.append(1, b"a", b"", b"")
+    assert place.settle(stream.commit()) is None
+    assert place.settle(place.streams.pop("S").destroy()) is None
+    with pytest.raises(StoreFailed, match="stream S is deleted"):
+        stream.load(1)
+    assert place.store.problems() == []
+    place.close()
+
+
 def test_configuration_is_reverted_when_it_cannot_be_written() -> None:
     place = Sqlite()
     stream = place.create()
