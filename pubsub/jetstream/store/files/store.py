@@ -67,6 +67,7 @@ from pubsub.store_interfaces import (
     IExtendedStoreBackend,
     IMeasuredStore,
     IReportingStore,
+    IReservingStore,
     IStreamStore,
     StoreExtras,
     StoreFailed,
@@ -151,7 +152,7 @@ def _remove_directory(disk: Disk, path: str) -> None:
     disk.sync_directory(os.path.dirname(path))
 
 
-@implementer(IMeasuredStore, ICompressingStore, IReportingStore)
+@implementer(IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore)
 class FileStore:
     """The store for all streams in a directory.
 
