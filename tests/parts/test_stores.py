@@ -53,7 +53,9 @@ def test_encryption_key_hides_everything_but_names(tmp_path: Path) -> Any:
     yield store_message(tmp_path / "plain", "")
     yield store_message(tmp_path / "encrypted", "key: one, cipher: aes")
     for text in (b"the payload", b"orders.5", b"orders.*"):
-        assert files_with(text, tmp_path / "plain") == ["00000001.log"]
+        # the manifest repeats the configuration
+        expected = ["00000001.log", "manifest"] if text == b"orders.*" else ["00000001.log"]
+        assert sorted(files_with(text, tmp_path / "plain")) == expected
         assert files_with(text, tmp_path / "encrypted") == []
 
 
