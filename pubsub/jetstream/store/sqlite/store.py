@@ -18,7 +18,7 @@ from pubsub.jetstream.store.sqlite.stream import SqliteStream
 from pubsub.jetstream.store.sqlite.transactions import Transactions
 from pubsub.store_interfaces import (
     IReportingStore,
-    IStore,
+    IReservingStore,
     IStoreBackend,
     IStreamStore,
     StoreFailed,
@@ -39,7 +39,7 @@ def report_unopened(streams: Iterable[Unopened], findings: DatabaseFindings) -> 
         findings.report(key, StoreProblem(text, account, name, unopened=True))
 
 
-@implementer(IStore, IReportingStore)
+@implementer(IReservingStore, IReportingStore)
 class SqliteStore:
     """The store for all streams in one database."""
 
@@ -92,6 +92,10 @@ class SqliteStore:
         stream = self._stream(FoundStream(key, account, name, config, created, index))
         stream.insert()
         return stream
+
+    def is_full(self) -> bool:
+        """Whether messages have to be refused."""
+        return not self._open.upkeep.has_room()
 
     def free_bytes(self) -> int:
         """The free space in the file system."""

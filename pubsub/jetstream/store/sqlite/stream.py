@@ -186,10 +186,6 @@ class SqliteStream(IndexedStream):
         transactions = self._transactions
         assert transactions is not None, "the stream can be written"
         removed = self._size_before + self._added - self.size
-        growth = self._added - removed
-        if growth > 0 and not self._committing and not transactions.has_room(growth):
-            # At once: a purge that follows would be lost with a transaction that is under way.
-            self._refused = StoreFailed("cannot write the database: the disk is full", full=True)
         if self._refused is not None:
             failure, self._refused = self._refused, None
             self._revert()

@@ -130,7 +130,6 @@ class Transactions:
         self._database = database
         self._upkeep = upkeep
         self._findings = findings
-        self.has_room = upkeep.has_room
         #: whether the log says that the upkeep fails, and that a reader delays erasing
         self._reported = self._delayed = False
         self._clock = clock
@@ -234,6 +233,8 @@ class Transactions:
         """Revert all changes of a stream, and add those that wait to the group: they fail, too."""
         failure, stream = store_failed("write the database", error), group[0].stream
         failure.full = self._upkeep.is_full(error)
+        if failure.full:
+            self._upkeep.refused = sum(changes.added for changes in group)
         if is_damage(error):
             self._findings.suspect(failure)
         stream.revert(failure)

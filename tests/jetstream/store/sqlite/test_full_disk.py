@@ -13,7 +13,9 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from zope.interface.verify import verifyObject
 
+from pubsub.store_interfaces import IReservingStore
 from tests.jetstream.store.stores import Sqlite
 from tests.patience import PATIENCE
 
@@ -31,6 +33,8 @@ def fill_and_free(directory: str, size: int, how: str) -> None:
     place = Sqlite()
     place.close()
     place.open(directory)
+    assert verifyObject(IReservingStore, place.store)
+    assert not place.store.is_full()
     stream = place.create()
     count = max(1, 100_000 // (size + 50))
     while True:
@@ -41,11 +45,7 @@ def fill_and_free(directory: str, size: int, how: str) -> None:
     assert failure.value.full
     stored, taken = stream.messages, stream.size
     assert taken > 2_000_000
-    # so that it cannot take a purge with it
-    stream.append(1, b"a", b"", bytes(1_500_000))
-    refused = stream.commit()
-    assert refused.called
-    assert place.settle(refused).value.full
+    assert place.store.is_full()
     take_the_rest(directory)
     place.close()
     take_the_rest(directory)
@@ -53,6 +53,7 @@ def fill_and_free(directory: str, size: int, how: str) -> None:
     take_the_rest(directory)
     stream = place.streams["S"]
     assert (stream.messages, len(stream.load(stored).payload)) == (stored, size)
+    assert place.store.is_full()
     kept = stream.add_consumer("C", b"{}")
     kept.delivered(1, 1, 1, 1)
     assert place.settle(stream.commit()) is None
@@ -71,6 +72,7 @@ def fill_and_free(directory: str, size: int, how: str) -> None:
     assert place.settle(stream.commit()) is None
     place.clock.pump([1] * 3)
     assert shutil.disk_usage(directory).free > taken * 0.8
+    assert not place.store.is_full()
     stream.append(1, b"a", b"", bytes(500_000))
     assert place.settle(stream.commit()) is None
     assert place.store.problems() == []
@@ -87,6 +89,7 @@ def test_full_disk_can_be_read_and_emptied(tmp_path: Path, size: int, how: str) 
         pytest.skip("needs a mount namespace")
     code = (
         f"import sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
-        f" import {__name__} as here; here.fill_and_free({str(tmp_path)!r}, {size}, {how!r})"
-    ).replace(__name__, "tests.jetstream.store.sqlite.test_full_disk")
+        " import tests.jetstream.store.sqlite.test_full_disk as here;"
+        f" here.fill_and_free({str(tmp_path)!r}, {size}, {how!r})"
+    )
     subprocess.run([*mount, tmp_path, sys.executable, "-c", code], timeout=PATIENCE, check=True)
