@@ -371,7 +371,7 @@ class DirectGet:
         lasts = yield from self._lasts(request.multi_last, limit)
         found = [seq for seq in lasts if seq >= request.seq]
         limit = store.last_seq if limit == _NO_LIMIT else limit
-        if not found:
+        if not lasts:
             raise _Refused(404, "No Results")
         wanted = request.batch if request.batch > 0 else len(found)
         page = self._page(request, wanted, len(found), plain=False)

@@ -205,7 +205,8 @@ class MessageIds:
     def _removing(self, seqs: Sequence[int]) -> None:
         """Store the ids of messages that are about to be removed."""
         stream, found = self._stream, IdColumns((), (), ())
-        if isinstance(seqs, range) and seqs[0] <= stream.store.first_seq:
+        if isinstance(seqs, range) and len(seqs) > _TOGETHER and seqs[0] <= stream.store.first_seq:
+            # a purge or a rollup, which has usually done this in steps
             complete(self.save_before(seqs[-1] + 1))
         elif seqs[-1] >= self._saved:
             if seqs[0] <= self._unread and self.has_unread:
@@ -221,7 +222,8 @@ class MessageIds:
     def save_before(self, end: int) -> Steps[None]:
         """Store all ids below a sequence in steps, as their messages will be removed at once."""
         if self._records.exist and end > self._saved:
-            yield from self.read()
+            if self.has_unread and end > self._first_to_read():
+                yield from self.read()
             yield from self._save(max(self._saved, self._stream.store.first_seq), end)
 
     def _save(self, first: int, end: int) -> Steps[None]:

@@ -384,6 +384,8 @@ def test_a_higher_api_level_is_refused(world: World) -> None:
     level = "Nats-Required-Api-Level: 99"
     assert error(world.publish("S.a", b"", *_ATOMIC, level)) == 10185
     assert world.refused("STREAM.INFO.S", None, level) == 10185
+    (answer,) = world.send("$JS.API.DIRECT.GET.S.S.a", b"", [level])
+    assert answer.headers == ["NATS/1.0 412 Required Api Level"]
 
 
 @shows("Nats", "Stream-Source", "Request-Info")
@@ -503,6 +505,7 @@ def test_a_get_selects_one_message(world: World, body: dict[str, Any], seq: int)
         ({"seq": _LARGEST, "batch": 2}, b"", "NATS/1.0 404 Message Not Found"),
         ({"multi_last": ["S.*"]}, b"34", "Nats-UpTo-Sequence: 4"),
         ({"multi_last": ["S.*"], "seq": 4}, b"4", "Nats-UpTo-Sequence: 4"),
+        ({"multi_last": ["S.a"], "seq": 4}, b"", "NATS/1.0 204 EOB"),
         ({"multi_last": ["S.*"], "up_to_seq": 3}, b"23", "Nats-UpTo-Sequence: 3"),
         ({"multi_last": ["S.a"], "up_to_seq": _LARGEST}, b"3", f"Nats-UpTo-Sequence: {_LARGEST}"),
         ({"multi_last": [">"], "up_to_time": "2026-01-02T03:04:07Z"}, b"12", "NATS/1.0 204 EOB"),

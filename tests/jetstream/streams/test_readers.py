@@ -65,7 +65,7 @@ def test_the_last_values_of_keys_are_those_of_one_moment(
 
 def test_a_batch_misses_no_key_that_is_overwritten_meanwhile(bucket: World) -> None:
     def overwrite(turn: int) -> None:
-        put(bucket, [_KEYS - turn], turn)
+        put(bucket, [0, _KEYS - turn], turn)
 
     *values, end = during(bucket, _GET, {"seq": 1, "batch": 1000}, overwrite)
     assert len({header(each, "Nats-Subject") for each in values}) == _KEYS

@@ -11,6 +11,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
+from pubsub.jetstream.store import memory
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.streams import id_records, ids
 from pubsub.jetstream.streams.duplicates import IdColumns
@@ -155,6 +156,62 @@ def test_many_ids_are_known_whatever_has_removed_their_messages(
     world = server.restart()
     for number in range(300):
         assert world.publish("S.x", b"", f"Nats-Msg-Id: {number}")["seq"] == number + 1
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_a_crash_at_any_moment_keeps_the_ids_of_exactly_the_stored_messages(seed: int) -> None:
+    """Each message has the next sequence as its id, so the last sequence tells which are stored."""
+    random, server = Random(seed), Server(crashes=True)
+    server.world.stream(max_msgs=random.choice([2, 9]), max_msgs_per_subject=2, **_ROLLUPS)
+    last = 0
+
+    def work() -> None:
+        for seq in range(last + 1, last + 16):
+            rollup = random.choice([[], [], [], ["Nats-Rollup: sub"], ["Nats-Rollup: all"]])
+            server.world.begin(f"S.{random.randrange(5)}", b"", [f"Nats-Msg-Id: {seq}", *rollup])
+            if random.random() < 0.2:
+                server.world.begin("$JS.API.STREAM.PURGE.S")
+            if random.random() < 0.4:
+                server.world.advance()
+
+    for _ in range(3):
+        server.disk.crash_at(random.randrange(1, 12), work)
+        world = server.restart()
+        last = world.request("STREAM.INFO.S")["state"]["last_seq"]
+        assert all(is_known(world, seq) for seq in range(1, last + 1))
+        expected = f"Nats-Expected-Last-Msg-Id: {last or ''}"
+        last += 1
+        answer = world.publish("S.a", b"", f"Nats-Msg-Id: {last}", expected)
+        assert answer == {"stream": "S", "seq": last}
+
+
+def test_the_store_of_a_plugin_gets_an_id_before_the_removal_of_its_message(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A crash may keep only the first changes of a commit."""
+    recorded = []
+
+    class PluginStream(memory.MemoryStream):
+        def remove(self, seq: int, erase: bool = False) -> bytes:
+            recorded.append(any(b"invoice-1" in data for data, _ in self.consumers().values()))
+            return super().remove(seq, erase)
+
+    monkeypatch.setattr(memory, "MemoryStream", PluginStream)
+    world = World(files=lambda clock: memory.MemoryStore())
+    world.stream(max_msgs_per_subject=1)
+    world.publish("S.a", b"", _ID)
+    world.publish("S.a")
+    assert recorded == [True]
+
+
+def test_a_removal_after_a_start_reads_only_the_ids_of_its_own_messages() -> None:
+    server = Server()
+    server.world.stream(max_msgs=500)
+    publish_all(server.world, range(500))
+    world = server.restart()
+    world.publish("S.a")
+    assert len(world.jetstream.accounts["A"].streams["S"].stream.context.ids.recent) == 0
+    assert is_known(world, 0)
 
 
 def test_a_stream_that_keeps_its_messages_stores_no_ids_besides_them() -> None:
