@@ -120,6 +120,9 @@ class Expiry:
         seq = self._first_aging() if age else 0
         if seq:
             ends.append(self._stream.store.time_of(seq) + age)
+        elif age and ends:
+            # a new message does not move the timer
+            ends.append(self._stream.now() + age)
         return min(ends, default=0)
 
     def _first_aging(self) -> int:
@@ -153,6 +156,8 @@ class Expiry:
         if left:
             self.plan()
         else:
+            # storing a marker has set the timer
+            self.stop()
             self._timer = self._stream.clock.callLater(0, self._expire)
 
     def _expire_oldest(self, now: int, most: int) -> int:

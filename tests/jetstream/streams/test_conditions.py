@@ -140,6 +140,15 @@ def test_a_short_ttl_does_not_wait_for_messages_that_expire_later(
     assert world.request("STREAM.INFO.S")["state"]["messages"] == 1
 
 
+def test_the_maximum_age_does_not_wait_for_the_ttl_of_a_removed_message(world: World) -> None:
+    world.stream(allow_msg_ttl=True, max_age=5 * 10**9)
+    world.publish("S.a", b"", "Nats-TTL: 1h")
+    world.advance(5)
+    world.publish("S.b")
+    world.advance(5)
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 0
+
+
 def test_the_longest_ages_set_no_timer_that_the_reactor_cannot_wait_for(world: World) -> None:
     world.stream(allow_msg_ttl=True, max_age=2**63 - 1)
     assert world.publish("S.a", b"", f"Nats-TTL: {10**17}")["seq"] == 1

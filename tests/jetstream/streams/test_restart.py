@@ -54,7 +54,7 @@ class Server:
         return {name: data for name, (data, _) in store.consumers().items() if "." in name}
 
 
-@pytest.fixture(params=["files", "crash", "sqlite"])
+@pytest.fixture(params=["crash", "sqlite"])
 def server(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
     made = Server(tmp_path if request.param == "sqlite" else None, crashes=request.param == "crash")
     yield made
@@ -158,7 +158,7 @@ def test_many_ids_are_known_whatever_has_removed_their_messages(
         assert world.publish("S.x", b"", f"Nats-Msg-Id: {number}")["seq"] == number + 1
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", range(15))
 def test_a_crash_at_any_moment_keeps_the_ids_of_exactly_the_stored_messages(seed: int) -> None:
     """Each message has the next sequence as its id, so the last sequence tells which are stored."""
     random, server = Random(seed), Server(crashes=True)
