@@ -136,7 +136,10 @@ def _create(request: ApiRequest) -> Steps[dict[str, Any]]:
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
     request.hosted = yield from request.account.create_stream(config, pedantic=pedantic)
-    return {**describe_stream(request.hosted), "did_create": True}
+    answer = {**describe_stream(request.hosted), "did_create": True}
+    # only this answer of nats-server lacks it
+    answer.pop("domain", None)
+    return answer
 
 
 def _update(request: ApiRequest) -> Steps[dict[str, Any]]:

@@ -164,6 +164,12 @@ def test_a_client_can_send_back_the_configuration_that_it_has_got(
         assert world.request(f"STREAM.{action}.S", {**shown, "pedantic": True})["config"] == shown
 
 
+def test_the_answer_to_a_creation_has_no_domain() -> None:
+    world = World(domain="hub")
+    assert "domain" not in world.stream()
+    assert world.request("STREAM.INFO.S")["domain"] == "hub"
+
+
 @shows("StreamConfig", "storage", "persist_mode")
 @pytest.mark.parametrize(
     ("fields", "on_disk"),
