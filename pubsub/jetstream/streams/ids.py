@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MessageIds"]
 
-#: The number of messages whose ids are read at once.
+#: The number of ids from records that are read at once.
 _FEW = 256
 #: The number of ids that are written at once, in about a millisecond.
 _TOGETHER = 4096
@@ -125,10 +125,9 @@ class MessageIds:
             self._unread = 0
         return bool(self._unread)
 
-    @property
-    def reads_long(self) -> bool:
-        """Whether :meth:`read` needs several steps."""
-        return bool(self._records) or self._unread - self._first_to_read() > _FEW
+    def exceed(self, count: int) -> bool:
+        """Whether :meth:`read` may have to read more than so many ids."""
+        return bool(self._records) or self._unread - self._first_to_read() > count
 
     def _first_to_read(self) -> int:
         if not self._first_unread:

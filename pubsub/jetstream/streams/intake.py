@@ -46,6 +46,8 @@ __all__ = ["Intake"]
 _REFUSED = Problem(errors.BAD_REQUEST.number, 400, "{}")
 #: what the trace of a message of a batch contains if the message was only to be traced
 _ONLY_TRACED = "batch publish does not support trace-only messages"
+#: The number of messages whose ids are read at once.
+_FEW = 256
 #: the headers of messages that can need much work before they are stored
 _SLOW = re.compile(rb"\r\nNats-(?:Expected-Last-Subject-Sequence|Rollup|Batch-Commit)")
 
@@ -187,7 +189,7 @@ class Intake:
             return None
         if self.held is not None:
             return self._store_held(self.held)
-        if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.reads_long:
+        if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
             return self._ids.read()
         before = stream.store.last_seq
         stream.commits.hold()
