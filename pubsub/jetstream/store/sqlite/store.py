@@ -95,7 +95,7 @@ class SqliteStore:
 
     def is_full(self) -> bool:
         """Whether messages have to be refused."""
-        return not self._open.upkeep.has_room()
+        return self._transactions.is_full()
 
     def free_bytes(self) -> int:
         """The free space in the file system."""

@@ -33,6 +33,9 @@ __all__ = ["Changes", "Statement", "Transactions", "store_failed"]
 
 #: Seconds until the upkeep repeats what it could not do, or finds that nothing is written.
 _TIDY = 1.0
+#: The free bytes that a disk which was full needs to get messages again. Unless so many were freed
+#: since, that also takes some seconds; with much more, it cannot have been the disk that was full.
+_ROOM, _AGAIN, _MUCH_ROOM = 256 * 1024, 1.0, 64 * 1024 * 1024
 
 
 class Changes(NamedTuple):
@@ -144,6 +147,8 @@ class Transactions:
         self._added = 0
         #: whether the last work was a transaction, and whether there was one since the last tidying
         self._has_written = self._is_busy = False
+        #: when the disk was last too full, and its free bytes then
+        self._refused = -_AGAIN, 0
         #: what a timer has found to be due
         self._due: dict[str, Callable[[], object]] = {}
         self._timers: dict[str, IDelayedCall] = {}
@@ -157,6 +162,17 @@ class Transactions:
         if not self._working:
             # streams that commit in the same turn share a transaction
             self._plan("next", 0, lambda: None)
+
+    def is_full(self) -> bool:
+        """Whether messages have to be refused. While space is being freed, they wait for it."""
+        return not self._upkeep.has_work and self._lacks_room()
+
+    def _lacks_room(self) -> bool:
+        if not self._upkeep.is_short:
+            return False
+        room, (time, before) = self._upkeep.room(), self._refused
+        is_recent = self._clock.seconds() < time + _AGAIN
+        return room < min(max(before, 0) * is_recent + _ROOM, _MUCH_ROOM)
 
     def repeat_until_written(self, statements: Sequence[Statement]) -> None:
         """Add idempotent statements to each transaction, until one of these succeeds."""
@@ -180,11 +196,17 @@ class Transactions:
         if self._working:
             return
         steps = self._upkeep.has_work and not self._stopped
-        if self._waiting and not (steps and self._has_written):
+        if self._waiting and not (steps and (self._has_written or self._would_not_fit())):
             self._begin()
         elif steps:
             added, self._added = self._added, 0
             self._keep_up(self._upkeep.step, added)
+
+    def _would_not_fit(self) -> bool:
+        """Whether the messages that wait need more space than a disk that was full has by now."""
+        added = sum(changes.added for changes in self._waiting) if self._upkeep.is_short else 0
+        # small ones take twice their size, in the WAL and then in the database
+        return added > 0 and self._upkeep.room() < _ROOM + 4 * added
 
     def _begin(self) -> None:
         streams: dict[int, list[Changes]] = {}
@@ -234,7 +256,7 @@ class Transactions:
         failure, stream = store_failed("write the database", error), group[0].stream
         failure.full = self._upkeep.is_full(error)
         if failure.full:
-            self._upkeep.refused = sum(changes.added for changes in group)
+            self._refused = self._clock.seconds(), self._upkeep.room()
         if is_damage(error):
             self._findings.suspect(failure)
         stream.revert(failure)

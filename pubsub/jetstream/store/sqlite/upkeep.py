@@ -39,8 +39,6 @@ _SPARE = 1000
 _STEP, _SMALL_STEP = 1024 * 1024, RESERVE // 16
 #: The bytes that a row counts in a step besides its text; a whole page if less than this is free.
 _ROW, _LITTLE_SPACE = 256, 64 * 1024 * 1024
-#: Bounds for the bytes of messages that have to fit before a full disk gets any again.
-_LEAST_ROOM, _MOST_ROOM = 128 * 1024, 8 * 1024 * 1024
 #: Milliseconds to wait for a program that writes, and for readers before the WAL is emptied. The
 #: reads of the reactor end within microseconds.
 _FOR_WRITERS, _FOR_READERS = 5000, 10
@@ -60,7 +58,6 @@ class Upkeep:
     :ivar has_work: whether :meth:`step` has something to do.
     :ivar is_untidy: whether :meth:`tidy` has something to do.
     :ivar is_short: whether the disk was full, and no messages were added since.
-    :ivar refused: the bytes of the messages for which the disk was last too full.
     :ivar is_erasing: whether the WAL may have text that was to be overwritten.
     """
 
@@ -76,7 +73,6 @@ class Upkeep:
         #: the number of free pages to keep while the others are released, otherwise ``None``
         self._spare: int | None = None
         self.has_work = self.is_untidy = self.is_short = self.is_erasing = False
-        self.refused = 0
         self._page = self._ask("page_size")
         database.execute("PRAGMA wal_autocheckpoint = 0").fetchall()
         # The file gets this size when it is used from its beginning again. So it is larger only if
@@ -135,13 +131,9 @@ class Upkeep:
             return self._reserve.free_bytes() < _SMALL_STEP
         return is_full(error)
 
-    def has_room(self) -> bool:
-        """Whether to try messages again after the disk was full. This does not wait for the disk.
-
-        Those that did not fit have to fit twice: in the WAL, and then in the database.
-        """
-        reserve, wanted = self._reserve, min(max(self.refused, _LEAST_ROOM), _MOST_ROOM)
-        return not self.is_short or reserve.size + reserve.free_bytes() > RESERVE + 2 * wanted
+    def room(self) -> int:
+        """The free bytes besides the reserve. This does not wait for the disk."""
+        return self._reserve.size + self._reserve.free_bytes() - RESERVE
 
     def after_transaction(self, erase: bool = False, removes: bool = True) -> None:
         """Do what is due at once, and find out what is left.

@@ -68,6 +68,18 @@ def fill_and_free(directory: str, size: int, how: str) -> None:
             for first in (start, start + 1):
                 stream.remove_all(range(first, min(start + step, stored + 1), 2))
                 assert place.settle(stream.commit()) is None
+    if how == "purge":
+        # a message right after the answer waits for the space
+        place.threads.hold()
+        purged = stream.commit()
+        place.clock.advance(0)
+        place.threads.step()
+        place.clock.advance(0)
+        assert (purged.called, place.store.is_full()) == (True, False)
+        stream.append(1, b"a", b"", bytes(50_000))
+        done = stream.commit()
+        place.threads.release()
+        assert place.settle(done) is None
     stream = place.streams.get("S") or place.create()
     assert place.settle(stream.commit()) is None
     place.clock.pump([1] * 3)
