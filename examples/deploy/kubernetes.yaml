@@ -64,17 +64,18 @@ spec:
             - name: monitoring
               containerPort: 8222
           # The server reads its streams before it answers: up to ten minutes.
+          # The probes leave out the streams: one damaged stream must not stop the others, and a
+          # restart does not repair it. Use /healthz itself for alerts.
           startupProbe:
             httpGet:
-              path: /healthz
+              path: /healthz?js-server-only=true
               port: monitoring
             periodSeconds: 5
             failureThreshold: 120
           readinessProbe:
             httpGet:
-              path: /healthz
+              path: /healthz?js-server-only=true
               port: monitoring
-          # without the streams: a restart does not repair them
           livenessProbe:
             httpGet:
               path: /healthz?js-server-only=true

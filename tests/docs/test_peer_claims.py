@@ -290,8 +290,9 @@ def test_member_decides_whether_the_connection_is_compressed(mode: str) -> None:
     assert (b"\xff\x06\x00\x00" in raw.transport.value()) is (mode == "s2_best")
 
 
-@row(ROUTES, "version tls_required domain jetstream")
-def test_other_fields_of_a_member_have_no_effect() -> None:
+@row(ROUTES, "jetstream domain")
+@row(ROUTES, "version tls_required")
+def test_other_fields_of_a_member_do_not_affect_its_link() -> None:
     more = {"version": "9", "tls_required": True, "domain": "D", "jetstream": True}
     peers = [
         routes.member(Network().node("a"), **fields).protocol.link.peer  # type: ignore[union-attr]

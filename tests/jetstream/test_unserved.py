@@ -81,6 +81,25 @@ def test_streams_stop_without_jetstream_and_come_back_with_it(files: Files, stor
     world.close()
 
 
+def test_push_consumers_and_mirrors_go_on_when_jetstream_is_back(files: Files) -> None:
+    world = World(files=files)
+    world.stream()
+    world.request("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}})
+    pushed = world.listen("deliver")
+    world.consumer(deliver_subject="deliver", ack_policy="none")
+    world.publish("S.a", b"before")
+    world.advance(1)
+    give(world, None)
+    world.advance(60)
+    give(world, NO_LIMITS)
+    world.publish("S.a", b"after")
+    for _ in range(5):
+        world.advance(1)
+    assert [message.payload for message in pushed] == [b"before", b"after"]
+    assert world.request("STREAM.INFO.M")["state"]["messages"] == 2
+    world.close()
+
+
 def test_a_message_on_its_way_to_the_disk_is_acknowledged_and_kept(files: Files) -> None:
     world = World(files=files)
     world.stream()

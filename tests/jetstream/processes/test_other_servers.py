@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import json
+import socket
+
 import pytest
 
 from tests.cluster.processes import free_port
+from tests.databases import database, missing
 from tests.jetstream.processes.clients import NO_RESPONDERS, Client, Site, code
 from tests.patience import wait_for
 
@@ -162,3 +166,41 @@ def test_a_leaf_node_with_the_same_domain_and_system_account_is_no_rival(site: S
     while len({subject for subject, _ in admin.messages}) < 2:
         admin.read()
     assert (site.health(), site.client("a").create()) == ("", 0)
+
+
+@pytest.mark.skipif(bool(missing()), reason=missing())
+def test_servers_form_one_jetstream_only_with_the_same_database(site: Site) -> None:
+    def shared(name: str, url: str) -> str:
+        more = f'backend: postgresql, backend_options {{ url: "{url}", shards: 2 }}'
+        return site.jetstream(name, more) + ACCOUNTS
+
+    url = database().new_schema()
+    link(site, "route", "a", "native", shared("a", url))
+    link(site, "route", "b", "native", shared("b", url), "a")
+    wait_for(lambda: all(site.page(name, "varz")["jetstream"] for name in "ab"), "the handover")
+    client = site.client("a", "b")
+    wait_for(lambda: client.create() == 0, "the stream")
+    wait_for(lambda: not site.health() and not site.health("b"), "health")
+    link(site, "route", "c", "native", shared("c", database().new_schema()), "a")
+    for name, others in (("a", "c"), ("c", "a, b")):
+        wait_for(lambda: f"that of {others} in" in site.health(name), "the report")  # noqa: B023
+    site.servers["c"].stop()
+    wait_for(lambda: client.stored() == 0, "the stream")
+    assert "that of b" not in site.servers["a"].log
+
+
+@pytest.mark.interop
+def test_the_first_info_of_routes_and_gateways_has_the_fields_of_nats_server(site: Site) -> None:
+    found = []
+    for name, kind in (("a", "native"), ("n", "newer")):
+        site.ports[name], port = free_port(), free_port()
+        gateway = f'gateway {{ name: C, listen: "127.0.0.1:{port}" }}'
+        top = site.jetstream(name, "domain: hub") + ACCOUNTS + gateway
+        site.join(name, kind, name, top=top, extra="compression: off")
+        for listener in (site.ports[name], port):
+            with (
+                socket.create_connection(("127.0.0.1", listener)) as link_,
+                link_.makefile() as file,
+            ):
+                found.append(sorted(json.loads(file.readline()[5:])))
+    assert found[:2] == found[2:]
