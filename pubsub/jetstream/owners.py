@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
+from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from pubsub.errors import AccountEnded
@@ -26,6 +27,8 @@ __all__ = ["StreamOwners"]
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.5, 15.0
 #: The number of accounts that are fetched at a time. Clients need most of the resolver's capacity.
 _TOGETHER = 32
+#: Maximum seconds that the start waits for the resolver, which may need routes that open later.
+_PATIENCE = 1.0
 
 
 class StreamOwners:
@@ -60,12 +63,25 @@ class StreamOwners:
         #: the accounts of :meth:`fetch_once`, and when they may be fetched again
         self._tried: set[str] = set()
         self._tried_until = 0.0
+        self._settled: Deferred[None] | None = None
         self._closed = False
 
     def fetch(self) -> None:
         """Fetch the wanted accounts now, if the server has a resolver."""
         self._pause = _FIRST_PAUSE
         self._round()
+
+    def settled(self) -> Deferred[None]:
+        """Fires when the resolver has answered for all accounts, or has had enough time."""
+        if not self._fetching:
+            return succeed(None)
+        self._settled = settled = Deferred[None]()
+        return settled.addTimeout(_PATIENCE, self._clock, onTimeoutCancel=lambda *_: None)
+
+    def _settle(self) -> None:
+        settled, self._settled = self._settled, None
+        if settled is not None and not settled.called:
+            settled.callback(None)
 
     def fetch_once(self, name: str) -> None:
         """Fetch an unknown account with clients on another server, unless that was just tried."""
@@ -120,6 +136,8 @@ class StreamOwners:
     def _answered(self, _: object, name: str) -> None:
         self._fetching.discard(name)
         self._go_on()
+        if not self._fetching:
+            self._settle()
 
     def _cancel(self) -> None:
         if self._timer is not None and self._timer.active():
@@ -130,3 +148,4 @@ class StreamOwners:
         """Fetch no more accounts."""
         self._closed = True
         self._cancel()
+        self._settle()

@@ -142,6 +142,10 @@ class JetStream:
         for storage, store in self.stores.items():
             self._recover(storage, store)
 
+    def settled(self) -> Deferred[None]:
+        """Fires when the accounts of the recovered streams were fetched, or after a short time."""
+        return self._owners.settled()
+
     def _recover(self, storage: str, store: IStore) -> None:
         found: dict[tuple[str, str], UnservedStream] = {}
         for name, stream in store.recover():
@@ -338,12 +342,15 @@ class JetStream:
         """Give an account what it may have now, after it was added, changed or removed."""
         limits = None if self._is_silent else self._limits(name)
         known = self.accounts.get(name)
-        exists = self._server.accounts.find(name) is not None
+        options = self._server.accounts.find(name)
+        exists = options is not None
         if exists:
             self._owners.forget(name)
         elif self._unserved.get(name) or known is not None:
             self._owners.ended.add(name)
         refuses = exists and limits is None and self._may_refuse(name)
+        if name == self._server.system_account and options and options.jetstream is not None:
+            self._log.warn("The system account cannot have JetStream; its limits have no effect")
         if name in self._refusals and not refuses:
             self._refusals.pop(name).close()
         if refuses and name not in self._refusals:

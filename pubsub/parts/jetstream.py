@@ -133,7 +133,7 @@ class Streams(_JetStreamPart):
             return self._shared.start().addErrback(self._refuse)
         self.service = self._create(self._options)
         recover_streams(self.service, self._options.jetstream)
-        return None
+        return self.service.settled()
 
     # other servers
 
