@@ -43,6 +43,12 @@ def describe_client(
             client = {}
         if client.get("acc", account) != account:
             client = {**client, "svc": account, "server": client.get("server", server)}
+        elif not client:
+            # the reader of a mirror or a source, or a client of another server
+            kind = (
+                {} if hasattr(requester, "remote_id") else {"server": server, "kind": "JetStream"}
+            )
+            client = {"acc": account, **kind}
     return {name: value for name, value in client.items() if name not in ("jwt", "alts")}
 
 

@@ -11,6 +11,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred, succeed
+from twisted.internet.task import deferLater
+
+from pubsub.router.internal import has_interest
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
@@ -22,6 +25,9 @@ __all__ = ["AccountAnnouncements"]
 _SUBJECT = b"$JS.ACCOUNT.FETCH"
 #: Maximum seconds that a client waits; by default, it has two to authenticate.
 _PATIENCE = 0.75
+#: How often, and after how many seconds, the subscriptions are looked for. Those behind a gateway
+#: cannot be seen, so they get all of this time.
+_CHECKS, _PAUSE = 40, 0.005
 
 
 class AccountAnnouncements:
@@ -30,6 +36,7 @@ class AccountAnnouncements:
     def __init__(self, access: ServerAccess) -> None:
         self._accounts = accounts = access.accounts
         self._client = access.internal_client(access.system_account)
+        self._router, self._clock = access.router, access.clock
         self._sid = b""
         self._announced: set[str] = set()
         #: for each announcement without an answer: the request, and the clients that wait for it
@@ -60,7 +67,14 @@ class AccountAnnouncements:
             self._announced.add(name)
             request = self._client.request(_SUBJECT, name.encode(), _PATIENCE)
             self._open[name] = request, []
-            request.addBoth(self._answered, name)
+            request.addCallback(self._await_interest, name, _CHECKS).addBoth(self._answered, name)
+
+    def _await_interest(self, _: object, name: str, checks: int) -> Deferred[None] | None:
+        """The subscriptions of the account come on another connection than the answer."""
+        if not checks or has_interest(self._router, name, b"$JS.API.INFO"):
+            return None
+        later: Deferred[None] = deferLater(self._clock, _PAUSE)
+        return later.addCallback(self._await_interest, name, checks - 1)
 
     def _answered(self, _: object, name: str) -> None:
         """Without an answer, there is no server with JetStream, or it is nats-server."""

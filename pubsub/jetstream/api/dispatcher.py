@@ -39,6 +39,10 @@ ROWS: tuple[Row, ...] = (*account_api.ROWS, *streams.ROWS, *backups.ROWS, *consu
 #: The maximum number of bytes of a request that its advisory contains. A megabyte that JSON has to
 #: escape takes tens of milliseconds.
 _AUDITED = 32 * 1024
+#: The types of requests without an advisory, which the statistics do not count either; and those
+#: for which that holds if they succeed. Reading a stream of advisories must not fill it.
+_NEVER_AUDITED = ("consumer_reset",)
+_NOT_AUDITED = (*_NEVER_AUDITED, "stream_msg_get")
 #: The number of subjects or sources from which on an answer is encoded in steps.
 _MANY = 250
 
@@ -229,8 +233,7 @@ class Dispatcher:
         else:
             answer = go_json({"type": request.row.full_type, **fields})
         headers = request.error_headers if "error" in fields else request.answer_headers
-        # A client that reads a stream of advisories must not cause one with each message.
-        audited = "error" in fields or request.row.type != "stream_msg_get"
+        audited = request.row.type not in (_NEVER_AUDITED if "error" in fields else _NOT_AUDITED)
         send = partial(self._send_answer, message, request, answer, headers, audited=audited)
         if request.hosted is None:
             send()

@@ -31,10 +31,8 @@ def events(client: Client, last: str) -> list[str]:
         if subject.startswith("$JS.EVENT") and b"STREAM.INFO.M" not in payload:
             event = json.loads(_RANDOM.sub("", payload.decode()))
             event |= dict.fromkeys(VARIABLE & event.keys(), "")
-            if "client" in event and "JS_MIRROR" not in payload.decode():
-                event["client"] = sorted(event["client"].keys() - {"rtt"})
-            elif "client" in event:
-                del event["client"]
+            if "client" in event:
+                event["client"] = sorted(event["client"].keys() - {"rtt", "id"})
             found.append(f"{_RANDOM.sub('', subject)} {json.dumps(event, sort_keys=True)}")
     return sorted(found)
 
@@ -75,6 +73,7 @@ def play(site: Site, name: str) -> list[str]:
     wait_for_event(client, "MAX_DELIVERIES")
     client.api("CONSUMER.PAUSE.S.c", {"pause_until": "2100-01-01T00:00:00Z"})
     client.api("CONSUMER.PAUSE.S.c")
+    client.api("CONSUMER.RESET.S.c", {"seq": 9})
     client.consumer("p", pause_until="2100-01-01T00:00:00Z")
     client.api("CONSUMER.DELETE.S.p")
     client.consumer("i", inactive_threshold=100_000_000)
