@@ -28,6 +28,7 @@ from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.unserved import UnservedStreams
 from pubsub.jetstream.usage import (
+    UNLIMITED,
     Usage,
     account_usage,
     check_reservation,
@@ -37,7 +38,7 @@ from pubsub.jetstream.usage import (
 )
 from pubsub.router.internal import MessageSink
 from pubsub.steps import awaited, difference
-from pubsub.store_interfaces import ICompressingStore, StoreFailed
+from pubsub.store_interfaces import ICompressingStore, IReservingStore, StoreFailed
 from pubsub.values.digests import short_hash
 from pubsub.wire.json_pieces import go_json_pieces
 
@@ -124,6 +125,13 @@ class JetStreamAccount:
         #: subject of their requests
         self.interest = InterestObservers(slices)
         self._stores = stores
+        #: A full disk has to refuse messages before they are stored: they would fail the commit of
+        #: the purge or the acknowledgements that make room.
+        self._is_full: dict[str, Callable[[], bool]] = {
+            storage: store.is_full
+            for storage, store in stores.items()
+            if IReservingStore.providedBy(store)
+        }
         self._usages = (self.usage, server)
         self.open_batches = server.open_batches
         self._router = router
@@ -154,7 +162,8 @@ class JetStreamAccount:
         """
         own, server = self._usages
         self.check_tier()
-        if size > server.free_space(storage):
+        is_full = self._is_full.get(storage)
+        if (is_full is not None and is_full()) or size > server.free_space(storage):
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
         if size > own.free_space(storage):
             raise ApiError(errors.ACCOUNT_RESOURCES_EXCEEDED)
@@ -165,6 +174,8 @@ class JetStreamAccount:
 
     def free_space(self, storage: str) -> int:
         """The size of the largest message that :meth:`check_space` accepts."""
+        if storage in self._is_full and self._is_full[storage]():
+            return -UNLIMITED
         own, server = self._usages
         return min(own.free_space(storage), server.free_space(storage))
 

@@ -12,6 +12,7 @@ from pubsub.jetstream.streams.open_batches import OpenBatches
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
+    "UNLIMITED",
     "Usage",
     "account_usage",
     "check_reservation",

@@ -32,7 +32,7 @@ def events(client: Client, last: str) -> list[str]:
             event = json.loads(_RANDOM.sub("", payload.decode()))
             event |= dict.fromkeys(VARIABLE & event.keys(), "")
             if "client" in event:
-                event["client"] = sorted(event["client"].keys() - {"rtt", "id"})
+                event["client"] = sorted(event["client"].keys() - {"rtt", "id", "start"})
             found.append(f"{_RANDOM.sub('', subject)} {json.dumps(event, sort_keys=True)}")
     return sorted(found)
 
@@ -83,6 +83,7 @@ def play(site: Site, name: str) -> list[str]:
     while client.stored("M") < 2:
         pass
     client.api("STREAM.DELETE.M")
+    wait_for_event(client, "CONSUMER.DELETED.S.JS_MIRROR")
     client.create("B", allow_atomic=True)
     for number in (1, 3):
         client.request("B", "", ["Nats-Batch-Id: b", f"Nats-Batch-Sequence: {number}"])
@@ -103,6 +104,7 @@ def play(site: Site, name: str) -> list[str]:
     wait_for_event(client, "RESTORE_COMPLETE")
     client.api("STREAM.PURGE.S")
     client.api("STREAM.DELETE.S")
+    wait_for_event(client, "STREAM.DELETED.S")
     return events(client, "STREAM.DELETE.S")
 
 
