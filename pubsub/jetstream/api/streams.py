@@ -220,7 +220,9 @@ def _detailed_info(
             subjects[subject.decode(errors="replace")] = messages
             if number % 256 == 0:
                 yield
-        answer.update(part.fields if found else NO_PAGE)
+        if found:
+            # unlike lists, this answer of nats-server repeats an offset after the end
+            answer.update(part.fields, offset=max(body.offset, 0))
     else:
         describe()
     if not subjects:

@@ -437,7 +437,8 @@ def test_the_info_has_the_requested_details(world: World) -> None:
     assert state(world, deleted_details=True)["deleted"] == [2]
     assert state(world, subjects_filter="*.a")["subjects"] == {"S.a": 2}
     assert state(world, subjects_filter=">", offset=1)["subjects"] == {"S.b": 1}
-    assert "subjects" not in state(world, subjects_filter=">", offset=2**63 - 1)
+    after_end = world.request("STREAM.INFO.S", {"subjects_filter": ">", "offset": 2**63 - 1})
+    assert (after_end["offset"], "subjects" in after_end["state"]) == (2**63 - 1, False)
 
 
 @shows("_PurgeRequest", "seq", "filter", "keep")
