@@ -71,6 +71,13 @@ def remove_selected(stream: StreamContext, selected: SubjectFilter | None, end: 
 
     :param end: the sequence after the last message to remove.
     """
+    removed = yield from _remove(stream, selected, end)
+    if not stream.closed:
+        stream.count()
+    return removed
+
+
+def _remove(stream: StreamContext, selected: SubjectFilter | None, end: int) -> Steps[int]:
     store = stream.store
     if selected is not None:
         chosen: Collected[bytes] = Collected()

@@ -207,6 +207,8 @@ class Retention:
             subject, _ = self._crowded.popitem()
             while continues() and self._keep_last(subject, stream.config.max_msgs_per_subject):
                 yield from stream.notices.pause()
+            if not stream.closed:
+                stream.count()
             yield from stream.notices.pause()
         while self._is_full() and continues():
             self._trim_oldest(_TOGETHER)

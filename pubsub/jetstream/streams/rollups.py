@@ -73,7 +73,6 @@ class Rollups:
                         return
             record.destroy()
             stream.commits.changed()
-            stream.count()
 
     def revert(self) -> None:
         """Continue later, as the store has lost changes. At once, that would fail again."""

@@ -113,6 +113,8 @@ class Scheduler:
         :param given: the instructions in its headers.
         """
         scheduler = given.get(h.SCHEDULER, b"")
+        # A start repeats this call for older messages, which must not affect later ones.
+        end = seq or self._stream.store.last_seq
         try:
             firing = next_firing(given, now, now) if seq else None
         except ApiError:
@@ -120,15 +122,15 @@ class Scheduler:
             firing = None
         if firing is not None:
             self._set(seq, subject, firing.time)
-        elif subject in self._seqs:
+        elif self._seqs.get(subject, end) < end:
             # any later message on the subject of a schedule ends it, also one of another schedule
             self._forget(self._seqs[subject])
         then = given.get(h.SCHEDULE_NEXT)
         if not then or not scheduler:
             return
         if then == h.PURGE:
-            self._remove(scheduler)
-        elif scheduler in self._seqs:
+            self._remove(scheduler, end)
+        elif self._seqs.get(scheduler, end) < end:
             try:
                 time = parse_moment(then.decode(errors="replace"))
             except InvalidField:
@@ -176,14 +178,17 @@ class Scheduler:
         self._kept.acknowledged([seq], (0, 0))
         self._mark()
 
-    def _remove(self, subject: bytes) -> None:
-        """Remove the message of a schedule, which ends it."""
+    def _remove(self, subject: bytes, end: int) -> None:
+        """Remove the messages of a subject before a sequence, which ends its schedule."""
         stream = self._stream
-        selected, known = SubjectFilter([subject]), stream.store.subject_state(subject)
-        if known is not None and known.messages > 1:
-            stream.work.run(remove_selected, stream, selected, stream.store.last_seq + 1)
-        elif known is not None:
+        known = stream.store.subject_state(subject)
+        if known is None or known.first >= end:
+            return
+        if known.messages > 1:
+            stream.work.run(remove_selected, stream, SubjectFilter([subject]), end)
+        else:
             stream.remove_all([known.last])
+            stream.count()
 
     # the store
 

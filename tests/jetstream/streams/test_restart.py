@@ -354,3 +354,20 @@ def test_a_counter_continues(server: Server) -> None:
     world = server.restart()
     assert world.publish("S.a", b"", "Nats-Incr: 5", "Nats-Msg-Id: 0")["duplicate"]
     assert world.publish("S.a", b"", "Nats-Incr: 1")["val"] == "16"
+
+
+@pytest.mark.parametrize("later", [[], ["Nats-Schedule: @every 5s", "Nats-Schedule-Target: S.due"]])
+def test_the_end_of_a_schedule_does_not_remove_later_messages_at_a_start(
+    server: Server, later: list[str]
+) -> None:
+    server.world.stream(allow_msg_schedules=True)
+    server.world.publish("S.end", b"", "Nats-Schedule-Next: purge", "Nats-Scheduler: S.plan")
+    server.world.publish("S.plan", b"", *later)
+    # as in a stream that was imported: the start reads all messages
+    stream = server.world.jetstream.accounts["A"].streams["S"].stream
+    for _, record in stream.store.consumers().values():
+        record.destroy()
+    server.world.publish("S.other")
+    world = server.restart()
+    world.advance(5)
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == (4 if later else 3)

@@ -155,6 +155,14 @@ def test_the_messages_of_one_turn_do_not_pass_a_limit_together(
     assert answers[-1][0].json["error"]["err_code"] == number
 
 
+def test_the_account_gets_the_space_back_that_a_deleted_consumer_needed(world: World) -> None:
+    world.stream(retention="interest")
+    world.consumer()
+    world.publish("S.a", _VALUE)
+    world.request("CONSUMER.DELETE.S.c")
+    assert world.request("INFO")["storage"] == state(world)["bytes"] == 0
+
+
 @pytest.mark.parametrize("seed", range(12))
 def test_a_message_is_refused_exactly_if_the_stream_would_grow_above_the_limit(seed: int) -> None:
     """A stream without that limit shows the size that each message leads to."""
