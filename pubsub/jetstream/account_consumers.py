@@ -201,10 +201,10 @@ class AccountConsumers:
         self, hosted: HostedStream, known: Consumer, config: ConsumerConfig, action: str
     ) -> Steps[None]:
         before = known.config
+        config = replace(config, name=config.name or before.name)
         # nats-server would delete a durable consumer soon if an update does not repeat the name
-        durable_name = config.durable_name or before.durable_name
-        config = replace(config, name=config.name or before.name, durable_name=durable_name)
-        if not (durable_name or config.inactive_threshold):
+        was_durable = before.durable_name or not before.inactive_threshold
+        if not (config.durable_name or was_durable or config.inactive_threshold):
             config = replace(config, inactive_threshold=_EPHEMERAL)
         if config == before:
             return

@@ -450,8 +450,15 @@ class Consumer:
         """
         delivery, ack = read_delivery(subject), read_ack(payload)
         flow_control = self.config.flow_control
-        if delivery is None or (self._cursor.is_ahead(delivery.stream_seq) and not flow_control):
-            # the message has not been delivered
+        if delivery is None:
+            return None
+        if self._cursor.is_ahead(delivery.stream_seq) and not flow_control:
+            # The message has not been delivered, or only before a reset. It is not confirmed as
+            # done, since it will come again.
+            if ack.kind == AckKind.NEXT:
+                self.pull_requested(reply, ack.text)
+            elif reply and not ack.is_final:
+                self._outlet.publish(reply, b"")
             return None
         self._inactivity.used()
         apply = partial(self._apply, delivery, ack, reply)
@@ -748,8 +755,9 @@ class Consumer:
         self._close()
         self._progress.free(self._stream.account.slices)
         self.pulls.end_all(409, "Consumer Deleted")
-        if not with_stream:
+        if not (with_stream and self.config.is_stored):
             self.store.destroy()
+        if not with_stream:
             self._stream.commits.changed()
             self._retention.release()
 

@@ -158,6 +158,20 @@ def test_reset_does_not_wait_for_the_time_of_skipped_messages(filled: World) -> 
     assert sequences(fetch(filled)) == [2]
 
 
+@pytest.mark.parametrize(
+    ("payload", "subjects"), [(b"+ACK", []), (b"-NAK", ["_INBOX"]), (b"+NXT", ["S"])]
+)
+def test_acknowledgement_from_before_a_reset_acknowledges_nothing(
+    filled: World, payload: bytes, subjects: list[str]
+) -> None:
+    filled.consumer()
+    (message,) = fetch(filled)
+    filled.request("CONSUMER.RESET.S.c")
+    answers = filled.send(message.reply, payload)
+    assert [each.subject.split(".")[0] for each in answers] == subjects
+    assert sequences(answers + fetch(filled)) == [1]
+
+
 def test_reset_releases_the_skipped_messages_of_an_interest_stream(world: World) -> None:
     world.stream(retention="interest")
     world.consumer()
