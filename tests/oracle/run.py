@@ -1,0 +1,196 @@
+"""Performs steps on both servers in lockstep, and compares what follows from each.
+
+After a step, the state of all streams and consumers and the messages that the clients have received
+are read again and again, until both servers agree and are at rest. A difference counts when it is
+still there at a deadline, or at once if it is in a message that both servers have sent.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pubsub.testing.child import OWN_COMMAND, ServerFailed
+from tests.interop.json_differences import MISSING, Difference, differences
+from tests.oracle.avoided import is_avoided
+from tests.oracle.connection import ConnectionFailed
+from tests.oracle.intended import is_intended
+from tests.oracle.setups import Setup, Site
+from tests.oracle.side import Side
+from tests.oracle.situation import Situation
+from tests.oracle.steps import Step
+from tests.oracle.symbols import Timeline, Unresolved
+from tests.oracle.view import View
+
+#: Maximum seconds for a timer that a step waits for, or until a mirror or source has found its
+#: origin: nats-server tries again after 2 to 15 seconds.
+_REST_TIMEOUT = 20.0
+
+
+class Programs(NamedTuple):
+    """The commands that start the servers."""
+
+    theirs: Sequence[str]
+    ours: Sequence[str] = OWN_COMMAND
+
+
+class Mismatch(NamedTuple):
+    """The differences after one step."""
+
+    step: Step
+    differences: Sequence[Difference]
+
+    @property
+    def kind(self) -> str:
+        """What mismatches with the same cause probably have in common."""
+        first = self.differences[0]
+        path = re.sub(r"^state\.\w+\.\w+(\.consumers)?(?(1)\.[^.]+)", r"state\1", first.path)
+        words = re.findall(
+            r"\b[A-Z]{3,}\b|<ack", "".join(m.subject for m in self.step.messages[:1])
+        )
+        action = ".".join(words).removeprefix("API.") or self.step.action
+        codes = re.findall(r"\b10\d\d\d\b", " ".join(map(str, self.differences)))
+        return " ".join([action, re.sub(r"\b[AB] |[-\d]+", "", path), *sorted(set(codes))])
+
+
+class Run:
+    """Two running servers.
+
+    :param patience: seconds after which a difference counts.
+    """
+
+    def __init__(self, site: Site, timeline: Timeline, sides: Sequence[Side], patience: float):
+        self._site = site
+        self._timeline = timeline
+        self._ours, self._theirs = self._sides = sides
+        self._patience = patience
+        self.view = View(site, self._theirs)
+        #: whether the states differ as intended, or both servers stayed busy in the same way
+        self._ended = False
+        #: by step, the streams (``A.S``) whose state or consumers it has changed
+        self.effects: dict[int, set[str]] = {}
+
+    def perform(self, step: Step) -> Mismatch | None:
+        """Perform a step, unless it is avoided or refers to a step that is missing."""
+        situation = Situation(step, self.view)
+        if self._ended or is_avoided(situation):
+            return None
+        self._timeline.begin(step.number)
+        if step.action == "grant":
+            self._site.grant(step.account, step.argument)
+        try:
+            getattr(self._theirs, step.action)(step)
+        except Unresolved:
+            return None
+        self.view.steps.append(step)
+        before = self.view.state
+        try:
+            getattr(self._ours, step.action)(step)
+            found = self._settle(situation)
+        except (ConnectionFailed, ServerFailed, Unresolved) as error:
+            found = [Difference("failure", f"{error}\n{self._ours.server.log[-3000:]}", MISSING)]
+        self.effects[step.number] = {
+            f"{account}.{name}"
+            for account, streams in self.view.state.items()
+            for name in streams.keys() | before.get(account, {}).keys()
+            if streams.get(name) != before.get(account, {}).get(name)
+        }
+        return Mismatch(step, found) if found else None
+
+    def finish(self) -> Mismatch | None:
+        """Stop our server, which must not have logged an exception."""
+        try:
+            self._ours.server.stop()
+        except ServerFailed as error:
+            return Mismatch(Step("restart"), [Difference("failure", str(error), MISSING)])
+        return None
+
+    def _settle(self, situation: Situation) -> list[Difference]:
+        began = changed = time.monotonic()
+        previous, pause = None, 0.0005
+        while True:
+            # ours first: it is at rest sooner, so the other has to reach its final state to agree
+            ours, theirs = (self._observe(side) for side in self._sides)
+            self.view.seen, self.view.state = theirs, theirs["state"]
+            found = self._compare(situation, ours, theirs)
+            now = time.monotonic()
+            if any(_is_final(difference) for difference in found):
+                return sorted(found, key=lambda difference: not _is_final(difference))
+            if (ours, theirs) != previous:
+                previous, changed = (ours, theirs), now
+                if now < began + _REST_TIMEOUT:
+                    continue
+            busy = [self.view.is_busy(situation.step, seen["state"]) for seen in (ours, theirs)]
+            # a server that alone is busy for too long differs; one that waits for a timer does not
+            waiting = any(busy) and not self._ended and now < began + _REST_TIMEOUT
+            if not waiting and not found:
+                for side in self._sides:
+                    side.messages.clear()
+                self._ended = self._ended or any(busy)
+                return []
+            if not waiting and now > min(changed, began + _REST_TIMEOUT) + self._patience:
+                return found
+            time.sleep(pause)
+            pause = min(pause * 2, 0.1)
+
+    @staticmethod
+    def _observe(side: Side) -> dict[str, Any]:
+        seen: dict[str, Any] = {"state": side.observe()}
+        for channel, messages in side.messages.items():
+            described = [side.symbols.describe(message) for message in messages]
+            if channel.endswith(" events"):
+                # different goroutines send them
+                for event in sorted(described, key=lambda event: json.dumps(event, sort_keys=True)):
+                    name = event["subject"].removeprefix("$JS.EVENT.").replace(".", " ")
+                    seen.setdefault(f"{channel} {name}", []).append(event["body"])
+            else:
+                seen[channel] = described
+        return seen
+
+    def _compare(self, situation: Situation, ours: Any, theirs: Any) -> list[Difference]:
+        if ours == theirs:
+            return []
+        found = differences(_indexed(ours, theirs), _indexed(theirs, ours))
+        rows = [(each, is_intended(each, situation)) for each in found]
+        self._ended = self._ended or any(row and row.diverges for _, row in rows)
+        kept = (each for each, row in rows if not row and not self._ended)
+        return sorted(kept, key=lambda each: (each.path.startswith("state"), each.path))
+
+
+def _is_final(difference: Difference) -> bool:
+    """Whether the difference is within a message that both servers have sent."""
+    return bool(re.match(r"\w+ (answers|pushed|republished)[^.]*\.\d+\.", difference.path))
+
+
+def _indexed(value: Any, other: Any) -> Any:
+    """Turn lists into objects, so that their order counts. Parts equal to the other's are kept."""
+    if value == other or type(value) is not type(other):
+        return value
+    if isinstance(value, list):
+        value, other = ({str(n): item for n, item in enumerate(each)} for each in (value, other))
+    if isinstance(value, dict):
+        return {key: _indexed(item, other.get(key)) for key, item in value.items()}
+    return value
+
+
+@contextmanager
+def running(programs: Programs, setup: Setup, patience: float) -> Iterator[Run]:
+    """Start both servers without streams."""
+    site, timeline = Site(setup), Timeline()
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="oracle-")))
+        sides = [
+            Side(programs.ours, directory / "ours", site, timeline, ours=True),
+            Side(programs.theirs, directory / "theirs", site, timeline, ours=False),
+        ]
+        for side in sides:
+            stack.callback(side.server.kill)
+            stack.callback(side.disconnect)
+            side.server.start()
+        yield Run(site, timeline, sides, patience)

@@ -1,0 +1,259 @@
+"""One of the two servers, with the clients that perform steps on it and observe it."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from pubsub.testing.child import ChildServer
+from tests.oracle.connection import Connection, Received
+from tests.oracle.setups import Site
+from tests.oracle.steps import API, Message, Step
+from tests.oracle.symbols import Symbols, Timeline
+
+#: By account and name, the answer to ``STREAM.INFO``, with those to ``CONSUMER.INFO`` by name in
+#: the member ``consumers``.
+State = dict[str, dict[str, Any]]
+
+_DETAILS = b'{"deleted_details":true,"subjects_filter":">"}'
+_EVENTS = ("ADVISORY.STREAM.>", "ADVISORY.CONSUMER.>", "METRIC.>")
+
+
+class _Server(ChildServer):
+    """A server that can run without compiled modules."""
+
+    compiled = True
+
+    def _environment(self) -> dict[str, str]:
+        return super()._environment() | ({} if self.compiled else {"PUBSUB_NO_EXTENSIONS": "1"})
+
+
+class Side:
+    """:ivar messages: what the clients have received and was not compared yet, by subscription.
+    :ivar deliveries: by account, the placeholders for the acknowledgements of all deliveries.
+    :ivar subscriptions: the account and the argument of each ``subscribe`` that is in effect.
+    :ivar backups: by account and stream, the answer to the latest snapshot request and its chunks.
+    """
+
+    def __init__(
+        self, command: Sequence[str], directory: Path, site: Site, timeline: Timeline, *, ours: bool
+    ) -> None:
+        directory.mkdir()
+        self.symbols = Symbols(site, timeline)
+        self.messages: dict[str, list[Received]] = defaultdict(list)
+        self.deliveries: dict[str, list[str]] = defaultdict(list)
+        self.subscriptions: set[tuple[str, str]] = set()
+        self.backups: dict[tuple[str, str], tuple[dict[str, Any], list[bytes]]] = {}
+        self._site = site
+        self._ours = ours
+        self._clients: dict[str, Connection] = {}
+        self._observers: dict[str, Connection] = {}
+        #: the names of the streams of each account that was used, as last seen
+        self._streams: dict[str, list[str]] = {}
+        #: the accounts with a stream that does not acknowledge messages
+        self._silent: set[str] = set()
+        self.server = _Server(directory, site.config(directory, ours=ours), command=command)
+        self.server.compiled = site.setup.compiled or not ours
+
+    def disconnect(self) -> None:
+        for connections in (self._clients, self._observers):
+            while connections:
+                connections.popitem()[1].close()
+        self.subscriptions.clear()
+
+    # the actions of steps
+
+    def send(self, step: Step) -> None:
+        """:raises Unresolved: a placeholder has no value; nothing was sent."""
+        filled = [self._fill(step.account, message) for message in step.messages]
+        client = self._client(step.account)
+        awaited = set()
+        silent = step.account in self._silent and not filled[0].subject.startswith(API)
+        for place, message in enumerate(filled):
+            sid, reply = f"answers-{step.number}-{place}", ""
+            if message.reply is not None:
+                reply = f"_INBOX.{step.number}.{place}{message.reply}"
+                client.write(f"SUB {reply} {sid}")
+                awaited |= {sid} if message.answered and not silent else set()
+            client.publish(message.subject, reply, message.body.encode(), message.headers)
+        client.read_until(lambda: awaited <= {each.sid for each in client.received})
+        for message, answer in ((m, a) for m in filled[:1] for a in client.received):
+            if answer.sid in awaited and b"consumer_create_response" in answer.payload:
+                name = json.loads(answer.payload).get("name", "")
+                if name not in message.subject + message.body:
+                    self.symbols.learn_name(step.account, step.number, name)
+
+    def subscribe(self, step: Step) -> None:
+        """Subscribe to the argument: a subject, and optionally a queue group."""
+        if (step.account, step.argument) not in self.subscriptions:
+            self.subscriptions.add((step.account, step.argument))
+            self._client(step.account).write(f"SUB {step.argument} {_sid(step.argument)}")
+
+    def unsubscribe(self, step: Step) -> None:
+        self.subscriptions.discard((step.account, step.argument))
+        self._client(step.account).write(f"UNSUB {_sid(step.argument)}")
+
+    def leave(self, step: Step) -> None:
+        """Stop listening for the answers to the step whose number is the argument."""
+        self._client(step.account).write(f"UNSUB answers-{step.argument}-0")
+
+    def back_up(self, step: Step) -> None:
+        """Send a snapshot request for the subject ``backup``, and keep the chunks."""
+        client = self._client(step.account)
+        client.write("SUB backup chunks")
+        (message,) = step.messages
+        answer = json.loads(self._ask(step, message.subject, message.body.encode()).payload)
+        chunks = []
+        while "error" not in answer and (chunk := self._take(client, "chunks")).payload:
+            chunks.append(chunk.payload)
+            if chunk.reply:
+                client.publish(chunk.reply, "", b"")
+        client.write("UNSUB chunks")
+        if chunks:
+            self.backups[step.account, message.subject.rpartition(".")[2]] = answer, chunks
+
+    def restore(self, step: Step) -> None:
+        """Restore the stream that the argument names, if there is a backup."""
+        if (step.account, step.argument) not in self.backups:
+            return
+        snapshot, chunks = self.backups[step.account, step.argument]
+        body = json.dumps({"config": snapshot["config"], "state": snapshot["state"]}).encode()
+        answer = json.loads(self._ask(step, f"{API}STREAM.RESTORE.{step.argument}", body).payload)
+        if "error" not in answer:
+            for chunk in chunks:
+                self._ask(step, answer["deliver_subject"], chunk, compared=False)
+            self._ask(step, answer["deliver_subject"], b"")
+
+    def restart(self, step: Step) -> None:
+        self.disconnect()
+        self.server.restart()
+
+    def crash(self, step: Step) -> None:
+        """Kill our server. nats-server stops in order, since it promises less after a crash."""
+        if self._ours:
+            self.server.kill()
+        self.restart(step)
+
+    def grant(self, step: Step) -> None:
+        """Give the server the limits that the site has now: push the JWT, or reload."""
+        config = self._site.config(self.server.directory, ours=self._ours)
+        if self._site.setup.accounts != "full":
+            self.server.reload(config)
+            return
+        (self.server.directory / "server.conf").write_text(config, encoding="utf-8")
+        system = self._observer("SYS")
+        token = self._site.tokens[step.account].encode()
+        system.publish("$SYS.REQ.CLAIMS.UPDATE", "_OBSERVED.update", token)
+        self._take(system, "observed")
+
+    # observation
+
+    def observe(self) -> State:
+        """Return the state of all accounts that were used, and collect the messages until then."""
+        for client in self._clients.values():
+            client.ping()
+        state = {account: self._observe(account) for account in self._streams}
+        self._silent = {
+            account
+            for account, streams in state.items()
+            if any(stream["config"].get("no_ack") for stream in streams.values())
+        }
+        for account, client in self._clients.items():
+            client.ping()
+            for message in client.received:
+                self._collect(account, message)
+            client.received.clear()
+        return state
+
+    def _observe(self, account: str) -> dict[str, Any]:
+        observer, names = self._observer(account), self._streams[account]
+        observer.publish(f"{API}STREAM.NAMES", "_OBSERVED.names", b"")
+        for name in names:
+            observer.publish(f"{API}STREAM.INFO.{name}", f"_OBSERVED.info.{name}", _DETAILS)
+            observer.publish(f"{API}CONSUMER.LIST.{name}", f"_OBSERVED.list.{name}", b"")
+        observer.read_until(lambda: len(observer.received) > 2 * len(names))
+        answers = {
+            each.subject: self.symbols.read(each.payload) or {} for each in observer.received
+        }
+        observer.received.clear()
+        self._streams[account] = answers["_OBSERVED.names"].get("streams") or []
+        if self._streams[account] != names:
+            return self._observe(account)
+        streams = {name: answers[f"_OBSERVED.info.{name}"] for name in names}
+        if any("error" in info for info in streams.values()):
+            # deleted between the requests, or listed and not there: the comparison shows the latter
+            return {name: info for name, info in streams.items() if "error" not in info}
+        for name, info in streams.items():
+            consumers = answers[f"_OBSERVED.list.{name}"].get("consumers") or ()
+            info["consumers"] = {consumer["name"]: consumer for consumer in consumers}
+        return streams
+
+    def next_match(self, account: str, stream: str, subject: str, seq: int) -> int | None:
+        """The sequence of the first message from ``seq`` on that matches a subject."""
+        observer, body = self._observer(account), {"seq": seq, "next_by_subj": subject}
+        observer.publish(
+            f"{API}STREAM.MSG.GET.{stream}", "_OBSERVED.get", json.dumps(body).encode()
+        )
+        return json.loads(self._take(observer, "observed").payload).get("message", {}).get("seq")
+
+    def _collect(self, account: str, message: Received) -> None:
+        if message.sid.startswith("events"):
+            if b'"name":"observer"' not in message.payload:
+                self.messages[f"{account} events"].append(message)
+            return
+        if placeholder := self.symbols.learn(account, message):
+            self.deliveries[account].append(placeholder)
+        self.messages[f"{account} {message.sid}"].append(message)
+
+    # connections
+
+    def _client(self, account: str) -> Connection:
+        if account not in self._clients:
+            client = self._clients[account] = self._connect(account, "client")
+            if account != "SYS":
+                self._streams.setdefault(account, [])
+                audit = ["ADVISORY.API"] if self._site.setup.audited else []
+                for place, subject in enumerate([*_EVENTS, *audit]):
+                    client.write(f"SUB $JS.EVENT.{subject} events:{place}")
+                client.write("SUB again.> republished")
+        return self._clients[account]
+
+    def _observer(self, account: str) -> Connection:
+        if account not in self._observers:
+            self._observers[account] = self._connect(account, "observer")
+            self._observers[account].write("SUB _OBSERVED.> observed")
+        return self._observers[account]
+
+    def _connect(self, account: str, name: str) -> Connection:
+        return Connection(self.server.port, {"name": name, **self._site.credentials(account)})
+
+    def _fill(self, account: str, message: Message) -> Message:
+        subject, body, *headers = (
+            self.symbols.fill(account, text)
+            for text in (message.subject, message.body, *message.headers)
+        )
+        return message._replace(subject=subject, body=body, headers=tuple(headers))
+
+    def _ask(self, step: Step, subject: str, body: bytes, *, compared: bool = True) -> Received:
+        client, sid = self._client(step.account), f"answers-{step.number}-0"
+        client.write(f"SUB _INBOX.{step.number} {sid}")
+        client.publish(subject, f"_INBOX.{step.number}", body)
+        answer = self._take(client, sid)
+        client.write(f"UNSUB {sid}")
+        if compared:
+            self._collect(step.account, answer)
+        return answer
+
+    @staticmethod
+    def _take(connection: Connection, sid: str) -> Received:
+        connection.read_until(lambda: any(each.sid == sid for each in connection.received))
+        message = next(each for each in connection.received if each.sid == sid)
+        connection.received.remove(message)
+        return message
+
+
+def _sid(subscription: str) -> str:
+    return "pushed-" + subscription.replace(" ", "-").replace(".", "-")
