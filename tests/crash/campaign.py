@@ -28,7 +28,10 @@ CONTROLS = (
     Plan(0, "python", fault="trusts all bytes", decay=0.45, decaying=(".log",)),
     Plan(0, fault="trusts indexes", decay=0.45, decaying=(".hint",)),
     Plan(0, fault="deletes by name", kinds=("large", "short")),
-    Plan(0, fault="erases in replaced files", kinds=("large",), crowd=12, faults=0.0, pause=0.01),
+    Plan(
+        0, fault="erases in replaced files", kinds=("large",), crowd=32, pause=0.3, batches=0.0,
+        faults=0.0, crashes=2, seconds=4.0, regular=True,
+    ),
     # only a power failure during a sync separates a batch
     Plan(
         0, fault="separates batches", kinds=("large",), pause=0.0, batches=1.0, faults=0.0,
@@ -140,7 +143,9 @@ class Campaign:
         )
         if chance.random() < 0.7:
             # with few streams, the requests meet in the same segments
-            plan = plan._replace(crowd=chance.choice((4, 16)), kinds=plan.kinds[:4])
+            crowd, pause = chance.choice(((8, 0.04), (32, 0.3)))
+            kinds = plan.kinds[: chance.choice((1, 4))]
+            plan = plan._replace(crowd=crowd, pause=pause, batches=0.03, kinds=kinds)
         if backend == "file" and chance.random() < 0.3:
             plan = plan._replace(archived=True, decay=0.0)
         encrypted, compressed = chance.random() < 0.3, chance.random() < 0.3

@@ -215,12 +215,13 @@ class Clients:
         :param crowd: the number of further requests to keep under way.
         """
         for _ in range(crowd):
-            self.start(self._crowd.ask_for_ever, self._pause / 4)
+            self.start(self._crowd.ask_for_ever, 0.01)
         for slot in self._slots:
             self.start(self._consume, slot)
         for _ in range(PUBLISHERS):
             self.start(self._publish)
-        self.start(self._administer)
+        # the crowd needs streams that last
+        self.start(self._administer, 1.0 if crowd else 0.2)
 
     async def _publish(self) -> None:
         while True:
@@ -436,7 +437,7 @@ class Clients:
 
     # administration
 
-    async def _administer(self) -> None:
+    async def _administer(self, pause: float) -> None:
         """Delete and purge messages, replace streams, and let the disk fail."""
         deeds = (self._delete, self._delete, self._delete, self._purge, self._replace)
         while True:
@@ -447,7 +448,8 @@ class Clients:
                 await self._fail()
             else:
                 await self._chance.choice(deeds)(slot)
-            await asyncio.sleep(self._chance.uniform(0, 0.2))
+            exist = all(each.models for each in self._slots)
+            await asyncio.sleep(self._chance.uniform(0, pause if exist else 0.05))
 
     async def _delete(self, slot: Slot) -> None:
         model = slot.models[-1]

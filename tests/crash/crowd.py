@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Crowd"]
 
+#: The number of messages from which on a stream is purged.
+_WORTH_A_PURGE = 100
+
 
 class Crowd:
     """Requests about existing streams. Each is sent in the turn in which its stream is chosen, so
@@ -66,9 +69,14 @@ class Crowd:
     async def delete(self, model: StreamModel) -> None:
         """Delete a message, and perhaps erase it."""
         known = [*model.by_seq.values()]
-        some = self._chance.sample(known, min(len(known), 20))
-        left = [sent for sent in some if not sent.may_be_gone and not sent.absent]
+        if self._chance.random() < 0.2:
+            known = self._chance.sample(known, min(len(known), 20))
+        else:
+            # Most deletions thin out the same segment, so that it is joined while they go on.
+            known = [sent for sent in known[-500:] if sent.seq % 4]
+        left = [sent for sent in known if not sent.may_be_gone and not sent.absent][:40]
         if not left:
+            await asyncio.sleep(0.1)
             return
         sent, erase = self._chance.choice(left), self._chance.random() < 0.6
         model.request_removal([sent.seq])
@@ -86,7 +94,8 @@ class Crowd:
 
     async def purge(self, model: StreamModel) -> None:
         """Purge a subject, or the oldest messages."""
-        if not model.by_seq:
+        # a stream that is empty all the time has nothing to lose
+        if sum(not sent.may_be_gone for sent in model.by_seq.values()) < _WORTH_A_PURGE:
             return
         if self._chance.random() < 0.7:
             subject = self._chance.choice([*model.by_seq.values()]).subject
