@@ -204,7 +204,7 @@ class Clients:
         answer = await self._ask_to_store(model, sent)
         if answer is not None:
             self._totals.add("messages published again")
-            if answer.get("duplicate"):
+            if answer.get("duplicate") and not model.may_have_removed(sent, time.time()):
                 raise Broken(f"message {answer['seq']} is not stored, but taken for a duplicate")
 
     # work

@@ -15,7 +15,7 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from tests.crash.lab import Broken
-from tests.crash.model import Found, StreamModel
+from tests.crash.model import Found, Sent, StreamModel
 from tests.crash.requests import Refused, api, back_up, read_stream
 
 if TYPE_CHECKING:
@@ -67,19 +67,27 @@ class Crowd:
             await asyncio.sleep(self._chance.uniform(0, pause))
 
     async def delete(self, model: StreamModel) -> None:
-        """Delete a message, and perhaps erase it."""
+        """Delete some messages at once."""
         known = [*model.by_seq.values()]
         if self._chance.random() < 0.2:
-            known = self._chance.sample(known, min(len(known), 20))
+            known = self._chance.sample(known, min(len(known), 60))
         else:
-            # Most deletions thin out the same segment, so that it is joined while they go on.
-            known = [sent for sent in known[-500:] if sent.seq % 4]
+            # Most deletions thin out the same closed segments, which are joined while they go on.
+            known = [sent for sent in known[-500:-50] if sent.seq % 4]
         left = [sent for sent in known if not sent.may_be_gone and not sent.absent][:40]
-        if not left:
+        if len(left) < 20:
             await asyncio.sleep(0.1)
             return
-        sent, erase = self._chance.choice(left), self._chance.random() < 0.6
-        model.request_removal([sent.seq])
+        chosen = self._chance.sample(left, self._chance.choice((1, 4, 20)))
+        model.request_removal([sent.seq for sent in chosen])
+        for sent in chosen:
+            self._start(self._delete, model, sent)
+        await asyncio.sleep(0.02)
+
+    async def _delete(self, model: StreamModel, sent: Sent) -> None:
+        if not model.is_open:
+            return
+        erase = self._chance.random() < 0.6
         try:
             await api(
                 self._client, f"STREAM.MSG.DELETE.{model.name}", seq=sent.seq, no_erase=not erase

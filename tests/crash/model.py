@@ -120,6 +120,7 @@ class StreamModel:
         self.erased: set[bytes] = set()
         #: the number of the last update that was requested, and of the last confirmed one
         self.revision = self.confirmed_revision = 0
+        self._checked_seq = 0
 
     @property
     def is_open(self) -> bool:
@@ -199,6 +200,7 @@ class StreamModel:
             if last:
                 self.see_batch(last[0], batch, "a part of a batch")
         self.batches.clear()
+        self._checked_seq = last_seq
         if not self.damaged:
             self._check_limits(found)
         excuse = _Excuses(self, last_seq, now)
@@ -231,6 +233,11 @@ class StreamModel:
         if self.by_seq and last_seq < max(self.by_seq):
             raise Broken(f"the last sequence is {last_seq}, but {max(self.by_seq)} was used")
         self._forget_acknowledgements(min(found, default=last_seq + 1))
+
+    def may_have_removed(self, sent: Sent, now: float) -> bool:
+        """Whether a message can have been stored and removed before the last check."""
+        excuse = _Excuses(self, self._checked_seq, now)
+        return sent.seq <= self._checked_seq and (excuse.has(sent) or bool(self.damaged))
 
     def check_copy(
         self, found: Mapping[int, Found], before: Sequence[Sent], last_seq: int, now: float

@@ -81,8 +81,8 @@ static int is_recorded(const char *path)
     /* SQLite writes this file through a mapping, and never needs it after a crash */
     if (length > 4 && !strcmp(path + length - 4, "-shm"))
         return 0;
-    /* this file only occupies space */
-    if (length > 8 && !strcmp(path + length - 8, "/reserve"))
+    /* these files only occupy space */
+    if (length > 7 && !strcmp(path + length - 7, "reserve"))
         return 0;
     return tape >= 0 && !strncmp(path, root, root_length) &&
            (path[root_length] == '/' || !path[root_length]);

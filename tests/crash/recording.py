@@ -174,7 +174,7 @@ class Storage(TestDisk):
 
     def _files(self) -> list[Path]:
         paths = [path for path in self.root.rglob("*") if path.is_file()]
-        return [path for path in paths if not str(path).endswith(("-shm", "/reserve"))]
+        return [path for path in paths if not str(path).endswith(("-shm", "reserve"))]
 
     def restore(self) -> None:
         """Write the files for the next start of the server."""
