@@ -120,7 +120,7 @@ def stream_totals(service: JetStream) -> Steps[dict[str, int]]:
     def add(hosted: HostedStream) -> None:
         store = hosted.stream.store
         totals["streams"] += 1
-        totals["consumers"] += len(hosted.consumers)
+        totals["consumers"] += hosted.stream.context.listed_readers
         totals["messages"] += store.messages
         totals["bytes"] += store.size
 

@@ -50,7 +50,7 @@ def _ask(server: FakeServer, query: bytes) -> dict[str, Any]:
 def test_totals(busy: FakeServer) -> None:
     page = _ask(busy, b"leader-only=1")
     assert "account_details" not in page
-    assert (page["accounts"], page["streams"], page["consumers"], page["messages"]) == (2, 1, 2, 1)
+    assert (page["accounts"], page["streams"], page["consumers"], page["messages"]) == (2, 1, 1, 1)
     assert page["api"] == {"level": 5, "total": 3, "errors": 0}
     assert page["config"]["domain"] == "hub"
     assert page["limits"] == {"default_max_consumers": 1000}

@@ -148,7 +148,7 @@ def test_streams_of_a_single_replica_stop_storing_without_their_tier(
     shop.push(shop.jwt)
     client = shop.fill()
     shop.push(shop.issue(tiered_limits={"R3": STORAGE}))
-    assert (client.stored(), code(client.request("S"))) == (1, 10120)
+    assert (client.stored(), code(client.request("S")), client.consumer()) == (1, 10120, 10120)
 
 
 def test_a_deleted_account_keeps_its_streams_and_the_server_stays_healthy(
