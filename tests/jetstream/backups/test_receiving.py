@@ -147,7 +147,9 @@ def test_a_consumer_that_breaks_a_rule_is_refused(world: World) -> None:
 
 def test_deliveries_before_1970_count_as_old(world: World) -> None:
     pending = {"3": {"Sequence": 1, "Timestamp": -(2**62)}}
-    archive = _archive(_STATE, _consumer(state={"pending": pending}), END)
+    archive = _archive(
+        _STATE, _consumer(state={"pending": pending}), ArchiveEntry(b"S.a", 1, 3), END
+    )
     assert restore(world, archive, _CONFIG)[-1]
     assert world.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 1
 

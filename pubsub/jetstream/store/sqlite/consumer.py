@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from operator import itemgetter
 
 from zope.interface import implementer
 
 from pubsub.jetstream.store.progress import KeptProgress
-from pubsub.jetstream.store.sqlite.rows import Statement, replace, stored
+from pubsub.jetstream.store.sqlite.rows import Statement, pending_row, replace, stored
 from pubsub.store_interfaces import ConsumerProgress, IConsumerStore
 
 __all__ = ["SqliteConsumer", "progress_rows"]
@@ -33,6 +34,8 @@ def progress_rows(
         ack, count = pending.get(seq), redelivered.get(seq)
         if ack is None and count is None:
             yield _DELETE_ONE, (*key, stored(seq))
+        elif ack is not None and count is None:
+            yield pending_row(*key, seq, *ack)
         else:
             yield replace("deliveries", *key, seq, *(ack or (None, None)), count)
     counts = -1 if damaged else len(pending), len(redelivered)
@@ -65,12 +68,20 @@ class SqliteConsumer(KeptProgress):
         self._changed = changed
         self._on_failure = on_failure
         self._touched: set[int] = set()
+        #: those of them that have no row
+        self._unwritten: set[int] = set()
         self._replaced = False
         #: removes this consumer from the consumers of the stream; returns whether it was one
         self.forget: Callable[[], bool] = lambda: False
 
     def delivered(self, consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Record a delivery that needs an acknowledgement."""
+        if not (
+            stream_seq in self._touched
+            or stream_seq in self._pending
+            or stream_seq in self._redelivered
+        ):
+            self._unwritten.add(stream_seq)
         super().delivered(consumer_seq, stream_seq, time, count)
         self._touched.add(stream_seq)
         self._changed[self] = None
@@ -85,6 +96,8 @@ class SqliteConsumer(KeptProgress):
         seqs = tuple(stream_seqs)
         super().acknowledged(seqs, floor)
         self._touched.update(seqs)
+        # what is acknowledged before its delivery was written needs no statement
+        self._touched -= self._unwritten.intersection(seqs)
         self._changed[self] = None
 
     def given_up(self, stream_seq: int, count: int, floor: tuple[int, int]) -> None:
@@ -107,6 +120,7 @@ class SqliteConsumer(KeptProgress):
     def _write_again(self, touched: set[int], replaced: bool) -> None:
         """Repeat the changes of a failed commit with the next one."""
         self._touched |= touched
+        self._unwritten.clear()
         self._replaced |= replaced
         self._changed[self] = None
 
@@ -117,9 +131,11 @@ class SqliteConsumer(KeptProgress):
         if self._replaced:
             self._add((_DELETE, self.key))
             touched = {*self._pending, *self._redelivered}
-        for statement in progress_rows(self.key, self.progress(), touched, self.damaged):
+        # equal statements are executed together
+        rows = progress_rows(self.key, self.progress(), touched, self.damaged)
+        for statement in sorted(rows, key=itemgetter(0)):
             self._add(statement)
-        self._touched = set()
+        self._touched, self._unwritten = set(), set()
         self._replaced = False
 
     def update(self, config: bytes) -> None:

@@ -33,6 +33,7 @@ __all__ = [
     "is_intact",
     "message_row",
     "number",
+    "pending_row",
     "replace",
     "stored",
     "text_sum",
@@ -86,6 +87,9 @@ MARK_LOST = (
     " ON CONFLICT (stream, seq) DO UPDATE SET head_sum = NULL"
 )
 
+_PENDING = "REPLACE INTO deliveries VALUES (?, ?, ?, ?, ?, NULL, ?)"
+#: what ``head_sum`` covers
+_HEAD = b"%d %d %d %d %d %b"
 _SIGN = 2**63
 #: one more than 64 bits need, since the end of a range may be 2^64
 _BYTES = 9
@@ -106,7 +110,7 @@ def number(value: Any) -> int:
 
 
 def _checksum(values: tuple[object, ...]) -> int:
-    return crc32(ascii(values).encode())
+    return crc32(b"%a" % (values,))
 
 
 def replace(table: str, *values: int | str | bytes | None) -> Statement:
@@ -131,7 +135,7 @@ def head_sum(stream: int, seq: int, time: int, subject: bytes, headers: int, pay
     :param headers: their size, as ``payload``.
     """
     try:
-        return crc32(b"%d %d %d %d %d %b" % (stream, seq, time, headers, payload, subject))
+        return crc32(_HEAD % (stream, seq, time, headers, payload, subject))
     except (TypeError, ValueError, OverflowError):
         return -1
 
@@ -148,6 +152,17 @@ def message_row(
     stream: int, seq: int, time: int, subject: bytes, headers: bytes, payload: bytes
 ) -> tuple[object, ...]:
     """The values for :data:`INSERT_MESSAGE`."""
-    head = head_sum(stream, seq, time, subject, len(headers), len(payload))
-    text = text_sum(head, headers, payload)
-    return stream, stored(seq), stored(time), subject, head, text, headers, payload
+    head = crc32(_HEAD % (stream, seq, time, len(headers), len(payload), subject))
+    text = crc32(payload, crc32(headers, head))
+    numbers = (seq, time) if seq | time < _SIGN else (stored(seq), stored(time))
+    # For each ``bytes`` and ``None``, Python's sqlite3 looks for an adapter, which takes longer
+    # than a copy of a small message.
+    return stream, *numbers, bytearray(subject), head, text, bytearray(headers), bytearray(payload)
+
+
+def pending_row(stream: int, consumer: str, seq: int, delivery: int, time: int) -> Statement:
+    """The same as :func:`replace` for a message that was delivered once, but faster."""
+    row = stream, consumer, seq, delivery, time, None
+    if seq | delivery | time >= _SIGN:
+        return replace("deliveries", *row)
+    return _PENDING, (stream, consumer, seq, delivery, time, crc32(b"%a" % (row,)))

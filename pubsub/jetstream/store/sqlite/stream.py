@@ -9,10 +9,11 @@ from __future__ import annotations
 import sqlite3
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace as replaced
 from functools import partial
 from heapq import nsmallest
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
@@ -45,10 +46,16 @@ __all__ = ["SqliteStream"]
 #: The bytes, about, up to which a commit deletes the rows of removed messages itself. They have to
 #: fit into the reserve.
 _AT_ONCE = 256 * 1024
+#: The number of small messages to load one by one, and the most to read ahead after them.
+_STREAK, _AHEAD = 4, 64
 #: The number of sequences and of consumers that the text of a problem names.
 _NAMED = 5
 
 _SELECT = "SELECT time, subject, text_sum, headers, payload FROM messages WHERE stream=? AND seq=?"
+_SMALL = (
+    "SELECT seq, time, subject, text_sum, headers, payload FROM messages"
+    " WHERE stream = ? AND seq >= ? AND seq < ? AND length(headers) + length(payload) <= 1024"
+)
 _DELETE = "DELETE FROM messages WHERE stream = ? AND seq BETWEEN ? AND ?"
 
 
@@ -89,6 +96,9 @@ class SqliteStream(IndexedStream):
         self._damage = found.damage
         #: messages that are not written to the database yet
         self._fresh: dict[int, StoredMessage] = {}
+        #: rows that were read ahead, the last one that was loaded, and how many in a row before it
+        self._ahead: dict[int, Any] = {}
+        self._read_last = self._streak = 0
         self._consumers: dict[str, SqliteConsumer] = {}
         self._changed: dict[SqliteConsumer, None] = {}
         self._committing: deque[_Committing] = deque()
@@ -324,9 +334,8 @@ class SqliteStream(IndexedStream):
         if self._is_destroyed:
             # its missing rows are no damage
             raise StoreFailed(f"stream {self.name} is deleted")
-        key = self._key, rows.stored(seq)
         try:
-            found = self._reader.execute(_SELECT, key).fetchall()
+            found = self._read(seq)
         except sqlite3.Error as error:
             if not is_damage(error):
                 raise store_failed("read the database", error) from error
@@ -342,8 +351,26 @@ class SqliteStream(IndexedStream):
             if checksum == rows.text_sum(head, headers, payload):
                 return StoredMessage(seq, time, subject, headers, payload)
         # so that the next start knows it without reading all large messages
-        self._statements.append((rows.MARK_LOST, key))
+        self._statements.append((rows.MARK_LOST, (self._key, rows.stored(seq))))
         raise self._lose(seq)
+
+    def _read(self, seq: int) -> list[Any]:
+        """The row of a message. While they are loaded in order, small ones are read in groups: to
+        begin a read takes longer than a row."""
+        self._streak = self._streak + 1 if seq == self._read_last + 1 else 0
+        self._read_last = seq
+        if seq not in self._ahead and self._streak >= _STREAK:
+            values = self._key, rows.stored(seq), rows.stored(seq + min(self._streak, _AHEAD))
+            # the damage may be in the row of another message
+            with suppress(sqlite3.DatabaseError):
+                self._ahead = {row[0]: row[1:] for row in self._reader.execute(_SMALL, values)}
+        row = self._ahead.pop(seq, None)
+        if row is not None:
+            return [row]
+        if self._streak >= _STREAK:
+            # a large message
+            self._streak = 0
+        return self._reader.execute(_SELECT, (self._key, rows.stored(seq))).fetchall()
 
     def _undamaged(self, find: Callable[[], int]) -> StoredMessage | None:
         """Load the first message that ``find`` returns and that is undamaged."""

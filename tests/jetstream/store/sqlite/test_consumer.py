@@ -34,6 +34,23 @@ def test_each_pending_message_has_a_row() -> None:
     place.close()
 
 
+def test_message_that_is_acknowledged_before_the_commit_needs_no_row() -> None:
+    place = Sqlite()
+    stream = place.create()
+    kept = stream.add_consumer("C", b"")
+    kept.delivered(1, 1, 100, 1)
+    assert place.settle(stream.commit()) is None
+    statements: list[str] = []
+    place.store._database.set_trace_callback(statements.append)
+    for seq in (1, 2, 3):
+        kept.delivered(seq, seq, 200, 1)
+    kept.acknowledged([1, 2], (2, 2))
+    assert place.settle(stream.commit()) is None
+    assert rows_of(place) == [("C", 3, 3, 200, None)]
+    assert sum("deliveries" in each for each in statements) == 2
+    place.close()
+
+
 def test_progress_that_could_not_be_written_is_written_later() -> None:
     place = Sqlite()
     stream = place.create()

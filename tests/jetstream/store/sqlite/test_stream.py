@@ -51,6 +51,20 @@ def test_reading_a_deleted_stream_finds_no_damage() -> None:
     place.close()
 
 
+def test_small_messages_in_order_are_read_in_groups() -> None:
+    place = Sqlite()
+    stream = place.create()
+    payloads = [bytes(2000) if seq == 300 else b"%d" % seq for seq in range(1, 501)]
+    for payload in payloads:
+        stream.append(1, b"a", b"", payload)
+    assert place.settle(stream.commit()) is None
+    statements: list[str] = []
+    place.store._reader.set_trace_callback(statements.append)
+    assert [stream.load(seq).payload for seq in range(1, 501)] == payloads
+    assert len(statements) < 40
+    place.close()
+
+
 def test_configuration_is_reverted_when_it_cannot_be_written() -> None:
     place = Sqlite()
     stream = place.create()
