@@ -95,7 +95,7 @@ class SqliteStore:
 
     def is_full(self) -> bool:
         """Whether messages have to be refused."""
-        return self._transactions.is_full()
+        return self._open.upkeep.is_short and self._transactions.is_full()
 
     def free_bytes(self) -> int:
         """The free space in the file system."""

@@ -165,10 +165,7 @@ class Transactions:
 
     def is_full(self) -> bool:
         """Whether messages have to be refused. While space is being freed, they wait for it."""
-        return not self._upkeep.has_work and self._lacks_room()
-
-    def _lacks_room(self) -> bool:
-        if not self._upkeep.is_short:
+        if not self._upkeep.is_short or self._upkeep.has_work:
             return False
         room, (time, before) = self._upkeep.room(), self._refused
         is_recent = self._clock.seconds() < time + _AGAIN
