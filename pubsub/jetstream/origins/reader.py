@@ -342,7 +342,12 @@ class OriginReader:
         subject = (self._requests.deliver_subject or answer.deliver_subject).encode()
         if not is_publishable(subject):
             raise ApiError(errors.INVALID_JSON, "invalid consumer create response")
+        copied = self._copier.seq
         self._copier.begin(answer.delivered, answer.identity)
+        if 0 < copied < answer.delivered:
+            # the origin has removed them, or its consumer is ahead of a stream that was restored
+            skipped = f"{copied + 1} to {answer.delivered}"
+            self._log_line(f"does not deliver the sequences {skipped} any more")
         self._consumer = answer.consumer
         self._delivered = 0, answer.delivered
         self._stalled = b"", 0

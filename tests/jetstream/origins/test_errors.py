@@ -143,6 +143,17 @@ def test_account_that_is_full_in_the_middle_of_a_batch(backend: None, kind: str)
     assert "is not stored: resource limits exceeded" in state(world)["error"]["description"]
 
 
+def test_messages_that_the_origin_has_removed_meanwhile_are_logged(events: Any) -> None:
+    world = World()
+    origin = _Origin(world)
+    origin.answer(origin.requests[0], delivered=4)
+    origin.deliver(5, 1)
+    wait(world, 12)
+    origin.answer(origin.requests[1], delivered=9)
+    (line,) = [text for text in map(formatEvent, events) if "does not deliver" in text]
+    assert line == "Stream A > M: its origin O does not deliver the sequences 6 to 9 any more"
+
+
 def test_full_disk(kind: str) -> None:
     disk = TestDisk()
     world = World(files=lambda clock: file_store(clock, disk))
