@@ -224,7 +224,7 @@ class Consumer:
     def _at_end(self) -> None:
         """No durable message can be delivered now."""
         cursor = self._cursor
-        if cursor.is_searching or self._is_full():
+        if cursor.is_searching or self._is_full() or (self._pace.until and self._delay()):
             return
         if cursor.horizon > self._stream.visible and not self._delay() and not cursor.is_short:
             self._ahead.begin(cursor)

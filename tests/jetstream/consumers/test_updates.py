@@ -149,11 +149,21 @@ def test_request_that_does_not_wait_is_answered_during_a_pause(filled: World) ->
     assert answer.headers == ["NATS/1.0 404 No Messages"]
 
 
+def test_pause_of_a_replay_is_not_the_end_of_the_messages(filled: World) -> None:
+    filled.advance(5)
+    filled.publish("S.a")
+    filled.consumer(replay_policy="original")
+    got = filled.pull({"batch": 3, "no_wait": True})
+    assert len(got) == 1
+    filled.advance(5)
+    assert (sequences(got), got[2].headers) == ([1, 2], ["NATS/1.0 404 No Messages"])
+
+
 def test_reset_does_not_wait_for_the_time_of_skipped_messages(filled: World) -> None:
     filled.advance(3600)
     filled.publish("S.a")
     filled.consumer(replay_policy="original")
-    fetch(filled)
+    fetch(filled, 1)
     filled.request("CONSUMER.RESET.S.c", {"seq": 2})
     assert sequences(fetch(filled)) == [2]
 
