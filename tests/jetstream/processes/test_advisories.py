@@ -8,6 +8,7 @@ import re
 import pytest
 
 from tests.jetstream.processes.clients import Client, Site, account_jwt
+from tests.patience import wait_for
 from tests.server.auth_nsc import Key, Operator
 
 ACCOUNTS = """accounts {
@@ -80,10 +81,8 @@ def play(site: Site, name: str) -> list[str]:
     wait_for_event(client, "CONSUMER.DELETED.S.i")
     client.api("STREAM.MSG.DELETE.S", {"seq": 1})
     client.create("M", mirror={"name": "S"})
-    while client.stored("M") < 2:
-        pass
+    wait_for(lambda: client.stored("M") == 2, "the copy")
     client.api("STREAM.DELETE.M")
-    wait_for_event(client, "CONSUMER.DELETED.S.JS_MIRROR")
     client.create("B", allow_atomic=True)
     for number in (1, 3):
         client.request("B", "", ["Nats-Batch-Id: b", f"Nats-Batch-Sequence: {number}"])

@@ -84,20 +84,20 @@ def _written(path: str, value: str) -> str:
     return f"{head} {{ {_written(rest, value)} }}" if rest else f"{head}: {value}"
 
 
-def test_limits_apply_after_a_reload_and_at_the_start(site: Site) -> None:
+@pytest.mark.parametrize("restart", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_limits_apply_after_a_reload_and_at_the_start(site: Site, restart: bool) -> None:
     server = site.start("a", "native", site.jetstream())
-    for restart in (False, True):
-        found = {}
-        for path, effect in EFFECTS.items():
-            more = _written(path, effect.value)
-            server.reload(f"server_name: a\nhttp: '127.0.0.1:-1'\n{site.jetstream(more=more)}")
-            if restart:
-                server.restart()
-            client = site.client()
-            found[path] = effect.requests(client)
-            for name in "ST":
-                client.api(f"STREAM.DELETE.{name}")
-        assert found == {path: effect.results for path, effect in EFFECTS.items()}
+    found = {}
+    for path, effect in EFFECTS.items():
+        more = _written(path, effect.value)
+        server.reload(f"server_name: a\nhttp: '127.0.0.1:-1'\n{site.jetstream(more=more)}")
+        if restart:
+            server.restart()
+        client = site.client()
+        found[path] = effect.requests(client)
+        for name in "ST":
+            client.api(f"STREAM.DELETE.{name}")
+    assert found == {path: effect.results for path, effect in EFFECTS.items()}
 
 
 @pytest.mark.parametrize(("strict", "result"), [("true", 10025), ("false", 0)])
