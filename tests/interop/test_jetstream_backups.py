@@ -99,10 +99,13 @@ def test_a_backup_of_an_older_server_is_restored(older_server: str, tmp_path: Pa
     _move([[older_server], OWN_COMMAND], tmp_path)
 
 
-@pytest.mark.parametrize("backup_format", ["2.15", "2.9"])
+@pytest.mark.parametrize(
+    ("server", "backup_format"),
+    [("followed_server", "2.15"), ("followed_server", "2.9"), ("older_server", "2.9")],
+)
 @pytest.mark.parametrize("retention", ["limits", "workqueue"])
 def test_nats_server_restores_a_stream_that_copies_and_is_copied(
-    followed_server: str, tmp_path: Path, backup_format: str, retention: str
+    request: pytest.FixtureRequest, tmp_path: Path, server: str, backup_format: str, retention: str
 ) -> None:
     """The stream has a position in its source, ids, and the consumer of a mirror."""
     for name in ("from", "to"):
@@ -110,7 +113,7 @@ def test_nats_server_restores_a_stream_that_copies_and_is_copied(
     config = f'jetstream {{ store_dir: "{tmp_path}/from", backup_format: {backup_format} }}'
     origin = ChildServer(tmp_path / "from", config=config)
     arguments = ["-js", "-sd", str(tmp_path / "to")]
-    target = ChildServer(tmp_path / "to", args=arguments, command=[followed_server])
+    target = ChildServer(tmp_path / "to", args=arguments, command=[request.getfixturevalue(server)])
 
     async def move() -> None:
         here, there = await nats.connect(origin.url), await nats.connect(target.url)

@@ -21,9 +21,9 @@ from pubsub.jetstream.backups.archive import (
     pack_entry,
     pack_head,
 )
-from pubsub.jetstream.backups.contents import SavedRecord
+from pubsub.jetstream.backups.contents import SavedConsumer, SavedRecord
 from pubsub.jetstream.backups.progress import copy_progress, progress_to_json
-from pubsub.jetstream.backups.records import pack_end, pack_record, pack_start
+from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_record, pack_start
 from pubsub.jetstream.consumers.record import SNAPSHOT
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.origins.positions import is_origin_record
@@ -158,16 +158,23 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
 
     stream = hosted.stream
     store, last, now = stream.store, stream.store.last_seq, stream.context.now()
+    saved = _saved_consumers(hosted, consumers)
     included = (
         WrittenConsumer(
             each.name,
             each.record.to_json(),
             each.store,
         )
-        for each in _saved_consumers(hosted, consumers)
+        for each in saved
+        if not each.config.sourcing
     )
     records = _Records(hosted)
     yield from records.pack_first()
+    # those that a work queue keeps for its copies have an ack policy that old versions refuse
+    for each in saved:
+        if each.config.sourcing:
+            text = b"".join((yield from _describe(each, last)))
+            yield from map(EncodedChunk, pack_consumer(SavedConsumer(each.name.encode(), text)))
     files = stream_files(
         store,
         stream.config.to_json(),

@@ -7,7 +7,8 @@ without it is restored, too: the positions in sources are then read from the mes
 The entry ``created`` has the time at which the stream was created. An entry ``records/NAME`` has a
 record of the store (see :func:`pubsub.jetstream.names.is_record`): its data as the payload, and its
 progress as the headers. These are little-endian numbers of 64 bits: two for the position, and three
-for each pending message.
+for each pending message. An entry ``consumers/NAME`` is a consumer that an older nats-server would
+refuse.
 """
 
 from __future__ import annotations
@@ -16,12 +17,25 @@ import sys
 from array import array
 from collections.abc import Iterator
 
-from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, ArchiveReader, pack_entry
+from pubsub.jetstream.backups.archive import (
+    CONSUMERS,
+    END,
+    MAGIC,
+    ArchiveEntry,
+    ArchiveReader,
+    pack_entry,
+)
 from pubsub.jetstream.backups.bounds import PER_DELIVERY, Bounds
-from pubsub.jetstream.backups.contents import Content, Creation, InvalidArchive, SavedRecord
+from pubsub.jetstream.backups.contents import (
+    Content,
+    Creation,
+    InvalidArchive,
+    SavedConsumer,
+    SavedRecord,
+)
 from pubsub.wire.s2 import S2Reader, frames, skippable
 
-__all__ = ["CHUNK_TYPE", "RecordReader", "pack_end", "pack_record", "pack_start"]
+__all__ = ["CHUNK_TYPE", "RecordReader", "pack_consumer", "pack_end", "pack_record", "pack_start"]
 
 #: One of the types that S2 lets readers skip. It uses 0x99 for an index, and 0xFE for padding.
 CHUNK_TYPE = 0xB5
@@ -45,9 +59,18 @@ def pack_record(record: SavedRecord) -> Iterator[bytes]:
     """The chunks of a record."""
     numbers = _little_endian(array("Q", record.position) + array("Q", record.pending))
     name = _RECORDS + record.name.encode()
-    entry = pack_entry(ArchiveEntry(name, 0, 0, numbers.tobytes(), record.data))
-    for at in range(0, len(entry), _PART):
-        yield _chunk(entry[at : at + _PART])
+    return _chunks(ArchiveEntry(name, 0, 0, numbers.tobytes(), record.data))
+
+
+def pack_consumer(consumer: SavedConsumer) -> Iterator[bytes]:
+    """The chunks of a consumer."""
+    return _chunks(ArchiveEntry(CONSUMERS + consumer.name, payload=consumer.text))
+
+
+def _chunks(entry: ArchiveEntry) -> Iterator[bytes]:
+    data = pack_entry(entry)
+    for at in range(0, len(data), _PART):
+        yield _chunk(data[at : at + _PART])
 
 
 def pack_end() -> bytes:
@@ -92,6 +115,8 @@ class RecordReader:
                 self._bounds.hold(len(name) + len(headers) + len(payload))
                 if name == _CREATED:
                     yield Creation(time)
+                elif name.startswith(CONSUMERS):
+                    yield SavedConsumer(name.removeprefix(CONSUMERS), payload)
                 elif name.startswith(_RECORDS):
                     if len(headers) % _PENDING != _POSITION:
                         raise InvalidArchive("a record has an invalid progress")

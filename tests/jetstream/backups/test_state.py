@@ -14,7 +14,7 @@ from pubsub.jetstream.backups.packing import PACKERS
 from pubsub.jetstream.natsfiles.writing import exported_consumers
 from pubsub.values.jetstream import NO_LIMITS
 from tests.jetstream.backups.copies import restore
-from tests.jetstream.origins.test_survival import load, save
+from tests.jetstream.origins.test_survival import load, payloads, save
 from tests.jetstream.origins.worlds import add, wait
 from tests.jetstream.world import World
 
@@ -119,6 +119,23 @@ def test_schedule_keeps_its_time(backup_format: str) -> None:
     for seconds, last in ((8, 2), (3, 3)):
         wait(other, seconds)
         assert other.request("STREAM.INFO.S")["state"]["last_seq"] == last
+
+
+def test_origin_keeps_the_messages_that_its_mirror_does_not_have(backup_format: str) -> None:
+    world = World()
+    world.stream(retention="interest")
+    add(world, "M", mirror={"name": "S"})
+    wait(world, 1)
+    world.publish("S.a", b"copied")
+    wait(world, 3)
+    mirror = save(world, "M", backup_format)
+    world.jetstream.accounts["A"].find("M").origins.close()
+    world.publish("S.a", b"waiting")
+    other = restored(world, backup_format)
+    assert other.request("STREAM.INFO.S")["state"]["consumer_count"] == 1
+    load(other, mirror)
+    wait(other, 5)
+    assert payloads(other) == [b"copied", b"waiting"]
 
 
 def test_account_limits_the_restored_consumers(backup_format: str) -> None:
