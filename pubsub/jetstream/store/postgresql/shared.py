@@ -16,6 +16,9 @@ could not notice the time, because it was frozen, its next commit fails.
 
 No request to the database waits for ever: twice a second, the reactor interrupts those that have
 made no progress for too long.
+
+This is one file, although it is long: waiting, being active and stopping are states of one machine,
+whose time limits depend on each other.
 """
 
 from __future__ import annotations
@@ -37,7 +40,6 @@ from zope.interface import implementer
 from pubsub.config.durations import parse_duration
 from pubsub.errors import ConfigError
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.postgresql import catalog, tables
 from pubsub.jetstream.store.postgresql.balance import Balance
 from pubsub.jetstream.store.postgresql.disk import DatabaseDisk
@@ -50,6 +52,7 @@ from pubsub.jetstream.store.postgresql.sessions import (
     Sessions,
     connection_options,
 )
+from pubsub.jetstream.store.postgresql.store import DatabaseStore
 from pubsub.jetstream.store.postgresql.writer import FencedWriter
 from pubsub.store_interfaces import (
     IHurriedStore,
@@ -462,10 +465,9 @@ class PostgresqlStreams:
         self._writer = FencedWriter(writers, epoch, last, patience, self._seconds)
         turn = tables.turn_of(epoch)
         self._disk = disk = DatabaseDisk(root, names, (turn << 32) + 1, self._writer.write)
-        in_thread = partial(writers.in_thread, disk.run)
         try:
-            store = FileStore(
-                root, self._clock, in_thread, self._sync_interval, disk, extras=self._extras
+            store = DatabaseStore(
+                root, self._clock, writers.in_thread, self._sync_interval, disk, self._extras
             )
         except StoreFailed:
             # nothing was written to the database; another server may have the key

@@ -9,7 +9,7 @@ import pytest_twisted
 
 from pubsub.errors import ConfigError
 from tests.databases import database
-from tests.jetstream.store.postgresql.sites import Site, eventually
+from tests.jetstream.store.postgresql.sites import SHORT, Site, eventually
 
 #: It does not fit into an index, even if compressed.
 LONG = "".join(chr(0x4E00 + (number**3 + number) % 20_011) for number in range(2000))
@@ -122,6 +122,27 @@ async def test_read_only_database_is_reported_until_it_is_writable(site: Site) -
     assert not answered.called
     own.configure("default_transaction_read_only", "off")
     assert await answered == {"stream": "S", "seq": 2}
+    await one.until_healthy()
+
+
+@pytest_twisted.ensureDeferred
+async def test_database_without_space_is_reported(site: Site) -> None:
+    """It accepts the signs of life, which need no new space."""
+    url = database().new_schema()
+    one = await site.start(url, takeover=SHORT)
+    await one.create()
+    first = await one.store(b"before")
+    database().sql(
+        "CREATE FUNCTION no_space() RETURNS trigger LANGUAGE plpgsql"
+        " AS 'BEGIN RAISE disk_full; END';"
+        "CREATE TRIGGER no_space BEFORE INSERT ON pubsub_blocks EXECUTE FUNCTION no_space()",
+        url,
+    )
+    assert "error" in await one.ask("s", b"refused")
+    await one.until_problem("disk_full")
+    database().sql("DROP FUNCTION no_space CASCADE", url)
+    last = await one.store(b"after")
+    assert await one.messages() == {first: b"before", last: b"after"}
     await one.until_healthy()
 
 

@@ -291,6 +291,34 @@ def test_server_notices_a_database_that_does_not_answer(servers: tuple[Server, S
     assert one.losses == ["the database does not answer"]
 
 
+def test_store_is_not_closed_while_a_thread_waits_for_the_database(
+    servers: tuple[Server, Server],
+) -> None:
+    """The thread may hold a lock for which the reactor would wait."""
+    one, _ = servers
+    store, hanging = one.stores[0], Deferred[None]()
+    store._run = lambda *arguments: hanging
+    store._in_thread(store._manifest.write)
+    closed: list[None] = []
+    store.close().addCallback(closed.append)
+    one.live()
+    assert not closed
+    hanging.callback(None)
+    assert closed
+
+
+def test_server_that_was_too_busy_to_show_life_keeps_its_streams(
+    servers: tuple[Server, Server],
+) -> None:
+    one, _ = servers
+    while not one.streams._shown.called:
+        one.live(DELAY)
+    one.clock.advance(2 * PATIENCE)
+    one.live()
+    assert one.active
+    assert one.publish(b"1") is None
+
+
 def test_server_without_the_encryption_key_changes_nothing() -> None:
     url = database().new_schema()
     one = Server("one", url)
