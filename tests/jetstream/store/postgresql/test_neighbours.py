@@ -1,7 +1,8 @@
-"""Other streams in the same cluster of PostgreSQL, and servers that are busy."""
+"""Other streams in the same cluster of PostgreSQL, and servers that are busy or damaged."""
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -88,3 +89,22 @@ async def test_server_shows_life_while_it_recovers_many_streams(
     monkeypatch.setattr(FileStore, "recover", recover_slowly)
     await (await site.start(url, shards=shards)).create()
     assert len(recovered) == shards
+
+
+@pytest_twisted.ensureDeferred
+async def test_damage_of_a_local_copy_does_not_reach_the_database(
+    site: Site, tmp_path: Path
+) -> None:
+    url = database().new_schema()
+    one = await site.start(url)
+    await one.create()
+    await one.store(b"intact")
+    (log,) = tmp_path.rglob("*.log")
+    log.write_bytes(log.read_bytes().replace(b"intact", b"broken"))
+    await one.store(b"later")
+    assert await one.messages() == {2: b"later"}
+    assert "damaged" in await one.problem()
+    await one.server.close()
+    two = await site.start(url)
+    assert await two.messages() == {1: b"intact", 2: b"later"}
+    assert not await two.problem()
