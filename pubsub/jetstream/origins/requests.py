@@ -175,9 +175,10 @@ class OriginRequests:
 
     def _filters(self) -> tuple[str, tuple[str, ...]]:
         """The fields ``filter_subject`` and ``filter_subjects`` of the consumer."""
-        filters = [each.src or ">" for each in self._source.subject_transforms]
-        single = self._source.filter_subject or (filters[0] if len(filters) == 1 else "")
-        return "" if single == ">" else single, () if single else tuple(filters)
+        transforms = self._source.subject_transforms
+        if len(transforms) > 1:
+            return "", tuple(each.src or ">" for each in transforms)
+        return transforms[0].src if transforms else self._source.filter_subject, ()
 
     @property
     def origin(self) -> str:

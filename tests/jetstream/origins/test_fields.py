@@ -72,6 +72,14 @@ def test_start_after_the_last_message_of_the_origin(kind: str) -> None:
     assert [each.subject for each in messages(world)] == ["O.five"]
 
 
+def test_filter_is_in_the_subject_that_permissions_see_even_if_it_selects_all() -> None:
+    world = World()
+    requests = world.listen("far.CONSUMER.CREATE.O.*.>")
+    add(world, sources=[{"name": "O", "external": {"api": "far"}, "filter_subject": ">"}])
+    wait(world, 1)
+    assert [each.subject[-2:] for each in requests] == [".>"]
+
+
 def test_external_names_the_subjects_also_after_an_update() -> None:
     world = World()
     requests = world.listen("far.CONSUMER.CREATE.O")
