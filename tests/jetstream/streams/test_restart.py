@@ -371,3 +371,15 @@ def test_the_end_of_a_schedule_does_not_remove_later_messages_at_a_start(
     world = server.restart()
     world.advance(5)
     assert world.request("STREAM.INFO.S")["state"]["messages"] == (4 if later else 3)
+
+
+def test_a_batch_with_ids_and_a_long_rollup_is_stored_whole(server: Server) -> None:
+    world = server.world
+    world.stream(allow_atomic=True, **_ROLLUPS)
+    publish_all(world, range(4), subjects=4)
+    world.send("S.*", b"", ["Nats-Batch-Id: b", "Nats-Batch-Sequence: 1", "Nats-Rollup: sub", _ID])
+    world.publish("S.a", b"", "Nats-Batch-Id: b", "Nats-Batch-Sequence: 2", "Nats-Batch-Commit: 1")
+    world = server.restart()
+    state = world.request("STREAM.INFO.S", {"subjects_filter": ">"})["state"]
+    assert state["subjects"] == {"S.*": 1, "S.a": 1}
+    assert all(is_known(world, each) for each in (0, 3, "invoice-1"))
