@@ -23,6 +23,7 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
 from pubsub.jetstream.streams.id_records import IdRecords
 from pubsub.jetstream.streams.search import each_message
+from pubsub.jetstream.usage import UNLIMITED
 from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
 
@@ -230,6 +231,8 @@ class MessageIds:
         failed = commits.failed_last
         while not self._stream.closed and not commits.failure_since(failed):
             found = self.recent.between(first, end, _TOGETHER)
+            if len(found.ids) > _FEW:
+                self._check_disk()
             if found.ids:
                 self._write(found)
                 commits.touched(len(found.ids))
@@ -251,6 +254,12 @@ class MessageIds:
                 "that are removed until there is space again",
                 stream=self._stream.config.name,
             )
+
+    def _check_disk(self) -> None:
+        """Write no ids if the disk is full: many would use up its reserve, which a purge needs."""
+        stream = self._stream
+        if self._full is None and stream.account.free_space(stream.config.storage) <= -UNLIMITED:
+            self._wait_for_space(stream.store.last_seq, stream.store.size)
 
     def _wait_for_space(self, seq: int, size: int) -> None:
         """Write no ids until the stream has stored a message after ``seq``, or has lost half of its

@@ -259,6 +259,22 @@ def test_a_full_disk_does_not_wait_for_ids_to_be_written() -> None:
     assert not is_known(world, "refused")
 
 
+def test_a_purge_leaves_the_reserve_of_a_full_disk_to_its_removals() -> None:
+    server = Server()
+    world = server.world
+    world.stream()
+    publish_all(world, range(1000))
+    checks = world.jetstream.accounts["A"]._is_full
+    checks["file"] = lambda: True
+    assert world.request("STREAM.PURGE.S")["purged"] == 1000
+    world.advance(1)
+    assert server.records() == {"server.ids": b"{}"}
+    del checks["file"]
+    world.publish("S.a")
+    world.advance(1)
+    assert is_known(server.restart(), 999)
+
+
 def test_ids_of_sequences_that_the_stream_does_not_have_are_dropped() -> None:
     """A backup can contain them. Otherwise their messages could never be stored."""
     server = Server()
