@@ -23,7 +23,6 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
 from pubsub.jetstream.streams.id_records import IdRecords
 from pubsub.jetstream.streams.search import each_message
-from pubsub.jetstream.usage import UNLIMITED
 from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
 
@@ -41,6 +40,8 @@ _FEW = 256
 _TOGETHER = 4096
 #: Seconds between two checks whether a full disk has space again.
 _FULL_DISK = 1.0
+#: An account reports at most this free space if the disk is full; no limit is exceeded so far.
+_NO_DISK = -(2**61)
 
 
 class MessageIds:
@@ -258,7 +259,7 @@ class MessageIds:
     def _check_disk(self) -> None:
         """Write no ids if the disk is full: many would use up its reserve, which a purge needs."""
         stream = self._stream
-        if self._full is None and stream.account.free_space(stream.config.storage) <= -UNLIMITED:
+        if self._full is None and stream.account.free_space(stream.config.storage) <= _NO_DISK:
             self._wait_for_space(stream.store.last_seq, stream.store.size)
 
     def _wait_for_space(self, seq: int, size: int) -> None:
