@@ -20,7 +20,6 @@ from psycopg import sql
 
 from pubsub.jetstream.store.postgresql.catalog_rows import CatalogRow, RowCodec
 from pubsub.jetstream.store.postgresql.schemas import (
-    Schema,
     Unusable,
     lock_definitions,
     shard_schema,
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.store.postgresql.key_files import KeyFiles
 
-__all__ = ["check_shards", "open_catalog", "read_catalog", "use_shard", "write_catalog"]
+__all__ = ["check_shards", "open_catalog", "read_catalog", "write_catalog"]
 
 _TABLES = """
 CREATE TABLE pubsub_catalog (
@@ -82,11 +81,6 @@ WITH latest AS (
 )
 DELETE FROM pubsub_streams USING latest WHERE config IS NULL AND version <= forgotten
 """
-
-
-def use_shard(connection: Connection[Any], shard: int) -> None:
-    """Let a new connection use the tables of one shard, and of the catalog."""
-    Schema().use(connection, shard)
 
 
 def check_shards(connection: Connection[Any], shards: int) -> None:

@@ -32,7 +32,10 @@ SELECT coalesce((
 ), ''), current_schema(), source NOT IN ('client', 'session'), current_user
 FROM pg_settings WHERE name = 'search_path'
 """
-_NOTED = f"SELECT nspname FROM ({_ANCHORS}) anchors WHERE note = %s"
+# another server may just have created those in the path
+_NOTED = f"""
+SELECT nspname FROM ({_ANCHORS}) anchors WHERE note = %s AND nspname <> ALL (current_schemas(false))
+"""
 _ANCHOR = f"""
 SELECT oid, relname, note IS NULL AND pg_has_role(relowner, 'USAGE') FROM ({_ANCHORS}) anchors
 WHERE nspname = %s ORDER BY relname LIMIT 1
@@ -102,10 +105,10 @@ class Schema:
         if self._note and may_note:
             comment = sql.SQL("COMMENT ON TABLE {} IS {}")
             connection.execute(comment.format(sql.Identifier(self._name, table), self._note))
-        ((database, may_ask),) = connection.execute(
+        ((database, is_allowed),) = connection.execute(
             "SELECT oid, has_function_privilege('pg_control_system()', 'EXECUTE') FROM pg_database"
             " WHERE datname = current_database()"
         ).fetchall()
         query = "SELECT system_identifier FROM pg_control_system()"
-        cluster = connection.execute(query).fetchall()[0][0] if may_ask else 0
+        cluster = connection.execute(query).fetchall()[0][0] if is_allowed else 0
         return hashlib.sha256(f"{cluster} {database} {oid}".encode()).hexdigest()[:32]

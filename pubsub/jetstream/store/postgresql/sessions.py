@@ -36,7 +36,7 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-__all__ = ["NO_ANSWER", "Destination", "Sessions", "connection_options"]
+__all__ = ["NO_ANSWER", "DatabaseAccess", "Sessions", "connection_options"]
 
 NO_ANSWER = "the database does not answer"
 
@@ -105,7 +105,7 @@ def _settings(patience: float) -> dict[str, object]:
     }
 
 
-class Destination:
+class DatabaseAccess:
     """What all connections of a server have in common.
 
     :param options: those of the connections.
@@ -126,7 +126,7 @@ class Sessions:
     :param most: the maximum number of threads.
     :param in_thread: runs a function in such a thread; for tests.
     :param shard: the number of the shard whose tables they use; -1 if there is only one.
-    :param destination: replaces ``options`` if the server has other connections.
+    :param access: replaces ``options`` if the server has other connections.
     """
 
     def __init__(
@@ -136,9 +136,9 @@ class Sessions:
         most: int,
         in_thread: Callable[..., Deferred[Any]] | None = None,
         shard: int = -1,
-        destination: Destination | None = None,
+        access: DatabaseAccess | None = None,
     ) -> None:
-        self.destination = destination or Destination(options)
+        self.access = access or DatabaseAccess(options)
         self._shard = shard
         self._threads = PatientThreads(clock, most, "pubsub database")
         self.in_thread = in_thread or self._threads.run
@@ -241,7 +241,7 @@ class Sessions:
                 self._turn.release()
             elif self._socket is not None:
                 if reason == NO_ANSWER:
-                    self.destination.hosts.avoid(self._address)
+                    self.access.hosts.avoid(self._address)
                 with suppress(OSError):
                     self._socket.shutdown(socket.SHUT_RDWR)
 
@@ -281,7 +281,7 @@ class Sessions:
     def _connect(self) -> None:
         connected: tuple[psycopg.Connection[Any], object] | Exception
         try:
-            connected = self.destination.hosts.connect()
+            connected = self.access.hosts.connect()
         except Exception as error:  # noqa: BLE001  it is passed on
             connected = error
         with self._state:
@@ -304,7 +304,7 @@ class Sessions:
         connection.add_notice_handler(self._notice)
         # alone and first: the limit applies to the whole of the statement that removes it
         connection.execute("SET statement_timeout = 0")
-        settings = self.destination.settings
+        settings = self.access.settings
         connection.execute(_SET, ([*settings], [str(value) for value in settings.values()]))
         if self._was_marked:
             with suppress(InsufficientPrivilege):
@@ -314,9 +314,9 @@ class Sessions:
             "SELECT pg_advisory_lock_shared(%s), pg_is_in_recovery()", (self._mark,)
         ).fetchall()
         if is_standby:
-            self.destination.hosts.avoid(self._address)
+            self.access.hosts.avoid(self._address)
             raise StoreFailed("the database is a standby, which cannot be written to")
-        self.destination.schema.use(connection, self._shard)
+        self.access.schema.use(connection, self._shard)
 
     def _drop(self) -> None:
         """Close the connection; the next request opens another one."""

@@ -35,6 +35,7 @@ from urllib.parse import unquote
 from twisted.internet.defer import Deferred, ensureDeferred, succeed
 from twisted.internet.task import LoopingCall, deferLater
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.config.durations import parse_duration
@@ -48,7 +49,7 @@ from pubsub.jetstream.store.postgresql.local_copy import LocalCopy
 from pubsub.jetstream.store.postgresql.schemas import Unusable
 from pubsub.jetstream.store.postgresql.sessions import (
     NO_ANSWER,
-    Destination,
+    DatabaseAccess,
     Sessions,
     connection_options,
 )
@@ -67,7 +68,6 @@ from pubsub.store_interfaces import (
 
 if TYPE_CHECKING:
     from psycopg import Connection
-    from twisted.python.failure import Failure
 
     from pubsub.jetstream.store.postgresql.catalog_rows import RowCodec
     from pubsub.jetstream.store.postgresql.changes import FileName
@@ -202,7 +202,7 @@ class PostgresqlStreams:
         self._catalog: tuple[object, RowCodec] | None = None
         #: the last error, until this server or another one has shown life
         self._trouble = ""
-        #: why the catalog cannot be used
+        #: why the catalog could not be read the last time
         self._refusal = ""
         #: what was last reported to be wrong
         self._problem = ""
@@ -402,7 +402,7 @@ class PostgresqlStreams:
             self._has_tables = True
         keeper = self._sessions[0]
         if connection is not self._identified:
-            self.identity = keeper.destination.schema.identify(connection)
+            self.identity = keeper.access.schema.identify(connection)
             self._identified = connection
         try:
             return self._copy.follow(connection, self._has_copied)
@@ -539,7 +539,7 @@ class PostgresqlStreams:
 
     def read_catalog(self, version: int) -> Deferred[CatalogPage]:
         """Return the changes since a version."""
-        return self._sessions[0].run(self._read_catalog, version).addErrback(self._refused)
+        return self._sessions[0].run(self._read_catalog, version).addBoth(self._has_read)
 
     def _read_catalog(self, connection: Connection[Any], version: int) -> CatalogPage:
         if self._catalog is None or self._catalog[0] is not connection:
@@ -555,15 +555,15 @@ class PostgresqlStreams:
             return self._catalog[1]
         return catalog.open_catalog(connection, self._key_files)
 
-    def _refused(self, failure: Failure) -> Failure:
-        if failure.check(Unusable):
-            self._refusal = failure.getErrorMessage()
-        return failure
+    def _has_read(self, result: CatalogPage | Failure) -> CatalogPage | Failure:
+        if self._is_active:
+            failed = isinstance(result, Failure) and result.getErrorMessage()
+            self._refusal = f"cannot read the catalog: {failed}" if failed else ""
+        return result
 
     def write_catalog(self, version: int, records: Sequence[CatalogRecord]) -> Deferred[bool]:
         """Write records of this shard, unless there is a later version."""
-        written = self._sessions[0].run(self._write_catalog, self._writer.epoch, version, records)
-        return written.addErrback(self._refused)
+        return self._sessions[0].run(self._write_catalog, self._writer.epoch, version, records)
 
     def _write_catalog(
         self,
@@ -647,7 +647,7 @@ class PostgresqlBackend:
         if extras.archive is not None:
             raise ConfigError("jetstream: the store 'postgresql' supports no archive")
         given = connection_options(options["url"], takeover)
-        connect = partial(Sessions, clock, given, destination=Destination(given, takeover))
+        connect = partial(Sessions, clock, given, access=DatabaseAccess(given, takeover))
         own, rest = f"{directory}/postgresql", (takeover, sync_interval, extras)
         if shards == 1:
             return [PostgresqlStreams(own, clock, server, connect, *rest)]

@@ -18,9 +18,9 @@ from pubsub.jetstream.store.postgresql.catalog import (
     KEPT,
     check_shards,
     read_catalog,
-    use_shard,
     write_catalog,
 )
+from pubsub.jetstream.store.postgresql.schemas import Schema
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
 
 Connection = psycopg.Connection[Any]
@@ -30,7 +30,7 @@ def connect(url: str, shard: int = -1, shards: int = 2) -> Connection:
     """Connect like a server to one shard; -1 for the only one."""
     connection = psycopg.connect(url, autocommit=True)
     if shard >= 0:
-        use_shard(connection, shard)
+        Schema().use(connection, shard)
     check_shards(connection, shards)
     tables.create_tables(connection)
     return connection
@@ -106,4 +106,4 @@ def test_number_of_shards_cannot_change(first: int, second: int) -> None:
 def test_missing_schema_is_reported() -> None:
     url = database().url("missing")
     with psycopg.connect(url) as one, pytest.raises(psycopg.Error, match="no schema"):
-        use_shard(one, 0)
+        Schema().use(one, 0)

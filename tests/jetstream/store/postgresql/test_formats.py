@@ -183,6 +183,17 @@ async def test_encrypted_catalog_takes_no_rows_that_were_written_without_the_key
 
 
 @pytest_twisted.ensureDeferred
+async def test_catalog_that_cannot_be_read_is_reported(site: Site) -> None:
+    url = database().new_schema()
+    node = await site.start(url, shards=2)
+    await node.create()
+    database().sql("UPDATE pubsub_catalog SET format = format + 1", url)
+    await node.until_problem("cannot read the catalog")
+    database().sql("UPDATE pubsub_catalog SET format = format - 1", url)
+    await node.until_healthy()
+
+
+@pytest_twisted.ensureDeferred
 async def test_catalog_that_has_lost_a_stream_gets_it_back(site: Site) -> None:
     """As after a failover that the shards have survived. The version is used again."""
     url = database().new_schema()

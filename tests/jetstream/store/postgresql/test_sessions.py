@@ -17,7 +17,7 @@ from twisted.internet.defer import execute
 from twisted.internet.testing import MemoryReactorClock
 
 from pubsub.errors import ConfigError
-from pubsub.jetstream.store.postgresql.sessions import Destination, Sessions, connection_options
+from pubsub.jetstream.store.postgresql.sessions import DatabaseAccess, Sessions, connection_options
 from pubsub.store_interfaces import StoreFailed
 
 
@@ -44,8 +44,8 @@ def test_given_options_replace_the_defaults() -> None:
 @pytest.mark.parametrize("patience", [2, 10, 3600, 10**7])
 def test_defaults_are_accepted_by_the_system(patience: float) -> None:
     options = connection_options(database().url(), patience)
-    destination = Destination(options, patience)
-    sessions = Sessions(MemoryReactorClock(), options, 1, execute, destination=destination)
+    access = DatabaseAccess(options, patience)
+    sessions = Sessions(MemoryReactorClock(), options, 1, execute, access=access)
     assert sessions.use(lambda connection: connection.execute("SELECT 1").fetchall()) == [(1,)]
     sessions.close()
 
