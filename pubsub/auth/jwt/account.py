@@ -89,6 +89,10 @@ def account_options(claims: AccountClaims) -> AccountOptions:
     other accounts, so :mod:`pubsub.accounts` checks them.
     """
     limits = claims.limits
+    # Tools write them, and nats-server accepts them, so they cannot be refused.
+    unused = {"the limit 'data'": limits.data > 0, "cluster_traffic": claims.cluster_traffic}
+    for name in (name for name, is_set in unused.items() if is_set):
+        _log.warn("Account {account}: {name} has no effect", account=claims.subject, name=name)
     options = AccountOptions(
         name=claims.subject,
         nkey=claims.subject,

@@ -3,6 +3,7 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.auth.jwt.account import account_options, check_activation, permissions_of
 from pubsub.credentials.account_claims import AccountClaims
@@ -305,3 +306,18 @@ def test_subjects_may_contain_the_hash_of_an_account() -> None:
     assert [export.subject for export in found.exports] == [f"s.{own}"]
     assert found.imports[0].subject == f"t.{other}"
     assert found.mappings[0].destinations[0].subject == f"b.{own}"
+
+
+def test_claim_about_responses_becomes_a_permission() -> None:
+    permissions = options(default_permissions={"resp": {"max": 3, "ttl": 2 * 10**9}})
+    assert permissions.default_permissions.responses == ResponsePermission(3, 2.0)
+
+
+def test_claims_without_an_effect_are_logged() -> None:
+    with capturedLogs() as events:
+        options(limits={"data": -1})
+        options(limits={"data": 1000}, cluster_traffic="owner")
+    assert [formatEvent(event).partition(": ")[2] for event in events] == [
+        "the limit 'data' has no effect",
+        "cluster_traffic has no effect",
+    ]
