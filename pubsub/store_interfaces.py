@@ -106,9 +106,10 @@ class ISubjectFilter(Interface):
 class PendingAck(NamedTuple):
     """A message that a consumer has delivered and that was not acknowledged yet."""
 
-    #: the consumer sequence of the latest delivery
+    #: the consumer sequence of the first delivery
     consumer_seq: int
-    #: the time of the delivery, in nanoseconds since 1970
+    #: When the wait for the acknowledgement began, in nanoseconds since 1970. A NAK or a report of
+    #: progress moves it, also into the future.
     time: int
 
 
@@ -144,7 +145,11 @@ class IConsumerStore(Interface):
 
     def delivered(consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Store that a message was delivered for the ``count``-th time, and needs an
-        acknowledgement."""
+        acknowledgement.
+
+        When ``time`` changes for a pending message, this is called again with the number of its
+        first delivery. :meth:`passed` and :meth:`acknowledged` then restore the position.
+        """
 
     def passed(consumer_seq: int, stream_seq: int) -> None:
         """Store the delivery of a message that needs no acknowledgement."""
@@ -294,7 +299,11 @@ class IStreamStore(Interface):
     # consumers
 
     def add_consumer(name: str, config: bytes) -> IConsumerStore:
-        """Add a consumer, with a name that no other consumer of the stream has."""
+        """Add a consumer, with a name that no other consumer of the stream has.
+
+        The server also keeps records of its own in this way. Their names contain a dot, and their
+        ``config`` is any bytes, up to about 128 kB.
+        """
 
     def consumers() -> Mapping[str, tuple[bytes, IConsumerStore]]:
         """Return the stored consumers: name, configuration, and progress."""
