@@ -144,11 +144,9 @@ def _read_copy(disk: FramedDisk, name: str, size: int) -> Iterator[tuple[int, by
 
 
 def copy_back(disk: FramedDisk, path: str) -> list[bytes]:
-    """Read an archived segment in parts; none if it is not in the archive. Runs in a thread."""
+    """Read an archived segment in parts. Runs in a thread."""
     source = disk.open(path)
     try:
-        if not disk.archived_name(source):
-            return []
         name, size, *_ = parse_reference(disk.inner, source, path, disk.framing_of(path))
     finally:
         disk.close(source)
@@ -231,6 +229,8 @@ class Packer:
         #: the keys of segments that are packed or damaged, and of those that are in the archive
         self._done: set[int] = set()
         self._archived: set[int] = set()
+        #: the name of a copy in the archive, from the end of its upload until the job knows it
+        self._uploaded = ""
 
     def compress(self, enabled: bool) -> None:
         """Compress segments from now on, or no further ones."""
@@ -286,6 +286,7 @@ class Packer:
     def _archive(self, segment: Segment) -> Generator[Any, Any, None]:
         path = self._log.owned_path(segment)
         name, parts = yield self._upkeep.read(self._upload, path)
+        self._uploaded = ""
         if name:
             copy = yield self._upkeep.change(self._write_reference, path, name, parts)
             yield self._replace(segment, copy)
@@ -294,10 +295,17 @@ class Packer:
     def _upload(self, path: str) -> tuple[str, list[bytes]]:
         """Copy a segment into the archive. Runs in a thread, which may outlast the stream."""
         name, parts = archive_file(self._disk, path, self._log.salt)
-        if name and self.deleted:
-            _remove_copy(self._disk, name)
+        self._uploaded = name
+        if self.deleted:
+            self.remove_upload()
             return "", []
         return name, parts
+
+    def remove_upload(self) -> None:
+        """Remove the copy whose job has ended before it could write a file that refers to it."""
+        name, self._uploaded = self._uploaded, ""
+        if name:
+            _remove_copy(self._disk, name)
 
     def _write_reference(self, path: str, name: str, parts: list[bytes]) -> str:
         """Write the file that refers to a copy; return its path. Runs in a thread."""
@@ -310,11 +318,9 @@ class Packer:
     @inlineCallbacks
     def make_local(self, segment: Segment) -> Generator[Any, Any, None]:
         """Bring a segment of the present job back from the archive, where nothing is modified."""
-        if self._disk.archive is None:
-            return
         path = self._log.owned_path(segment)
-        parts = yield self._upkeep.read(copy_back, self._disk, path)
-        if parts:
+        if self._disk.archived_name(self._log.files.descriptor(path)):
+            parts = yield self._upkeep.read(copy_back, self._disk, path)
             copy = yield self._upkeep.change(_write_checked, self._disk, path, parts, segment.size)
             self._archived.discard(segment.key)
             yield self._replace(segment, copy)

@@ -125,15 +125,25 @@ class Reserve:
         """The bytes that a job can count on."""
         return max(self._size - _LAST, 0) + self._free_bytes()
 
-    def release(self, size: int, *, removes: bool = True) -> bool:
-        """Free the space for a write that found the disk full; return whether there was any.
+    def kept_from(self, *, messages: bool, removal: bool) -> int:
+        """The bytes of the reserve that a write must leave.
 
-        :param removes: whether the write helps to empty the disk.
+        The messages that find the disk full get a small part. They were admitted already, and
+        would take the acknowledgements and removals of their commit down with them.
+        """
+        if messages:
+            return self._wanted - BASE // 2 - self._wanted // 16
+        return 0 if removal else _LAST
+
+    def release(self, size: int, kept: int) -> bool:
+        """Free the space for a write that found the disk full; return whether that was possible.
+
+        :param kept: see :meth:`kept_from`.
         """
         if not self._directory:
             return False
         self._be_short()
-        return self._shorten(max(self._size - size - _SLACK, 0 if removes else _LAST))
+        return self._size - size >= kept and self._shorten(max(self._size - size - _SLACK, kept))
 
     def refused(self, size: int) -> None:
         """Refuse messages until a write of this size fits, which did not."""

@@ -286,15 +286,17 @@ class FileStream(IndexedStream):
         if not is_full(error):
             return False
         size = self.log.buffered
-        if self._index.last_seq > self._no_messages_until or not self.log.synced:
-            # new messages, or a new stream
-            self._reserve.refused(size)
-            return False
-        for _ in range(_ATTEMPTS):
-            if not self._reserve.release(size, removes=removes):
+        reserve = self._reserve
+        has_messages = self._index.last_seq > self._no_messages_until
+        kept = reserve.kept_from(messages=has_messages, removal=removes)
+        # a new stream has no use for the rest of a disk
+        for _ in range(_ATTEMPTS if self.log.synced else 0):
+            if not reserve.release(size, kept):
                 break
             with contextlib.suppress(OSError):
                 return self.log.write()
+        if has_messages:
+            reserve.refused(size)
         return False
 
     def settle(self) -> None:
@@ -667,4 +669,9 @@ class FileStream(IndexedStream):
         for consumer in self._consumers.values():
             consumer.free()
         self._reserve.cover(self.log, None)
+        self._packer.remove_upload()
+        if self._eraser.segments():
+            # The files go anyway, but a journal would stay. One that cannot be removed is logged.
+            forgotten = self._group.forget_journal(erase=True)
+            return forgotten.addBoth(lambda _: self._remove(self.log))
         return self._remove(self.log)

@@ -94,8 +94,8 @@ def test_without_the_reserve_a_full_disk_refuses_a_purge(monkeypatch: pytest.Mon
     """This shows that the disk of these tests is really full."""
     files = small()
     stream = files.create()
+    monkeypatch.setattr(reserve.Reserve, "release", lambda *_: False)
     fill_up(files, stream)
-    monkeypatch.setattr(reserve.Reserve, "release", lambda *_, **__: False)
     stream.remove_all(every(stream, lambda seq: seq % 2))
     failure = files.settle(stream.commit())
     assert isinstance(failure, Failure)
@@ -167,14 +167,20 @@ def test_message_is_erased_on_a_full_disk() -> None:
     assert not leaks(files)
 
 
-def test_messages_never_use_the_reserve() -> None:
+def test_messages_get_only_a_small_part_of_the_reserve() -> None:
+    """The first ones are stored, as they may share their commit with acknowledgements."""
     files = small()
     stream = files.create()
-    fill_up(files, stream)
-    held = len(files.disk.copy_of("/store/reserve"))
-    stream.append(1, b"a", b"", bytes(5000))
-    assert isinstance(files.settle(stream.commit()), Failure)
-    assert len(files.disk.copy_of("/store/reserve")) == held >= 2 * reserve.BASE
+    commit(files, stream)
+    files.disk.fill()
+    assert not files.store.is_full()
+    for _ in range(1000):
+        stream.append(1, b"a", b"", bytes(5000))
+        if isinstance(files.settle(stream.commit()), Failure):
+            break
+        assert files.store.is_full()
+    assert 0 < stream.size < reserve.BASE
+    assert len(files.disk.copy_of("/store/reserve")) > reserve.BASE
 
 
 def test_store_resumes_when_another_program_frees_space() -> None:

@@ -21,6 +21,7 @@ from tests.jetstream.store.stores import (
     CompressedFiles,
     DistantFiles,
     Files,
+    Threads,
 )
 
 #: The sequence of the message with the secret.
@@ -155,6 +156,39 @@ def test_closing_waits_for_erasing(make: type[Files]) -> None:
     assert not leaks(files)
 
 
+def test_closing_waits_for_no_distant_archive() -> None:
+    files = DistantFiles()
+    stream = fill(files)
+    distant = Threads(files.clock)
+    distant.hold()
+    stream._group.in_patient_thread = distant
+    erase(stream)
+    let_work(files)
+    assert distant.held
+    files.reopen()
+    let_work(files)
+    assert not leaks(files)
+
+
+def test_journal_keeps_no_erased_message_of_a_deleted_stream() -> None:
+    """The erasing waits for an upload, which the deletion does not wait for."""
+    files = DistantFiles()
+    stream, others = fill(files, 5), [files.create(name) for name in "ABC"]
+    distant = Threads(files.clock)
+    distant.hold()
+    stream._group.in_patient_thread = distant
+    for payload in (bytes(4000), b"", SECRET):
+        for each in (stream, *others):
+            each.append(1, b"a", b"", payload if each is stream else b"")
+            each.commit()
+        let_work(files)
+    assert distant.held
+    assert any(SECRET in files.disk.copy_of(path) for path in files.disk.tree if ".journal" in path)
+    stream.remove(stream.last_seq, erase=True)
+    assert files.settle(stream.destroy()) is None
+    assert not leaks(files)
+
+
 @pytest.mark.parametrize("make", [Files, CompressedFiles, ArchivedFiles])
 @pytest.mark.parametrize("end", ["close", "destroy"])
 def test_no_thread_changes_the_files_of_a_stream_after_its_end(make: type[Files], end: str) -> None:
@@ -189,7 +223,7 @@ def test_damaged_length_does_not_make_erasing_overwrite_other_messages() -> None
     erase(stream)
     let_work(files)
     assert contents(stream)[2] == expected
-    (problem,) = stream._group.problems()
+    (problem,) = files.store.problems()
     assert f"message {ERASED} is damaged" in problem.text
 
 
@@ -206,7 +240,7 @@ def test_message_is_erased_by_a_copy_if_its_frame_has_no_room(
     copy = stream.log.in_order()[0]
     assert copy.size < before.size
     assert SECRET not in stream.log.files.read(copy.path, copy.size, 0, copy.size)
-    assert stream._group.problems() == []
+    assert files.store.problems() == []
     assert stream.messages == 59
 
 
@@ -237,12 +271,12 @@ def test_segment_stays_until_its_copy_was_read_back(
         stream = fill(files)
         assert not any(map(is_reference, segments(files)))
         assert len(contents(stream)[2]) == 60
-        (problem,) = stream._group.problems()
+        (problem,) = files.store.problems()
         assert (problem.account, problem.stream) == ("A", "S")
         assert "cannot archive a segment" in problem.text
     files.clock.advance(30)
     assert any(map(is_reference, segments(files)))
-    assert stream._group.problems() == []
+    assert files.store.problems() == []
 
 
 @pytest.mark.parametrize("make", [ArchivedFiles, DistantFiles])
@@ -260,11 +294,11 @@ def test_bad_answers_of_the_archive_only_delay_erasing(
         spoil_reads(broken, fault)
         erase(stream)
         let_work(files)
-        assert "cannot overwrite erased messages" in stream._group.problems()[0].text
+        assert "cannot overwrite erased messages" in files.store.problems()[0].text
     files.clock.advance(30)
     assert not leaks(files)
     assert contents(stream)[2] == expected
-    assert files.store.problems() == stream._group.problems() == []
+    assert files.store.problems() == []
 
 
 @pytest.mark.parametrize("gap", [1, 2**47])
