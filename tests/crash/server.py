@@ -161,14 +161,16 @@ def _delete_by_name() -> None:
 
 
 def _remove_what_is_unknown() -> None:
-    """Remove directories without a stream."""
+    """Remove segments that have no header."""
+    read = store.FileStore._read
 
-    def remove(self: Any, directory: str, error: Exception) -> None:
-        for name in os.listdir(directory):
-            os.remove(f"{directory}/{name}")
-        os.rmdir(directory)
+    def remove(self: Any, directory: str, *arguments: Any, **options: Any) -> Any:
+        for path in Path(directory).glob("*.log"):
+            if not path.read_bytes().startswith(records.MAGIC):
+                path.unlink()
+        return read(self, directory, *arguments, **options)
 
-    store.FileStore._keep_closed = remove  # type: ignore[method-assign]
+    store.FileStore._read = remove  # type: ignore[method-assign]
 
 
 def _ignore_full_disks() -> None:

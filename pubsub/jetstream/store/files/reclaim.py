@@ -12,7 +12,8 @@ import contextlib
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import groupby, takewhile
+from itertools import groupby, islice, takewhile
+from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
@@ -215,16 +216,23 @@ class Reclaimer:
 
     def choose_removal(self) -> Job | None:
         """The job that deletes the oldest segments, if they have no messages."""
-        live = self._index().live
-        dead = [*takewhile(lambda each: not live[each.key], self._log.closed())]
+        dead = self._dead(self._log.closed())
         if not dead and not self._dropped:
             return None
         return Job("delete segments", dead, partial(self._remove, dead), 0)
 
+    def _dead(self, older: list[Segment]) -> list[Segment]:
+        """The oldest segments without messages. Damaged bytes stay until their loss is
+        acknowledged: they may be all that is left of some messages."""
+        live, losses = self._index().live, self._losses
+        # a segment whose end is damaged seems to end just before the first lost message
+        damage = min((*islice(losses.lost, 1), losses.last_seq)) - 1 if losses.text else inf
+        return [*takewhile(lambda each: not live[each.key] and each.last_seq < damage, older)]
+
     def choose_join(self) -> Job | None:
         """The job that joins segments, if that is worth the effort."""
         older, live = self._log.closed(), self._index().live
-        if self._dropped or not older or not live[older[0].key]:
+        if self._dropped or self._dead(older[:1]):
             return None
         if not self.is_due and not self._eraser.stuck:
             return None

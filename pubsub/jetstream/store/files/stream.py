@@ -434,6 +434,8 @@ class FileStream(IndexedStream):
             add(records.FLOOR, first)
             if self.losses.text:
                 self.losses.remove_before(first)
+                # damaged segments may go now, although no message was freed
+                self._upkeep.waits = True
         self._removed = []
         self._floor_rose = False
         for consumer in self._changed.values():

@@ -314,3 +314,21 @@ def test_hint_takes_few_turns_whatever_the_gaps_between_sequences(gap: int) -> N
     assert any(path.endswith(".hint") for path in files.disk.tree)
     files.reopen()
     assert contents(files.streams["S"]) == expected
+
+
+def test_damaged_segment_stays_until_its_loss_is_acknowledged() -> None:
+    files = Files()
+    first = fill(files).log.in_order()[0]
+    file = files.disk.file(first.path)
+    file.write(b"?" * (first.size - 200), 200)
+    damaged = bytes(file.data)
+    files.disk.remove(first.path.replace(".log", ".hint"))
+    files.reopen()
+    let_work(files)
+    stream = files.streams["S"]
+    assert stream.first_seq == first.last_seq + 1
+    assert files.disk.copy_of(first.path) == damaged
+    stream.remove_before(stream.first_seq + 1)
+    assert files.settle(stream.commit()) is None
+    let_work(files)
+    assert first.path not in files.disk.tree
