@@ -154,8 +154,10 @@ class PullRequests:
         self._search = None
 
     def _rank(self, waiting: WaitingPull) -> int:
-        is_prioritized = self.config.priority_policy == PRIORITIZED
-        return waiting.body.priority if is_prioritized else LAST_RANK
+        if self.config.priority_policy != PRIORITIZED:
+            return LAST_RANK
+        # only a request that is not JSON has no group; it has no priority either
+        return waiting.body.priority if waiting.body.group else LAST_RANK + 1
 
     def _check(self, body: PullBody, is_json: bool) -> None:
         config = self.config

@@ -388,6 +388,14 @@ def test_undefined_deliver_policy_delivers_all(start: Callable[[], Restartable])
     assert start().world.consumer(deliver_policy="undefined")["num_pending"] == 3
 
 
+def test_request_without_a_priority_is_served_last(world: World) -> None:
+    world.stream()
+    world.consumer(priority_policy="prioritized", priority_groups=["g"])
+    plain, lowest = world.pull(), world.pull({"group": "g", "priority": 9})
+    world.publish("S.a")
+    assert (sequences(plain), sequences(lowest)) == ([], [1])
+
+
 def test_pull_request_can_require_an_api_level(start: Callable[[], Restartable]) -> None:
     world, subject = start().world, "$JS.API.CONSUMER.MSG.NEXT.S.c"
     world.consumer()
