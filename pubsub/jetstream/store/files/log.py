@@ -145,6 +145,8 @@ class StreamLog:
         self.least_number = 1
         self.segment_synced: Callable[[], object] = lambda: None
         self._named = False
+        #: the segment whose last entry from before the start may not be on disk, until a sync
+        self._inherited = ""
         self._buffer = bytearray()
         self._unsynced: dict[str, int | None] = {}
         self._writes: list[Write] = []
@@ -230,6 +232,8 @@ class StreamLog:
         end = place_at(self.active.number, self.active.size)
         self.synced = marked if end == after else end
         self._marked = self._written_mark = marked
+        if self.synced != end:
+            self._inherited = self.active.path
 
     def add(
         self,
@@ -405,6 +409,10 @@ class StreamLog:
         self._named = bool(names)
         self._sync_end = place_at(self.active.number, self.active.size)
         writes, self._writes, self._write_size = self._writes, [], 0
+        if self._inherited:
+            # the journal lacks that entry, and a gap there would end the log
+            self._syncing.setdefault(self._inherited, None)
+            self._inherited, writes = "", []
         return SyncWork(self._syncing, names, writes)
 
     def end_sync(self, succeeded: bool) -> None:
