@@ -252,6 +252,8 @@ class Scenario:
         for path, data in files.items():
             # a crash can leave a copy in the archive to which no file refers
             is_used = "/archive/" not in path or Path(path).name.encode() in references
+            # the torn end of a log has messages that were never stored, and were published again
+            is_used &= "/cut-" not in path
             if is_used and (found := erased.intersection(_NAME.findall(data))):
                 raise Broken(f"{path} has {len(found)} erased messages, such as {min(found)!r}")
 

@@ -184,8 +184,6 @@ class Reclaimer:
 
     :param index: returns the current index.
     :param eraser: notified of copies of removed messages.
-    :ivar is_due: whether messages were removed since nothing was left to join. A stream that only
-        grows is never copied.
     """
 
     _logger = Logger()
@@ -199,7 +197,9 @@ class Reclaimer:
         eraser: Eraser,
         losses: Losses,
     ) -> None:
-        self.is_due = False
+        #: The number of the active segment at the last removal; 0 if nothing is left to join up to
+        #: there. A stream that only grows is never copied.
+        self._due = 0
         self._losses = losses
         self._log = log
         self._group = group
@@ -213,6 +213,10 @@ class Reclaimer:
         self._damaged: set[int] = set()
         #: how often the archive has returned wrong bytes of a segment, by its key
         self._bad_reads: Counter[int] = Counter()
+
+    def removed(self) -> None:
+        """Look for segments to join, also when the active one has been closed."""
+        self._due = self._log.active.number
 
     def choose_removal(self) -> Job | None:
         """The job that deletes the oldest segments, if they have no messages."""
@@ -234,7 +238,7 @@ class Reclaimer:
         older, live = self._log.closed(), self._index().live
         if self._dropped or self._dead(older[:1]):
             return None
-        if not self.is_due and not self._eraser.stuck:
+        if not self._due and not self._eraser.stuck:
             return None
         reserve = self._group.reserve
         most = min(_MOST, reserve.available - _LITTLE) if reserve.is_short else _MOST
@@ -243,7 +247,8 @@ class Reclaimer:
                 space = _LITTLE + sum(_copied(each, live) for each in run)
                 return Job("reclaim space", run, partial(self._join, run), space)
         # with more space, there may be more to do
-        self.is_due &= reserve.is_short
+        if self._due < self._log.checkpoint and not reserve.is_short:
+            self._due = 0
         return None
 
     def _choose(self, older: list[Segment], live: dict[int, int], most: int) -> list[Segment]:

@@ -120,7 +120,8 @@ class FileStream(IndexedStream):
         if log.segments:
             # the last run may have ended before it had reclaimed the space of its removals
             stored = sum(each.size for each in log.segments.values())
-            reclaimer.is_due = stored > 2 * self._index.size + RECLAIM_AFTER
+            if stored > 2 * self._index.size + RECLAIM_AFTER:
+                reclaimer.removed()
             upkeep.cover()
             self._checkpoints.written()
             upkeep.wake()
@@ -264,17 +265,18 @@ class FileStream(IndexedStream):
         is_short = self._reserve.is_short
         if self._index.freed > (0 if is_short else RECLAIM_AFTER):
             self._index.freed = 0
-            self._reclaimer.is_due = due = True
+            self._reclaimer.removed()
+            due = True
         self._checkpoints.written()
         if wrote:
             if self.log.active.size > self._upkeep.covered:
                 self._upkeep.cover()
             if is_short and is_wasteful(self.log, 0, _SHORT_SEGMENT):
-                self._reclaimer.is_due = True
+                self._reclaimer.removed()
                 self.renew()
             elif is_rollover_due(self.log, self._index.size, self._index.last_seq):
-                # the removed messages may all be in the segment that ends here
-                self._reclaimer.is_due |= self._index.freed > 0
+                if self._index.freed:
+                    self._reclaimer.removed()
                 self.renew()
         if self._upkeep.waits:
             self._upkeep.written()
@@ -315,7 +317,7 @@ class FileStream(IndexedStream):
         wasteful = is_wasteful(self.log, index.size - sum(index.live.values()), RECLAIM_AFTER)
         if wasteful or index.freed:
             index.freed = 0
-            self._reclaimer.is_due = True
+            self._reclaimer.removed()
             if wasteful:
                 self.renew()
             self._upkeep.wake()

@@ -332,3 +332,15 @@ def test_damaged_segment_stays_until_its_loss_is_acknowledged() -> None:
     assert files.settle(stream.commit()) is None
     let_work(files)
     assert first.path not in files.disk.tree
+
+
+def test_segment_is_joined_when_it_is_closed_after_its_removals() -> None:
+    files = Files()
+    stream = fill(files, 15)
+    stream.remove_all(range(2, 16))
+    assert files.settle(stream.commit()) is None
+    for _ in range(8):
+        stream.append(1, b"a", b"", bytes(100))
+        assert files.settle(stream.commit()) is None
+    first, _ = stream.log.in_order()
+    assert first.size < 2000
