@@ -252,7 +252,8 @@ class Clients:
             try:
                 answer = await ask(self._client, sent.subject, sent.payload, headers)
             except Refused as error:
-                if error.code not in (0, 10023, 10077):
+                # a batch is incomplete if the disk was full for one of its first messages
+                if error.code not in (0, 10023, 10077, *[10176] * self._faulty):
                     raise Broken(f"a batch was refused: {error}") from None
                 for each in batch:
                     each.never = each.never or (not self._faulty and not each.seq)

@@ -277,10 +277,13 @@ class GroupCommit:
 
     def _begin(self) -> None:
         self._soon = None
-        self._sync()
+        # the end of the last sync may have begun the next one since this call was planned
+        if not self._syncing:
+            self._sync()
         self._refuse()
 
     def _sync(self) -> None:
+        assert not self._syncing
         group, self._waiting = self._waiting, {}
         if group:
             self._syncing = True
@@ -335,7 +338,7 @@ class GroupCommit:
             self._quiet = {}
         for stream in failures:
             group[stream] += self._waiting.pop(stream, []) + self._refused.pop(stream, [])
-        if not self._interval:
+        if not self._interval or any(self._waiting.values()):
             # start the next sync before the acknowledgements of this group are sent
             self._sync()
         elif self._waiting:

@@ -386,6 +386,9 @@ class StreamLog:
     def drop(self, segment: Segment) -> None:
         """Forget a closed segment that the job owns; its file stays."""
         assert segment is not self.active
+        # the thread that syncs would use a descriptor that is closed here
+        assert segment.path not in self._syncing
+        assert segment.path not in self._unsynced
         self.files.forget(self.owned_path(segment))
         del self.segments[segment.key]
 

@@ -112,8 +112,9 @@ def archive_file(disk: FramedDisk, path: str, salt: int) -> tuple[str, list[byte
         ends = disk.read(source, ENDS, 0), disk.read(source, ENDS, max(contents - ENDS, 0))
         times = read_times(disk, source, salt)
         assert disk.archive is not None
-        disk.archive.add(name, path)
         try:
+            # even an upload that fails may leave a copy
+            disk.archive.add(name, path)
             for offset, part in _read_copy(disk, name, size):
                 if part != disk.inner.read(source, len(part), offset):
                     raise OSError(None, f"the archive returns other bytes of {name} than it got")

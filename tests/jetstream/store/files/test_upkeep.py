@@ -344,3 +344,33 @@ def test_segment_is_joined_when_it_is_closed_after_its_removals() -> None:
         assert files.settle(stream.commit()) is None
     first, _ = stream.log.in_order()
     assert first.size < 2000
+
+
+def test_sync_that_is_asked_for_at_the_end_of_another_one_runs_alone() -> None:
+    files = Files()
+    stream = fill(files, 1)
+    group = stream._group
+    files.threads.hold()
+    group.sync(stream)
+    files.clock.advance(0)
+
+    def sync_twice(_: None) -> None:
+        group.sync(stream)
+        files.clock.callLater(0, group.sync, stream)
+        group._soon.delay(0.001)
+
+    group.forget_journal().addCallback(sync_twice)
+    steps(files, 1)
+    files.clock.advance(0.001)
+    assert len(files.threads.held or []) == 1
+
+
+def test_closing_does_not_wait_for_the_sync_interval() -> None:
+    files = Files(sync_interval=120)
+    stream = fill(files, 1)
+    files.threads.hold()
+    files.clock.advance(120)
+    stream.append(1, b"a", b"", b"")
+    closed = stream.close()
+    files.threads.release()
+    assert files.settle(closed) is None
