@@ -157,7 +157,9 @@ class Eraser:
     :param mark: makes the log say durably how much of it is on disk.
     :param make_local: brings a segment back if it is in the archive.
     :param erased: called with a segment whose messages were overwritten.
-    :ivar stuck: the keys of segments in which the last attempt has failed.
+    :ivar stuck: the keys of segments whose messages cannot be overwritten in place.
+    :ivar torn: the keys of segments in which a write has failed. Until the next attempt, an entry
+        may be overwritten in part, which a copy would take for damage.
     """
 
     def __init__(
@@ -179,6 +181,7 @@ class Eraser:
         #: segment that does not exist any more means that only a journal can have the message.
         self._places: dict[int, int] = {}
         self.stuck: set[int] = set()
+        self.torn: set[int] = set()
 
     def erase(self, messages: Iterable[Erased]) -> None:
         """Overwrite messages that the log already marks as deleted."""
@@ -214,12 +217,14 @@ class Eraser:
                 if key in self._log.segments:
                     yield self._overwrite(self._log.segments[key], messages)
             except SyncFailed:
+                self.torn.add(key)
                 self._group.distrust(self._log.directory)
                 raise
             except OSError as error:
-                self.stuck.add(key)
+                (self.torn if error.errno else self.stuck).add(key)
                 failure = error
             else:
+                self.torn.discard(key)
                 for each in messages:
                     del self._places[each.seq]
         if failure is not None:

@@ -242,12 +242,13 @@ class Reclaimer:
             return None
         reserve = self._group.reserve
         most = min(_MOST, reserve.available - _LITTLE) if reserve.is_short else _MOST
-        for damaged, adjacent in groupby(older, lambda each: each.key in self._damaged):
+        unfit = self._damaged | self._eraser.torn
+        for damaged, adjacent in groupby(older, lambda each: each.key in unfit):
             if not damaged and (run := self._choose([*adjacent], live, most)):
                 space = _LITTLE + sum(_copied(each, live) for each in run)
                 return Job("reclaim space", run, partial(self._join, run), space)
         # with more space, there may be more to do
-        if self._due < self._log.checkpoint and not reserve.is_short:
+        if self._due < self._log.checkpoint and not reserve.is_short and not self._eraser.torn:
             self._due = 0
         return None
 
