@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from tests.oracle.situation import Situation
+from tests.oracle.situation import Situation, matches
 from tests.oracle.view import origins
 
 Rule = Callable[[Situation], object]
@@ -97,12 +97,10 @@ def update_without_the_durable_name(s: Situation) -> object:
 
 
 @rule
-def backup_below_first_seq(s: Situation) -> object:
-    """nats-server cannot restore a stream whose ``first_seq`` was raised by an update."""
-    state = s.stream["state"]
-    return s.request == "STREAM.SNAPSHOT" and s.config.get("first_seq", 0) > state.get(
-        "first_seq", 0
-    )
+def raised_first_seq(s: Situation) -> object:
+    """nats-server accepts the update, then loses all messages at a restart and cannot restore."""
+    first = max(s.stream["state"].get("first_seq", 0), 1)
+    return s.request == "STREAM.UPDATE" and s.config and s.fields.get("first_seq", 0) > first
 
 
 @rule
@@ -110,8 +108,7 @@ def ack_all_of_a_removed_message(s: Situation) -> object:
     """nats-server applies it to the consumer, but not to the state that it reports and stores."""
     if s.request != "ACK" or s.consumer.get("config", {}).get("ack_policy") != "all":
         return False
-    seq = int(s.message.subject[:-1].rpartition(".")[2])
-    return s.view.next_match(s.step.account, s.name, ">", seq) != seq
+    return s.view.next_match(s.step.account, s.name, ">", s.acknowledged) != s.acknowledged
 
 
 @rule
@@ -132,8 +129,10 @@ def page_of_generated_names(s: Situation) -> object:
 
 @rule
 def direct_get_with_a_mirror(s: Situation) -> object:
-    """The origin or its mirror answers, by chance."""
-    return s.request == "DIRECT.GET" and any(c["config"]["mirror_direct"] for c in s.copies)
+    """The origin or its mirror answers, by chance; in nats-server even a former mirror."""
+    requests = (step.messages[0] for step in s.view.steps if step.messages)
+    mirrors = (each.fields.get("mirror") or {} for each in requests if "mirror" in each.body)
+    return s.request == "DIRECT.GET" and any(mirror.get("name") == s.name for mirror in mirrors)
 
 
 @rule
@@ -159,9 +158,11 @@ def removal_of_all_filters(s: Situation) -> object:
 
 @rule
 def two_ways_for_a_message(s: Situation) -> object:
-    """If two sources of a stream get the same message, their order is random."""
+    """If two sources of a stream get the same message, or it is its own, the order is random."""
     names = [origin["name"] for origin in origins(s.fields)]
-    return len(names) > 1 and (len(set(names)) < len(names) or {"M", "X"} & set(names))
+    return s.name in names or (
+        len(names) > 1 and (len(set(names)) < len(names) or {"M", "X"} & set(names))
+    )
 
 
 @rule
@@ -175,8 +176,7 @@ def start_beyond_the_end_with_interest(s: Situation) -> object:
 @rule
 def progress_of_a_rejected_message(s: Situation) -> object:
     """nats-server delivers it again all the same; our server waits for the worker."""
-    earlier = (step.messages[0] for step in s.view.steps if step.messages)
-    return s.message.body == "+WPI" and s.message._replace(body="-NAK") in earlier
+    return s.message.body == "+WPI" and s.message.subject in s.view.awaited_redeliveries()
 
 
 @rule
@@ -194,3 +194,79 @@ def new_queue_group(s: Situation) -> object:
     """nats-server accepts the update, but goes on waiting for subscribers of the old group."""
     old, new = s.consumer.get("config"), s.fields.get("config")
     return old and new and old.get("deliver_group") != new.get("deliver_group")
+
+
+@rule
+def last_messages_up_to_a_future_sequence(s: Situation) -> object:
+    """The file store of nats-server finds none."""
+    return s.fields.get("up_to_seq", 0) > s.stream["state"].get("last_seq", 0)
+
+
+@rule
+def new_retention_without_acknowledgements(s: Situation) -> object:
+    """nats-server goes on with the old policy for consumers with the ack policy ``none``."""
+    changes = s.request == "STREAM.UPDATE" and s.fields.get("retention") != s.config.get(
+        "retention"
+    )
+    policies = (each["config"]["ack_policy"] for each in s.stream["consumers"].values())
+    return changes and (s.copies or "none" in policies)
+
+
+@rule
+def removal_for_a_blocked_reader(s: Situation) -> object:
+    """If a purge frees a consumer from ``max_ack_pending``, nats-server does not wake it; if a
+    limit does, the next delivery races with the count of the new message."""
+    removes = s.request == "STREAM.PURGE" or (s.request == "PUBLISH" and s.may_free)
+    return removes and any(
+        (each["num_waiting"] or each.get("push_bound"))
+        and 0 < each["config"].get("max_ack_pending", 0) <= each["num_ack_pending"]
+        for stream in (s.stream, *s.copies)
+        for each in stream["consumers"].values()
+    )
+
+
+@rule
+def invalid_ttl_without_interest(s: Situation) -> object:
+    """nats-server acknowledges the message if no consumer needs it."""
+    invalid = any(message.header("Nats-TTL") in ("0", "1ms", "x") for message in s.step.messages)
+    return invalid and s.config.get("retention") == "interest"
+
+
+@rule
+def pinning_with_max_bytes(s: Situation) -> object:
+    """If the message is too large, nats-server announces a pin that it takes back at once."""
+    pins = s.consumer.get("config", {}).get("priority_policy") == "pinned_client"
+    return pins and s.fields.get("max_bytes")
+
+
+@rule
+def restart_with_a_rejected_message(s: Situation) -> object:
+    """nats-server forgets that it is due, and waits for ``ack_wait``."""
+    if not s.restarts and s.request != "STREAM.SNAPSHOT":
+        return False
+    awaited = " ".join(s.view.awaited_redeliveries())
+    consumers = (each for each in s.view.all_consumers() if each["num_ack_pending"])
+    return any(f"<ack {each['stream_name']}.{each['name']}." in awaited for each in consumers)
+
+
+@rule
+def restart_with_a_position_beyond_the_end(s: Situation) -> object:
+    """nats-server moves the consumer back, and delivers messages before its start."""
+    return (s.restarts or s.request == "STREAM.SNAPSHOT") and any(
+        each["delivered"]["stream_seq"] > stream["state"]["last_seq"]
+        for stream in s.view.all_streams()
+        for each in stream["consumers"].values()
+    )
+
+
+@rule
+def last_per_subject_with_foreign_subjects(s: Situation) -> object:
+    """If the filter is the subject of the stream, nats-server also selects messages with others."""
+    config = s.fields.get("config") or s.consumer.get("config", {})
+    subject = config.get("filter_subject", "")
+    return (
+        config.get("deliver_policy") == "last_per_subject"
+        and s.request.endswith(("CREATE", "RESET"))
+        and subject in s.config.get("subjects", ())
+        and not all(matches(subject, each) for each in s.stream["state"].get("subjects", ()))
+    )

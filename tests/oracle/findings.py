@@ -39,7 +39,7 @@ class History(NamedTuple):
             for step in self.steps
             if step is self.steps[-1]
             or step.action != "send"
-            or any(stream[2:] in names for stream in self.effects[step.number])
+            or any(stream[2:] in names for stream in self.effects.get(step.number, ()))
             or any(m.subject.startswith("<ack") and "NAK" in m.body for m in step.messages)
         ]
 

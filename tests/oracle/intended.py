@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.situation import Situation
+from tests.oracle.view import Info
 
 
 class Intended(NamedTuple):
@@ -18,184 +19,159 @@ class Intended(NamedTuple):
     applies: Callable[[Difference, Situation], object] = lambda difference, s: True
     #: whether the states differ from then on, which ends the history
     diverges: bool = False
+    #: whether nats-server may still catch up, which is waited for
+    may_be_late: bool = False
 
 
-def _stream_of(difference: Difference, s: Situation) -> tuple[str, str]:
-    """The account and the stream of the consumer whose position differs."""
-    account = re.split(r"[ .]", difference.path.removeprefix("state."))[0]
-    return account, s.view.owner_of(difference.path, 2)["stream_name"]
+def _consumer(d: Difference, s: Situation) -> Info:
+    """The consumer that the differing member belongs to, as nats-server describes it."""
+    owners = (s.view.owner_of(d.path, depth) for depth in (1, 2))
+    return next((owner for owner in owners if "stream_name" in owner), {})
 
 
-def _same_position(difference: Difference, s: Situation) -> bool:
+def _stream(d: Difference, s: Situation) -> tuple[str, str]:
+    """The account and the stream of that consumer."""
+    return re.split(r"[ .]", d.path.removeprefix("state."))[0], _consumer(d, s)["stream_name"]
+
+
+def _is_same_position(d: Difference, s: Situation) -> bool:
     """Whether no message that the consumer selects lies between both values."""
-    consumer = s.view.owner_of(difference.path, 2)
-    if ".ack_floor." in difference.path and not difference.theirs:
-        return not consumer["ack_floor"]["consumer_seq"]
-    config, (low, high) = consumer["config"], sorted((difference.ours, difference.theirs))
+    consumer = _consumer(d, s)
+    if ".ack_floor." in d.path and not d.theirs and not consumer["ack_floor"]["consumer_seq"]:
+        return True
+    low, high = (seq - d.path.endswith("reset_seq") for seq in sorted((d.ours, d.theirs)))
+    return next(_selected(d, s, low), high + 1) > high
+
+
+def _is_right_count(d: Difference, s: Situation) -> bool:
+    """Whether our ``num_pending`` is the number of such messages that nats-server returns."""
+    return bool(d.ours == len(list(_selected(d, s, _consumer(d, s)["delivered"]["stream_seq"]))))
+
+
+def _selected(d: Difference, s: Situation, seq: int) -> Iterator[int]:
+    """The messages after ``seq`` that match the filters of the consumer, in nats-server."""
+    config = _consumer(d, s)["config"]
     subjects = config.get("filter_subjects") or [config.get("filter_subject", ">")]
-    found = (s.view.next_match(*_stream_of(difference, s), each, low + 1) for each in subjects)
-    return all(seq is None or seq > high for seq in found)
+    while seq := min(
+        filter(None, (s.view.next_match(*_stream(d, s), each, seq + 1) for each in subjects)),
+        default=0,
+    ):
+        yield seq
 
 
+def _is_higher(d: Difference) -> bool:
+    return d.theirs is MISSING or (d.only_in_value and d.ours > d.theirs)
+
+
+def _code(error: object) -> int:
+    return error.get("err_code", 0) if isinstance(error, dict) else 0
+
+
+# fmt: off
 INTENDED = [
-    Intended(
-        r"answers[-\d]+\.0\.body\.(?!error|type|reset_seq).*",
-        "the answer to an update or reset shows the consumer before or after the deliveries that"
-        " follow; after a restart, nats-server even shows the one from its start. The state counts",
-        lambda difference, s: s.consumer and s.request.endswith(("CREATE", "RESET")),
-    ),
-    Intended(
-        r"(delivered|ack_floor)\.stream_seq",
-        "a position may be anywhere between two messages of the consumer; in nats-server it depends"
-        " on when the consumer last searched, and the ack floor is 0 before the first ack",
-        _same_position,
-    ),
-    Intended(
-        r"last_ts",
-        "it is the time of the last stored message; nats-server also counts those without interest,"
-        " and forgets removed ones in a backup",
-        lambda d, s: (
-            s.view.owner_of(d.path, 2).get("config", s.config)["retention"] != "limits"
-            or (s.has_restarted and d.ours.startswith("<time"))
-        ),
-    ),
-    Intended(
-        r"api\.(total|errors|inflight)",
-        "the counters include the requests that observe the server, whose number varies",
-    ),
-    Intended(
-        r"body\.domain",
-        "the answer to the creation of a stream contains the domain, like all other stream infos",
-        lambda difference, s: difference.theirs is MISSING,
-    ),
-    Intended(
-        r"answers[-\d]+\.\d\.body\.(state|mirror|sources)\b.*",
-        "the answer to a change of a stream comes before or after its timers and copies have acted."
-        " The state counts",
-        lambda d, s: s.request in ("STREAM.CREATE", "STREAM.UPDATE", "restore"),
-    ),
-    Intended(
-        r"last_active",
-        "it is the time of the last delivery or acknowledgement; nats-server also counts removed"
-        " messages and +WPI, and not all repeated acknowledgements",
-    ),
-    Intended(
-        r"created|config\.name",
-        "after a restart, nats-server may give a consumer a new time of creation, and it adds a"
-        " generated name to the configuration",
-        lambda d, s: (
-            s.has_restarted
-            and "stream_name" in s.view.owner_of(d.path, 1 + d.path.endswith("name"))
-        ),
-    ),
-    Intended(
-        r"MSG_TERMINATED .*\.deliveries",
-        "for a removed message, nats-server counts only the redeliveries",
-        lambda d, s: s.request != "ACK" and d.ours == d.theirs + 1,
-    ),
-    Intended(
-        r"body\.error\.(code|err_code|description)",
+    # what depends on the moment, or on the format of files
+    Intended(r"api\.(total|errors|inflight)|RESTORE_COMPLETE.*bytes",
+        "the number of observing requests, and the size of an archive, vary"),
+    Intended(r"answers.*\.body\.(?!error|type|reset_seq).*",
+        "the answer to a change of a consumer comes before or after the deliveries that follow",
+        lambda d, s: s.consumer and s.request.endswith(("CREATE", "RESET"))),
+    Intended(r"answers.*\.body\.(state|mirror|sources)\b.*",
+        "the answer to a change of a stream comes before or after its timers and copies act",
+        lambda d, s: s.request in ("STREAM.CREATE", "STREAM.UPDATE", "restore")),
+    Intended(r"body\.error\.(code|err_code|description)",
         "if a request has several errors, either may be reported",
-        lambda d, s: (
-            s.request.endswith(("CREATE", "UPDATE"))
-            or any(len(m.headers) > (s.request == "PUBLISH") for m in s.step.messages)
-        ),
-    ),
-    Intended(
-        r"ack_floor\.(consumer|stream)_seq",
-        "the ack floor passes removed messages; in nats-server it may stay behind them",
-        lambda d, s: d.ours > d.theirs and s.view.has_removed(*_stream_of(d, s)),
-    ),
-    Intended(
-        r"events ADVISORY \w+ CREATED .*|answers[-\d]+(\.\d+)?",
-        "when an account loses JetStream, its pull requests get an answer; when it gets JetStream"
-        " back, its streams are not announced as new",
-        lambda d, s: (
-            s.request == "grant"
-            and (d.ours is MISSING if "events" in d.path else "409 Leadership" in str(d.ours))
-        ),
-    ),
-    Intended(
-        r"events ADVISORY CONSUMER MSG_TERMINATED .*",
-        "whether a purge announces the end of deliveries depends on how the store removes messages",
-        lambda d, s: s.purges,
-    ),
-    Intended(
-        r"state\.first_seq",
-        "a stream that never had a message keeps first_seq 0 after a purge",
-        lambda d, s: (d.ours, d.theirs) == (0, 1),
-    ),
-    Intended(
-        r"answers.*\.body\.error",
-        "the limit of an account is checked with what a message frees; a stream that exists can be"
-        " created again at the limit of streams",
-        lambda d, s: (
-            d.ours is MISSING
-            and (
-                (d.theirs["err_code"] == 10002 and s.may_free)
-                or (d.theirs["err_code"] == 10027 and s.config)
-            )
-        ),
-        diverges=True,
-    ),
-    Intended(
-        r"body\.(duplicate|error|error\.description)|state\.last_seq",
+        lambda d, s: s.request.endswith(("CREATE", "UPDATE", "restore"))
+        or any(len(m.headers) + bool(m.reply) > (s.request == "PUBLISH") for m in s.step.messages)),
+    Intended(r"(delivered|ack_floor)\.stream_seq|reset_seq",
+        "a position may be anywhere between two messages that the consumer selects",
+        lambda d, s: d.only_in_value and _is_same_position(d, s)),
+    # figures
+    Intended(r"ack_floor\.(consumer|stream)_seq|reset_seq",
+        "the ack floor passes messages that were removed or given up",
+        lambda d, s: _is_higher(d)
+        and (_consumer(d, s)["config"]["max_deliver"] > 0 or s.view.has_removed(*_stream(d, s)))),
+    Intended(r"last_active", "only deliveries and acknowledgements count, and all of them"),
+    Intended(r"last_ts",
+        "it is the time of the last stored message, even if that was removed since",
+        lambda d, s: s.view.owner_of(d.path, 2).get("config", s.config)["retention"] != "limits"
+        or (s.has_restarted and d.ours.startswith("<time"))),
+    Intended(r"state\.first_seq", "it stays 0 if a stream that never had a message is purged",
+        lambda d, s: (d.ours, d.theirs) == (0, 1)),
+    Intended(r"sources\.\d+\.seq", "it includes the messages that the source has passed",
+        lambda d, s: _is_higher(d)),
+    Intended(r"body\.domain", "the answer to a restore has it, too",
+        lambda d, s: d.theirs is MISSING and s.request == "restore"),
+    Intended(r"created|config\.(name|duplicate_window)",
+        "a restart does not change the description of a consumer or a mirror",
+        lambda d, s: s.has_restarted
+        and (_consumer(d, s) or "mirror" in s.view.owner_of(d.path, 1))),
+    Intended(r"headers", "with no_hdr, too, the end of a direct get counts what is left",
+        lambda d, s: s.fields.get("no_hdr") and str((d.ours, d.theirs)).count("204 EOB") == 2),
+    # advisories
+    Intended(r"MSG_TERMINATED .*",
+        "it is not sent for a purge, or for a message that is still to be delivered",
+        lambda d, s: s.purges or (s.request == "ACK" and d.ours is MISSING
+        and s.acknowledged > s.consumer["delivered"]["stream_seq"])),
+    Intended(r"MSG_TERMINATED .*\.deliveries", "the first delivery of a removed message counts",
+        lambda d, s: s.request != "ACK" and d.ours == d.theirs + 1),
+    Intended(r"METRIC CONSUMER ACK [^.]*", "sample_freq also applies to the ack policy all",
+        lambda d, s: d.theirs is MISSING and s.consumer["config"]["ack_policy"] == "all"),
+    Intended(r"ADVISORY \w+ DELETED .*", "the advisories of a deleted stream are never lost",
+        lambda d, s: d.theirs is MISSING and s.request in ("STREAM.DELETE", "ACCOUNT.PURGE"),
+        may_be_late=True),
+    Intended(r"ADVISORY CONSUMER \w+ \w+ JS_SRC_\w+", "a source with a new start asks again",
+        lambda d, s: d.theirs is MISSING and s.request == "STREAM.UPDATE", may_be_late=True),
+    Intended(r"ADVISORY API", "the requests of an account without JetStream are not audited",
+        lambda d, s: s.grant is None),
+    Intended(r"ADVISORY \w+ CREATED .*|answers[-\d]+(\.\d+)?",
+        "if a reload stops streams, pull requests end; if it starts them, they are not new",
+        lambda d, s: s.request == "grant"
+        and (d.ours is MISSING if "events" in d.path else "409 Leadership" in str(d.ours))),
+    # behaviour
+    Intended(r"body\.error",
+        "limits count what a request frees, so a stream can be created again at max_streams",
+        lambda d, s: d.ours is MISSING
+        and {10002: s.may_free, 10027: s.config}.get(_code(d.theirs)), diverges=True),
+    Intended(r"state\.messages", "limits apply after a whole atomic batch, so more may stay",
+        lambda d, s: _is_higher(d) and s.message.header("Nats-Batch-Commit")
+        and s.config["max_msgs_per_subject"] > 0, diverges=True),
+    Intended(r"body\.(duplicate|error|error\.description)|state\.last_seq",
         "message ids survive a restart even if their messages were removed",
-        lambda d, s: (
-            s.has_restarted
-            and any("Msg-Id" in line for m in s.step.messages for line in m.headers)
-            and s.view.has_removed(s.step.account, s.name)
-        ),
-        diverges=True,
-    ),
-    Intended(
-        r"num_pending",
-        "a consumer with last_per_subject keeps its selection; nats-server makes a new one at a"
-        " restart, and counts later messages once per subject after a purge",
-        lambda d, s: (
-            (s.restarts or d.ours > d.theirs)
-            and s.view.owner_of(d.path, 1)["config"]["deliver_policy"] == "last_per_subject"
-        ),
-        diverges=True,
-    ),
-    Intended(
-        r"^state\.\w+\.\w+",
-        "streams in memory are kept while their account has no JetStream",
-        lambda d, s: (
-            s.request == "grant" and d.theirs is MISSING and d.ours["config"]["storage"] == "memory"
-        ),
-        diverges=True,
-    ),
-    Intended(
-        r"body\.error",
-        "the SQLite store does not compress",
+        lambda d, s: s.has_restarted and "Msg-Id" in str(s.step.messages)
+        and s.view.has_removed(s.step.account, s.name), diverges=True),
+    Intended(r"^state\.\w+\.\w+", "streams in memory stay while their account has no JetStream",
+        lambda d, s: s.request == "grant" and d.theirs is MISSING
+        and d.ours["config"]["storage"] == "memory", diverges=True),
+    Intended(r"^state\.\w+\.\w+", "a restore that fails leaves no stream",
+        lambda d, s: s.request == "restore" and d.ours is MISSING
+        and "restore failed" in str(s.view.seen), diverges=True),
+    Intended(r"body\.error", "the SQLite store does not compress",
         lambda d, s: s.view.setup.backend == "sqlite" and "support compression" in str(d.ours),
-        diverges=True,
-    ),
-    Intended(
-        r"^state\..*\.num_ack_pending",
-        "a removed message is not pending, even if a new filter of the consumer does not match it",
-        lambda d, s: d.ours < d.theirs and s.request != "ACK" and s.has_new_filter(d.path),
-        diverges=True,
-    ),
-    Intended(
-        r"sources\.\d+\.seq",
-        "the position of a source includes the messages that its filter has passed",
-        lambda d, s: s.has_restarted and (d.theirs is MISSING or d.ours > d.theirs),
-    ),
-    Intended(
-        r"headers",
-        "the end of a direct get with no_hdr counts the messages that are left; nats-server all",
-        lambda d, s: (
-            s.fields.get("no_hdr") and all("204 EOB" in str(h) for h in (d.ours, d.theirs))
-        ),
-    ),
-    Intended(
-        r"events METRIC CONSUMER ACK [^.]*",
-        "sample_freq also applies to the ack policy all",
-        lambda d, s: d.theirs is MISSING and s.consumer["config"]["ack_policy"] == "all",
-    ),
+        diverges=True),
+    Intended(r"(mirror|sources\.\d+)\.error", "a copy that cannot store a message says so",
+        lambda d, s: "is not stored" in str(d.ours), diverges=True),
+    Intended(r"num_pending", "it stays exact after a purge",
+        lambda d, s: (s.purges or s.restarts) and _is_right_count(d, s), diverges=True),
+    Intended(r"num_pending", "last_per_subject selects once, and counts only what it has selected",
+        lambda d, s: _consumer(d, s)["config"]["deliver_policy"] == "last_per_subject"
+        and _is_higher(d) and (s.restarts or s.view.has_removed(*_stream(d, s))), diverges=True),
+    Intended(r"body\.num_pending", "the policy last starts at the last message that still exists",
+        lambda d, s: (d.ours, d.theirs) == (1, 0) and '"last"' in s.message.body
+        and s.stream["state"]["last_seq"] in s.stream["state"].get("deleted", ()), diverges=True),
+    Intended(r"^state\..*\.num_ack_pending",
+        "a removed message is not pending, even after a new filter or if many go at once",
+        lambda d, s: d.ours < d.theirs and s.request != "ACK" and (s.has_new_filter(d.path)
+        or d.theirs > s.view.owner_of(d.path, 3)["state"]["messages"]), diverges=True),
+    Intended(r"answers[-\d]+(\.\d+(\.headers)?)?",
+        "a request with no_wait ends when no message is left, even at max_ack_pending",
+        lambda d, s: "404 No Messages" in str(d.ours) and any(
+            not c["num_pending"] and c["num_ack_pending"] == c["config"].get("max_ack_pending")
+            for c in s.view.all_consumers()), diverges=True),
+    Intended(r"MAX_DELIVERIES .*",
+        "a message is given up at the -NAK or the update, not at the next pull request",
+        lambda d, s: d.theirs is MISSING and s.consumer and not s.step.until, diverges=True),
 ]
+# fmt: on
 
 
 def is_intended(difference: Difference, s: Situation) -> Intended | None:

@@ -55,6 +55,8 @@ def _message(c: Choices, most_headers: int) -> Message:
     config = c.stream["config"]
     headers = c.fields(HEADERS, most_headers)
     body = c.one(f"m{c.number}", f"m{c.number}", f"m{c.number}", "", "x" * 50, "y" * 200)
+    if c.maybe(0.02):
+        body = "z" * 70_000
     if config.get("allow_msg_counter") and c.maybe(0.9):
         headers["Nats-Incr"], body = c.one("+1", "5", "-3", "0", "+" + "9" * 25), ""
     if "Nats-Expected-Last-Subject-Sequence-Subject" in headers and c.maybe(0.8):
@@ -135,9 +137,14 @@ def due_schedule(c: Choices) -> Iterator[Step]:
 
 
 def short_life(c: Choices) -> Iterator[Step]:
-    """Store a message with the shortest TTL, and wait for its end."""
+    """Store a message with the shortest TTL, and wait for its end or its marker."""
     config = c.stream["config"]
-    if config.get("allow_msg_ttl") and not config.get("subject_delete_marker_ttl"):
-        subject = f"{c.prefix}.short"
-        gone = Until((c.name, "state", "subjects", subject), None)
-        yield send(Message(subject, "short", ("Nats-TTL: 1s",)), until=gone)
+    message = Message(f"{c.prefix}.short", "short", ("Nats-TTL: 1s",))
+    if not config.get("allow_msg_ttl") or f"{c.prefix}.>" not in config.get("subjects", ()):
+        return
+    if not config.get("subject_delete_marker_ttl"):
+        yield send(message, until=Until((c.name, "state", "subjects", message.subject), None))
+    elif config["max_msgs_per_subject"] == 1 and config["retention"] == "limits":
+        # with more messages for each subject, the TTL is raised to that of the markers
+        marked = Until((c.name, "state", "last_seq"), c.stream["state"]["last_seq"] + 2)
+        yield send(message, until=marked)

@@ -20,7 +20,7 @@ from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from tests.interop.json_differences import MISSING, Difference, differences
 from tests.oracle.avoided import is_avoided
 from tests.oracle.connection import ConnectionFailed
-from tests.oracle.intended import is_intended
+from tests.oracle.intended import Intended, is_intended
 from tests.oracle.setups import Setup, Site
 from tests.oracle.side import Side
 from tests.oracle.situation import Situation
@@ -88,7 +88,10 @@ class Run:
             getattr(self._theirs, step.action)(step)
         except Unresolved:
             return None
-        self.view.steps.append(step)
+        except (ConnectionFailed, ServerFailed) as error:
+            self.view.begin(step)
+            return Mismatch(step, [Difference("nats-server failed", MISSING, str(error))])
+        self.view.begin(step)
         before = self.view.state
         try:
             getattr(self._ours, step.action)(step)
@@ -112,32 +115,32 @@ class Run:
         return None
 
     def _settle(self, situation: Situation) -> list[Difference]:
+        """Observe the servers until they agree or differ for good; return the findings."""
         began = changed = time.monotonic()
         previous, pause = None, 0.0005
         while True:
             # ours first: it is at rest sooner, so the other has to reach its final state to agree
             ours, theirs = (self._observe(side) for side in self._sides)
             self.view.seen, self.view.state = theirs, theirs["state"]
-            found = self._compare(situation, ours, theirs)
+            found = _compare(situation, ours, theirs)
             now = time.monotonic()
-            if any(_is_final(difference) for difference in found):
-                return sorted(found, key=lambda difference: not _is_final(difference))
-            if (ours, theirs) != previous:
+            overdue = now > began + _REST_TIMEOUT
+            if (ours, theirs) != previous and not overdue:
                 previous, changed = (ours, theirs), now
-                if now < began + _REST_TIMEOUT:
-                    continue
-            busy = [self.view.is_busy(situation.step, seen["state"]) for seen in (ours, theirs)]
-            # a server that alone is busy for too long differs; one that waits for a timer does not
-            waiting = any(busy) and not self._ended and now < began + _REST_TIMEOUT
-            if not waiting and not found:
-                for side in self._sides:
-                    side.messages.clear()
-                self._ended = self._ended or any(busy)
-                return []
-            if not waiting and now > min(changed, began + _REST_TIMEOUT) + self._patience:
-                return found
+                continue
+            busy = any(self.view.is_busy(situation.step, seen["state"]) for seen in (ours, theirs))
+            if any(_is_final(difference) for difference, _ in found):
+                break
+            diverged = any(row and row.diverges for _, row in found)
+            if (overdue or diverged or not busy) and (not found or now > changed + self._patience):
+                break
             time.sleep(pause)
             pause = min(pause * 2, 0.1)
+        for side in self._sides:
+            side.messages.clear()
+        diverged = any(row and row.diverges for _, row in found)
+        self._ended = busy or diverged
+        return [] if diverged else [difference for difference, row in found if not row]
 
     @staticmethod
     def _observe(side: Side) -> dict[str, Any]:
@@ -153,14 +156,19 @@ class Run:
                 seen[channel] = described
         return seen
 
-    def _compare(self, situation: Situation, ours: Any, theirs: Any) -> list[Difference]:
-        if ours == theirs:
-            return []
-        found = differences(_indexed(ours, theirs), _indexed(theirs, ours))
-        rows = [(each, is_intended(each, situation)) for each in found]
-        self._ended = self._ended or any(row and row.diverges for _, row in rows)
-        kept = (each for each, row in rows if not row and not self._ended)
-        return sorted(kept, key=lambda each: (each.path.startswith("state"), each.path))
+
+def _compare(
+    situation: Situation, ours: Any, theirs: Any
+) -> list[tuple[Difference, Intended | None]]:
+    """The differences that are worth waiting for, the most telling first, each with its row."""
+    if ours == theirs:
+        return []
+    found = sorted(
+        differences(_indexed(ours, theirs), _indexed(theirs, ours)),
+        key=lambda each: (not _is_final(each), each.path.startswith("state"), each.path),
+    )
+    rows = ((each, is_intended(each, situation)) for each in found)
+    return [(each, row) for each, row in rows if not row or row.diverges or row.may_be_late]
 
 
 def _is_final(difference: Difference) -> bool:

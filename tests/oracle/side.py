@@ -122,10 +122,9 @@ class Side:
         snapshot, chunks = self.backups[step.account, step.argument]
         body = json.dumps({"config": snapshot["config"], "state": snapshot["state"]}).encode()
         answer = json.loads(self._ask(step, f"{API}STREAM.RESTORE.{step.argument}", body).payload)
-        if "error" not in answer:
-            for chunk in chunks:
-                self._ask(step, answer["deliver_subject"], chunk, compared=False)
-            self._ask(step, answer["deliver_subject"], b"")
+        for chunk in () if "error" in answer else [*chunks, b""]:
+            if self._ask(step, answer["deliver_subject"], chunk).payload:
+                break
 
     def restart(self, step: Step) -> None:
         self.disconnect()
@@ -201,7 +200,8 @@ class Side:
 
     def _collect(self, account: str, message: Received) -> None:
         if message.sid.startswith("events"):
-            if b'"name":"observer"' not in message.payload:
+            # the requests of observers, mirrors and sources are repeated as often as necessary
+            if not message.subject.endswith(".API") or b'"name":"client"' in message.payload:
                 self.messages[f"{account} events"].append(message)
             return
         if placeholder := self.symbols.learn(account, message):
@@ -237,13 +237,14 @@ class Side:
         )
         return message._replace(subject=subject, body=body, headers=tuple(headers))
 
-    def _ask(self, step: Step, subject: str, body: bytes, *, compared: bool = True) -> Received:
+    def _ask(self, step: Step, subject: str, body: bytes) -> Received:
         client, sid = self._client(step.account), f"answers-{step.number}-0"
         client.write(f"SUB _INBOX.{step.number} {sid}")
         client.publish(subject, f"_INBOX.{step.number}", body)
         answer = self._take(client, sid)
         client.write(f"UNSUB {sid}")
-        if compared:
+        # chunks are confirmed with empty messages; their number depends on the compression
+        if answer.payload:
             self._collect(step.account, answer)
         return answer
 

@@ -41,7 +41,11 @@ class Situation:
             names = [
                 name
                 for name, stream in streams.items()
-                if any(matches(each, subject) for each in stream["config"].get("subjects", ()))
+                if any(
+                    matches(each, message.subject)
+                    for each in stream["config"].get("subjects", ())
+                    for message in step.messages
+                )
             ]
         else:
             self.request, names = step.action, [step.argument] * (step.action == "restore")
@@ -51,6 +55,11 @@ class Situation:
         self.consumer = self.stream["consumers"].get(self.consumer_name, {})
         self.grant = view.site.grants.get(step.account)
         self.copies = view.copies_of(step.account, self.name)
+
+    @property
+    def acknowledged(self) -> int:
+        """The stream sequence in an acknowledgement."""
+        return int(self.message.subject[:-1].rpartition(".")[2])
 
     @property
     def has_restarted(self) -> bool:

@@ -99,6 +99,7 @@ def create(c: Choices) -> Iterator[Step]:
     config = {"name": c.name, "subjects": [f"{prefix_of(c.name)}.>"]}
     if c.name == "KV_b":
         config |= {**_BUCKET, "max_msgs_per_subject": c.one(1, 1, 3)}
+        config |= {"allow_msg_ttl": True, "subject_delete_marker_ttl": HOUR} if c.maybe(0.3) else {}
     else:
         switches = ("allow_direct", "allow_rollup_hdrs", "allow_atomic", "allow_batched")
         config |= {name: True for name in switches if c.maybe(0.6)} | c.one(*_KINDS)

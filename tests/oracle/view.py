@@ -27,10 +27,27 @@ class View:
         self.steps: list[Step] = []
         self.deliveries = side.deliveries
         self.subscriptions = side.subscriptions
+        #: by account and placeholder, the number of all deliveries before the last ``-NAK``
+        self._rejected: dict[tuple[str, str], int] = {}
         self.backups = side.backups
         self.next_match = side.next_match
         #: what was last seen of nats-server: ``state``, and the messages of the current step
         self.seen: dict[str, Any] = {}
+
+    def begin(self, step: Step) -> None:
+        """Note a step that is performed."""
+        self.steps.append(step)
+        if step.messages and step.messages[0].body == "-NAK":
+            count = len(self.deliveries[step.account])
+            self._rejected[step.account, step.messages[0].subject] = count
+
+    def awaited_redeliveries(self) -> list[str]:
+        """The placeholders of the messages that were not delivered since their ``-NAK``."""
+        return [
+            placeholder
+            for (account, placeholder), count in self._rejected.items()
+            if placeholder not in self.deliveries[account][count:]
+        ]
 
     def streams(self, account: str) -> Mapping[str, Info]:
         return self.state.get(account, {})
@@ -66,7 +83,8 @@ class View:
 
     def is_busy(self, step: Step, state: State) -> bool:
         """Whether a server in this state will certainly do more without a further step."""
-        if step.until:
+        answers = self.seen.get(f"{step.account} answers-{step.number}-0", ())
+        if step.until and not any("err_code" in str(answer["body"]) for answer in answers):
             member: Any = state.get(step.account, {})
             for key in step.until.path:
                 member = (member or {}).get(key)
