@@ -396,7 +396,11 @@ class FramedDisk(Disk):
             if part is None:
                 with found.lock:
                     # perhaps the frame was being replaced
-                    again = self._read(descriptor, found, end - place, place)
+                    start, new = found.unfinished or (0, b"")
+                    if start <= place and end <= start + len(new):
+                        again = new[place - start : end - start]
+                    else:
+                        again = self._read(descriptor, found, end - place, place)
                 part = found.framing.decode(again, offset)
             yield size, part if part is not None and len(part) == size else None
 
@@ -452,6 +456,8 @@ class FramedDisk(Disk):
         self, descriptor: int, found: FramedFile, data: bytes | bytearray, offset: int
     ) -> None:
         """Modify existing contents: all of their frames or none, even after a crash."""
+        # until then, the file *.redo is needed for the earlier frames
+        self.finish_replacing(descriptor)
         end, made = offset + len(data), []
         first, last = found.find(offset, end)
         for number in range(first, last):
@@ -470,9 +476,19 @@ class FramedDisk(Disk):
         whole, place = b"".join(made), found.places[first]
         self._failed.add(f"{found.path}.redo")
         self._redo_later(found.path, place, whole)
+        found.unfinished = place, whole
+        self.finish_replacing(descriptor)
+
+    def finish_replacing(self, descriptor: int) -> None:
+        """Write the frames that are in the file ``*.redo``, if any, and remove that."""
+        found = self._open.get(descriptor)
+        if found is None or found.unfinished is None:
+            return
+        place, whole = found.unfinished
         with found.lock:
             self.inner.write(descriptor, whole, place)
         sync_file(self.inner, descriptor, found.path)
+        found.unfinished = None
         self.inner.remove(f"{found.path}.redo")
         self._failed.remove(f"{found.path}.redo")
 

@@ -38,6 +38,7 @@ class FramedFile:
         "offsets",
         "path",
         "places",
+        "unfinished",
         "zeroed",
     )
 
@@ -51,6 +52,9 @@ class FramedFile:
         self.offsets = array("I", (0,))
         self.places = array("I", (0,))
         self.zeroed = 0
+        #: The place and the bytes of frames that replace others, until they are on disk. A failed
+        #: write may have torn the old ones.
+        self.unfinished: tuple[int, bytes] | None = None
         #: held while a frame is being replaced
         self.lock = Lock()
 
