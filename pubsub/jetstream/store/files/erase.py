@@ -134,6 +134,7 @@ def overwrite(disk: FramedDisk, path: str, messages: Iterable[Erased], salt: int
     reasons, listed = [], b""
     descriptor = disk.open(path)
     try:
+        disk.finish_replacing(descriptor)
         for each in messages:
             try:
                 if start := _read_start(disk, descriptor, each, salt):
