@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 
 import pytest
@@ -26,9 +27,16 @@ def test_all_remaining_messages_are_read_back(seed: int) -> None:
 
 def test_erasing_in_a_segment_that_was_replaced_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     erase_unowned(monkeypatch.setattr)
-    with pytest.raises(AssertionError, match=r"is lost|has changed|has vanished"):  # noqa: PT012
-        for seed in range(10):
+
+    def loses_messages(seed: int) -> bool:
+        # this fault also keeps erased messages, which may be noticed first
+        try:
             Interleaving(Files, seed).run(1200)
+        except AssertionError as error:
+            return bool(re.search("is lost|has changed|has vanished", str(error)))
+        return False
+
+    assert any(map(loses_messages, range(20)))
 
 
 def test_copy_of_an_erased_message_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
