@@ -95,7 +95,13 @@ def test_resolver_trusts_all_authorities_of_a_file(tmp_path, encoding, monkeypat
 def test_no_other_module_reads_a_whole_text_file() -> None:
     """Those listed read the server's own files, or binary ones."""
     root = Path(__file__).parent.parent / "pubsub"
-    own = ("jetstream/natsfiles/", "monitor/dashboard/", "ocsp/staples.py", "testing/")
+    own = (
+        "jetstream/natsfiles/",
+        "jetstream/store/postgresql/",
+        "monitor/dashboard/",
+        "ocsp/staples.py",
+        "testing/",
+    )
     readers = [
         name
         for path in root.rglob("*.py")

@@ -26,6 +26,7 @@ from tests.crash.lab import ROOT, Broken
 from tests.crash.recording import Storage
 from tests.crash.requests import PATIENCE
 from tests.databases import database
+from tests.ports import free_port
 
 __all__ = ["BACKENDS", "ROUTERS", "Plan", "Scenario"]
 
@@ -120,7 +121,8 @@ class Scenario:
             f'write_deadline: "{PATIENCE:g}s"\n'
         )
         child.START_TIMEOUT = child.STOP_TIMEOUT = PATIENCE
-        flags = ["--router", plan.router, "-m", "-1"]
+        # between two starts, the kernel could give a port of its own choice to another socket
+        flags = ["--router", plan.router, "-p", str(free_port()), "-m", str(free_port())]
         self.server = ChildServer(directory, config, flags, command)
         self._log_end = 0
         #: whether the test has killed the server, rather than the recorder

@@ -54,8 +54,9 @@ class Everything(DistantFiles, CompressedFiles, EncryptedFiles):
 STORES = (Files, CompressedFiles, EncryptedFiles, ArchivedFiles, DistantFiles, Everything)
 #: As many streams as make the store use its journal.
 NAMES = "ABCD"
-#: Each payload begins with such a token, which no other one has.
-_TOKEN = re.compile(rb"<\d+>")
+#: Each payload begins with such a token, which no other one has. It is too long to occur by
+#: chance in checksums or encrypted bytes.
+_TOKEN = re.compile(rb"<token \d+>")
 #: the files that only work in the background writes
 _COPIES = (".new", ".pack", ".hint", ".erase")
 
@@ -321,7 +322,9 @@ class Interleaving:
             self.number += 1
             subject = b"s.%d" % self.chance.randrange(6)
             # read as the length of an entry, any four of these bytes are a plausible one
-            payload = b"<%d>" % self.number + b"\0\1\0\0" * self.chance.choice((0, 10, 60, 200))
+            payload = b"<token %d>" % self.number + b"\0\1\0\0" * self.chance.choice(
+                (0, 10, 60, 200)
+            )
             seq = known.stream.append(self.number, subject, b"", payload)
             assert seq == known.model.append(self.number, subject, b"", payload)
             self.totals["messages"] += 1
