@@ -222,7 +222,7 @@ class PullRequests:
             elif self._pinned.wants_other(waiting.pin):
                 self._end(waiting, 423, "Nats-Wrong-Pin-Id")
             elif not self._may_receive(waiting, pending, unacknowledged):
-                if waiting.body.no_wait and not waiting.expires:
+                if waiting.body.no_wait and (waiting.delivered or not waiting.expires):
                     self._end_without_messages(waiting)
                 else:
                     self._waiting.move_back(waiting, LAST_RANK)
