@@ -24,7 +24,9 @@ from zlib import crc32
 __all__ = [
     "APPLICATION",
     "END",
+    "INSERT_MANY",
     "INSERT_MESSAGE",
+    "MANY",
     "MARK_LOST",
     "TABLES",
     "VERSION",
@@ -81,6 +83,10 @@ TABLES = (
 Statement: TypeAlias = tuple[str, Sequence[object]]
 
 INSERT_MESSAGE = "INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?)"
+#: Messages in one statement, which saves calls into SQLite. With ``OR FAIL``, SQLite needs no
+#: journal to undo the statement; the whole transaction is undone anyway.
+MANY = 32
+INSERT_MANY = "INSERT OR FAIL INTO messages VALUES " + ",".join(["(?,?,?,?,?,?,?,?)"] * MANY)
 #: keeps the bytes of the message, if it has a row
 MARK_LOST = (
     "INSERT INTO messages (stream, seq) VALUES (?, ?)"

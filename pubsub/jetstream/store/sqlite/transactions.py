@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 
 from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
 from pubsub.jetstream.store.sqlite.reserve import RESERVE
-from pubsub.jetstream.store.sqlite.rows import Statement
+from pubsub.jetstream.store.sqlite.rows import INSERT_MANY, INSERT_MESSAGE, MANY, Statement
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -101,7 +101,12 @@ class _Writer:
     def _execute(self, group: Sequence[Changes]) -> None:
         statements = chain(*[changes.statements for changes in group], self._repeated)
         for sql, same in groupby(statements, itemgetter(0)):
-            self._database.executemany(sql, [values for _, values in same])
+            rows = [values for _, values in same]
+            if sql is INSERT_MESSAGE and (many := len(rows) // MANY * MANY):
+                flat = (chain.from_iterable(rows[at : at + MANY]) for at in range(0, many, MANY))
+                self._database.executemany(INSERT_MANY, map(tuple, flat))
+                del rows[:many]
+            self._database.executemany(sql, rows)
 
 
 def _error_of(act: Callable[[], object]) -> Exception | None:
