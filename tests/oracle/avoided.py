@@ -74,11 +74,12 @@ def restart_beyond_limits(s: Situation) -> object:
 
 @rule
 def new_filter_for_a_reader(s: Situation) -> object:
-    """nats-server delivers what a new filter selects only after something wakes the consumer."""
+    """nats-server delivers what a new filter selects only after something wakes the consumer. With
+    ``last_per_subject``, it goes on delivering what the old filter has selected."""
     old, new = s.consumer.get("config", {}), s.fields.get("config", {})
     waits = s.consumer.get("num_waiting") or s.consumer.get("push_bound")
-    filters = ("filter_subject", "filter_subjects")
-    return waits and new and any(old.get(name) != new.get(name) for name in filters)
+    changes = new and any(old.get(n) != new.get(n) for n in ("filter_subject", "filter_subjects"))
+    return changes and (waits or old.get("deliver_policy") == "last_per_subject")
 
 
 @rule
@@ -270,3 +271,25 @@ def last_per_subject_with_foreign_subjects(s: Situation) -> object:
         and subject in s.config.get("subjects", ())
         and not all(matches(subject, each) for each in s.stream["state"].get("subjects", ()))
     )
+
+
+@rule
+def selected_message_without_a_taker(s: Situation) -> object:
+    """With ``last_per_subject``, nats-server miscounts a message that no request can take."""
+    config = s.consumer.get("config", {})
+    choosy = {"max_bytes", "min_pending", "min_ack_pending", "id"} & s.fields.keys()
+    return choosy and config.get("deliver_policy") == "last_per_subject"
+
+
+@rule
+def purge_beyond_the_end_of_a_mirror(s: Situation) -> object:
+    """The mirror of nats-server stops copying for a while."""
+    beyond = s.fields.get("seq", 0) > s.stream["state"].get("last_seq", 0) + 1
+    return s.request == "STREAM.PURGE" and "mirror" in s.config and beyond
+
+
+@rule
+def new_source_for_a_reader(s: Situation) -> object:
+    """Delivery runs beside the copying of a backlog, so its pending counts depend on chance."""
+    is_new = any(origin not in origins(s.config) for origin in origins(s.fields))
+    return s.request == "STREAM.UPDATE" and is_new and s.has_readers

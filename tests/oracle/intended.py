@@ -142,6 +142,9 @@ INTENDED = [
     Intended(r"^state\.\w+\.\w+", "streams in memory stay while their account has no JetStream",
         lambda d, s: s.request == "grant" and d.theirs is MISSING
         and d.ours["config"]["storage"] == "memory", diverges=True),
+    Intended(r"state\.last_seq", "a source does not copy removed messages again after a restore",
+        lambda d, s: s.request == "restore" and d.ours < d.theirs
+        and "sources" in s.view.owner_of(d.path, 2), diverges=True),
     Intended(r"^state\.\w+\.\w+", "a restore that fails leaves no stream",
         lambda d, s: s.request == "restore" and d.ours is MISSING
         and "restore failed" in str(s.view.seen), diverges=True),
@@ -152,6 +155,10 @@ INTENDED = [
         lambda d, s: "is not stored" in str(d.ours), diverges=True),
     Intended(r"num_pending", "it stays exact after a purge",
         lambda d, s: (s.purges or s.restarts) and _is_right_count(d, s), diverges=True),
+    Intended(r"^state\..*\.num_pending",
+        "a new filter applies from the position, which may be anywhere between selected messages",
+        lambda d, s: s.consumer and s.request.endswith("CREATE") and s.has_new_filter(d.path)
+        and s.consumer["config"].keys() & {"filter_subject", "filter_subjects"}, diverges=True),
     Intended(r"num_pending", "last_per_subject selects once, and counts only what it has selected",
         lambda d, s: _consumer(d, s)["config"]["deliver_policy"] == "last_per_subject"
         and _is_higher(d) and (s.restarts or s.view.has_removed(*_stream(d, s))), diverges=True),

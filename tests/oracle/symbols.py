@@ -137,6 +137,7 @@ class Symbols:
         if "response" in members:
             # an audit advisory; the answer itself is compared where the client receives it
             members["response"] = json.loads(members["response"]).get("type")
+            members["request"] = self.read(members.get("request", "").encode())
         if len(members.get("sources") or ()) > 1 and "config" in members:
             # nats-server lists them in random order
             members["sources"].sort(key=lambda source: [str(source.get(k)) for k in _SOURCE_KEY])

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 
 import pytest
 
@@ -13,7 +14,7 @@ from tests.interop.conftest import followed_server
 from tests.oracle.findings import explore, is_confirmed, repeat, shrink
 from tests.oracle.run import Programs
 from tests.oracle.setups import Setup
-from tests.oracle.steps import Message, Step, api, send
+from tests.oracle.steps import HOUR, Message, Step, api, send
 from tests.thorough import rounds
 
 __all__ = ["followed_server"]
@@ -29,6 +30,20 @@ def test_a_random_history_is_answered_as_by_nats_server(followed_server: str, se
     if history.mismatch and is_confirmed(programs, history):
         pytest.fail(f"seed {seed}, {shrink(programs, history, seconds=30)}", pytrace=False)
     assert history.steps
+
+
+def test_a_request_with_no_wait_ends_when_too_few_messages_are_left(followed_server: str) -> None:
+    config = {"durable_name": "c", "priority_policy": "overflow", "priority_groups": ["g"]}
+    pull = {"group": "g", "batch": 3, "no_wait": True, "expires": HOUR, "min_pending": 2}
+    steps = [
+        api("STREAM.CREATE.S", {"name": "S"}),
+        send(Message("S"), Message("S")),
+        api("CONSUMER.CREATE.S.c", {"stream_name": "S", "config": config}),
+        api("CONSUMER.MSG.NEXT.S.c", pull),
+    ]
+    numbered = [replace(step, number=number) for number, step in enumerate(steps)]
+    history = repeat(Programs([followed_server]), Setup(), numbered)
+    assert (history.steps, history.mismatch) == (numbered, None)
 
 
 def _with_fault(followed_server: str, fault: str) -> Programs:
