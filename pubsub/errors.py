@@ -68,6 +68,8 @@ A :class:`ClientFault` that closes the connection has a :class:`ClosedState`, wh
 shows as ``reason`` in ``/connz``. Texts are those of nats-server 2.15, since clients compare them
 (reference: section 1 of nats-server's client protocol, ``server/errors.go`` and
 ``server/monitor.go``).
+
+This is one file because programs import every exception from it.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 Import them from :mod:`pubsub.interfaces`. They do not depend on accounts, authenticators or the
 server, so this module imports nothing of these.
+
+This is one file because a router has to fulfil all of these contracts together.
 """
 
 from __future__ import annotations

@@ -9,6 +9,8 @@ pass the same tests (``tests/jetstream/store``).
 change before it is durable: no acknowledgement, no message to a consumer, no answer. So a store may
 collect changes for a while, and a crash may lose changes since the last commit. But it may lose
 only the latest ones: if a change exists after a restart, so do all earlier ones.
+
+This is one file because it is all that the author of a store has to read.
 """
 
 from __future__ import annotations

@@ -9,6 +9,8 @@ new limits (nats-server: ``updateAccountClaimsWithRefresh``, ``registerWithAccou
 
 An account with ``claims`` comes from a JWT: its imports may be incomplete, and a reload of the
 configuration does not change it.
+
+This is one file because an update changes an account, its imports and its clients together.
 """
 
 from __future__ import annotations

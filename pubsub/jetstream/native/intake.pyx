@@ -5,6 +5,8 @@ An ordinary message only has to be appended to the stream. ``Intake`` handles th
 unusual headers, and those that exceed a limit. Both use the same index and the same log. A *run* is
 a sequence of ordinary messages; during a run, this object holds some fields of the index and the
 log.
+
+This is one file because all steps of a run share those fields, without a call between modules.
 """
 
 from pubsub.jetstream.fields import render_moment
