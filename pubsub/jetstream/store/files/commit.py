@@ -68,7 +68,7 @@ def sync_files(
             in_journal = []
     results: list[OSError | None] = []
     synced: set[str] = set()
-    done = {id(work) for work in in_journal}
+    done = {id(work) for work in in_journal if not work.has_gap}
     for work in group:
         try:
             if id(work) not in done:

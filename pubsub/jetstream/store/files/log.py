@@ -119,6 +119,9 @@ class SyncWork(NamedTuple):
     directories: list[str]
     #: the data written since the last sync; empty if there is too much of it
     writes: list[Write]
+    #: An entry before ``writes`` may not be on disk. A gap there would end the log, so a journal
+    #: does not suffice.
+    has_gap: bool = False
 
 
 class StreamLog:
@@ -412,11 +415,10 @@ class StreamLog:
         self._named = bool(names)
         self._sync_end = place_at(self.active.number, self.active.size)
         writes, self._writes, self._write_size = self._writes, [], 0
-        if self._inherited:
-            # the journal lacks that entry, and a gap there would end the log
-            self._syncing.setdefault(self._inherited, None)
-            self._inherited, writes = "", []
-        return SyncWork(self._syncing, names, writes)
+        inherited, self._inherited = self._inherited, ""
+        if inherited:
+            self._syncing.setdefault(inherited, None)
+        return SyncWork(self._syncing, names, writes, bool(inherited))
 
     def end_sync(self, succeeded: bool) -> None:
         """End the sync that was started."""

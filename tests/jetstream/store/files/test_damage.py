@@ -56,9 +56,6 @@ def templates(tmp_path_factory: pytest.TempPathFactory) -> Make:
         store.restart()
         synced = store.files(store.path / "streams")
         if end == "power":
-            for stream in store.streams.values():
-                # the first sync after a start is one of the file itself
-                store.clock.finish(stream._group.sync(stream))
             # these commits are in the journal only
             store.publish(6, *NAMES)
             store.kill()
