@@ -116,6 +116,9 @@ def archive_file(disk: FramedDisk, path: str, salt: int) -> tuple[str, list[byte
             # even an upload that fails may leave a copy
             disk.archive.add(name, path)
             for offset, part in _read_copy(disk, name, size):
+                if isinstance(disk.archive, FetchedArchive):
+                    # no client has asked for it, and it would displace the parts that some have
+                    disk.archive.forget(name)
                 if part != disk.inner.read(source, len(part), offset):
                     raise OSError(None, f"the archive returns other bytes of {name} than it got")
         except OSError:

@@ -309,3 +309,9 @@ def test_stream_survives_all_crashes(make: type[Files], monkeypatch: pytest.Monk
     monkeypatch.setattr(test_recovery, "Files", make)
     test_recovery.small_segments(monkeypatch)
     assert test_recovery.check_all_crashes(3)
+
+
+def test_copy_that_was_read_back_takes_no_room_in_the_cache() -> None:
+    files = DistantFiles()
+    fill(files)
+    assert files.streams["S"].fetch(1) is not None
