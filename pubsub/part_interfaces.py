@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from zope.interface import Attribute, Interface
-
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -6,12 +6,10 @@ Signal handlers, lame duck mode, monitoring pages and the system account use the
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from zope.interface import Attribute, Interface
-
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -29,7 +29,6 @@ LAYERS = (
     (
         "_version",
         "closed",
-        "dataclass",
         "deprecation",
         "durable",
         "early",

@@ -208,7 +208,6 @@ def test_twistd_help_names_the_server_without_loading_it() -> None:
     assert set(loaded.split()[1:]) <= {
         "pubsub",
         "pubsub.closed",
-        "pubsub.dataclass",
         "pubsub.errors",
         "pubsub.interfaces",
         "pubsub.part_interfaces",

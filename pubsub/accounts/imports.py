@@ -11,11 +11,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from zope.interface import implementer
 
 from pubsub.accounts.exports import encode
-from pubsub.dataclass import dataclass
 from pubsub.errors import BadSubjectTransform, ConfigError
 from pubsub.interfaces import (
     IServiceObserver,

@@ -12,6 +12,7 @@ import random
 import secrets
 import time
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -23,7 +24,6 @@ from pubsub.accounts.remote_latency import (
     client_info,
     round_trip,
 )
-from pubsub.dataclass import dataclass
 from pubsub.gojson import go_json
 from pubsub.interfaces import IClient, ILink, IServiceObserver, PeerKind
 from pubsub.values.accounts import LatencyOptions

@@ -8,6 +8,7 @@ and checked again when the other account changes (nats-server: ``updateAccountCl
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
 from pubsub.accounts.automatic import automatic_exports, automatic_imports, jetstream_imports
 from pubsub.accounts.cycles import Edge, check_service_cycle, check_stream_cycle
@@ -20,7 +21,6 @@ from pubsub.accounts.exports import (
     usable,
 )
 from pubsub.accounts.imports import ServiceSpec, StreamSpec, service_spec, stream_spec
-from pubsub.dataclass import dataclass
 from pubsub.errors import ConfigError
 from pubsub.router.subjects import is_subset
 from pubsub.values.accounts import (

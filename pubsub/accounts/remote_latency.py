@@ -12,12 +12,12 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
 from pubsub.accounts.exports import find_export
-from pubsub.dataclass import dataclass
 from pubsub.gojson import decode_object, go_json
 from pubsub.interfaces import IClient, ILink, IServiceTracker
 from pubsub.values.accounts import AccountOptions, ServiceExport

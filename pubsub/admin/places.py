@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pubsub.config.build import configure
-from pubsub.dataclass import dataclass
 from pubsub.errors import ConfigError, UsageError
 from pubsub.parts.stores import store_directory
 from pubsub.text_files import read_file

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from pubsub.admin.offline import TOGETHER, OfflineClock
 from pubsub.admin.places import check_owner
 from pubsub.admin.survey import is_database
-from pubsub.dataclass import dataclass
 from pubsub.jetstream.store.files.store import FileStore, quote
 from pubsub.jetstream.store.sqlite.offline import repair_database
 from pubsub.parts.stores import store_extras

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from pubsub.admin.offline import OfflineClock
-from pubsub.dataclass import dataclass
 from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.store.files.damage import Decision

@@ -8,7 +8,7 @@ only once.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from pubsub.auth.jwt.account import permissions_of
 from pubsub.auth.jwt.times import is_source_allowed, remaining_seconds
@@ -26,7 +26,6 @@ from pubsub.credentials.claims import (
 )
 from pubsub.credentials.jwt import decode, decode_user, read_user
 from pubsub.credentials.nkeys import KeyKind, is_key_id, is_public_key, key_id
-from pubsub.dataclass import dataclass
 from pubsub.errors import AuthenticationFailed, CredentialsError
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.values.accounts import AccountOptions

@@ -8,10 +8,10 @@ use each of them as names of users.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.auth.dn import DN
-from pubsub.dataclass import dataclass
 from pubsub.errors import AuthenticationFailed
 
 if TYPE_CHECKING:

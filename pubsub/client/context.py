@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import lru_cache
 from random import Random
 from typing import Any
@@ -21,7 +21,6 @@ from pubsub.connection.deadlines import Deadlines
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.connection.tls_refusal import ChainRefusal, no_chain_refusal
-from pubsub.dataclass import dataclass
 from pubsub.interfaces import (
     ClientPolicy,
     IAuthenticator,

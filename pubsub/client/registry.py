@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from pubsub.client.interfaces import OpenClient
 from pubsub.connection.table import ConnectionTable
-from pubsub.dataclass import dataclass
 from pubsub.errors import AuthorizationViolation
 
 if TYPE_CHECKING:

@@ -7,10 +7,9 @@ checked (nats-server: isRouterAuthorized, isGatewayAuthorized).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation
 from pubsub.quoting import quoted
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from random import Random
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -12,7 +12,6 @@ from pubsub.config.options import Options
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import SERVER_LINES_PER_SECOND, RateLimitedLog
 from pubsub.connection.tls_refusal import ChainRefusal, no_chain_refusal
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

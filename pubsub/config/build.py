@@ -8,7 +8,7 @@ collected, so that one run reports all of them.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, cast
 
 from pubsub.config.blocks.cluster.read import cluster_with_flags
@@ -19,7 +19,6 @@ from pubsub.config.places import Places, find_places
 from pubsub.config.reading import given
 from pubsub.config.tokens import ReadFile
 from pubsub.config.validate import validate
-from pubsub.dataclass import dataclass
 
 __all__ = ["Loaded", "configure"]
 

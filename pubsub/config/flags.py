@@ -14,7 +14,7 @@ import difflib
 import enum
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from pubsub._version import NATS_VERSION
 from pubsub.config.blocks.cluster.read import FLAGS
@@ -26,7 +26,6 @@ from pubsub.config.row import Option, ValueKind
 from pubsub.config.table import flagged
 from pubsub.config.tokens import ReadFile
 from pubsub.config.values import AUTOMATIC
-from pubsub.dataclass import dataclass
 from pubsub.errors import ConfigError, InvalidOption, UsageError, go_quote
 from pubsub.values.places import Places
 

@@ -9,7 +9,7 @@ derive one from another with :func:`dataclasses.replace`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from pubsub.config.blocks.authorization.options import (
     AuthorizationOptions,
@@ -36,7 +36,6 @@ from pubsub.config.blocks.tls.options import (
     TlsOptions,
 )
 from pubsub.config.blocks.websocket.options import WebSocketOptions
-from pubsub.dataclass import dataclass
 from pubsub.values.accounts import (
     AccountOptions,
     MappingEntry,

@@ -8,7 +8,7 @@ configuration. A column of the table of options marks these options.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import fields, replace
+from dataclasses import dataclass, fields, replace
 from typing import Any
 
 from pubsub.config.blocks.jetstream.reload import check_jetstream
@@ -22,7 +22,6 @@ from pubsub.config.options import RANDOM_PORT, GatewayOptions, Options, TlsOptio
 from pubsub.config.redact import shown
 from pubsub.config.row import NESTING, Option, ValueKind
 from pubsub.config.table import TABLE
-from pubsub.dataclass import dataclass
 from pubsub.errors import ReloadRefused
 
 __all__ = ["Change", "diff", "log_texts"]

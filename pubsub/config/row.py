@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import enum
-
-from pubsub.dataclass import dataclass
+from dataclasses import dataclass
 
 __all__ = ["NESTING", "Flag", "Option", "ValueKind"]
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import ClassVar, TypeVar
 from urllib.parse import SplitResult, unquote, urlsplit
 
-from pubsub.dataclass import dataclass
 from pubsub.values.addresses import host_port
 
 __all__ = ["ServerUrl", "split_url"]

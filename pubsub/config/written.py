@@ -7,6 +7,7 @@ blocks, so it starts sooner.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from pubsub.config.blocks.readers import finish_block, special
 from pubsub.config.digest import config_digest
@@ -16,7 +17,6 @@ from pubsub.config.reading import Problems, entries
 from pubsub.config.row import Option, ValueKind
 from pubsub.config.tokens import ReadFile, Token
 from pubsub.config.values import convert, invalid
-from pubsub.dataclass import dataclass
 
 __all__ = ["Written", "read_written"]
 

@@ -5,9 +5,9 @@ The values are nats-server's unless a comment says otherwise.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from math import inf
 
-from pubsub.dataclass import dataclass
 from pubsub.interfaces import PeerKind
 
 __all__ = ["CLIENT", "GATEWAY", "LEAFNODE", "ROUTE", "ConnectionKind"]

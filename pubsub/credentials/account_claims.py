@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
 from pubsub.credentials.claims import NO_LIMIT, Claims, PermissionClaims, UserLimits
 from pubsub.credentials.nkeys import KeyKind, is_public_key, key_id
-from pubsub.dataclass import dataclass
 from pubsub.errors import CredentialsError
 from pubsub.gojson import Fields, as_list, as_records
 

@@ -9,11 +9,10 @@ accounts are in :mod:`pubsub.credentials.account_claims`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, TypeVar
 
 from pubsub.credentials.nkeys import KeyKind
-from pubsub.dataclass import dataclass
 from pubsub.errors import CredentialsError
 from pubsub.gojson import Fields
 

@@ -19,10 +19,9 @@ from __future__ import annotations
 import difflib
 import enum
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import InvalidOption
 
 __all__ = ["LimitOptions", "Over", "Rates", "read_limits"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pubsub.dataclass import dataclass
+from dataclasses import dataclass
 
 __all__ = ["API_LEVEL", "MAX_SEQ", "ServerLimits"]
 

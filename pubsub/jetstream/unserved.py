@@ -14,11 +14,11 @@ deleted through the API.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import succeed
 
-from pubsub.dataclass import dataclass
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 

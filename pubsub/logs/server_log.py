@@ -12,6 +12,7 @@ import os
 import sys
 import time
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, NamedTuple, TextIO
 
 from twisted.logger import (
@@ -23,7 +24,6 @@ from twisted.logger import (
 )
 from zope.interface import implementer
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import InvalidOption
 from pubsub.logs.files import FileDestination, StreamDestination
 from pubsub.logs.formats import BareFormat, JsonFormat, TextFormat

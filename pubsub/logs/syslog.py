@@ -16,10 +16,10 @@ import socket
 import time
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from datetime import datetime, timezone
 from urllib.parse import urlsplit
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import InvalidOption
 from pubsub.logs.interfaces import Destination
 from pubsub.logs.levels import Level

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
@@ -16,7 +17,6 @@ from typing import Any, TypeAlias
 
 from pubsub.connection.handshake_settings import PeerCertificate
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
-from pubsub.dataclass import dataclass
 from pubsub.errors import BadMonitorQuery
 from pubsub.gojson import omit_empty
 from pubsub.interfaces import GLOBAL_ACCOUNT, LinkCounters, SubscriptionInfo

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.interfaces import IReactorFDSet
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.allocations import allocations
 from pubsub.monitor.profilez import measure_cpu

@@ -7,11 +7,11 @@ Names, order and omitted empty fields are as in nats-server 2.15's ``Gatewayz``,
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.cluster.gateways.modes import InterestMode
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
-from pubsub.dataclass import dataclass
 from pubsub.interfaces import SubscriptionInfo
 from pubsub.monitor.connz import connection_block
 from pubsub.monitor.goformat import number

@@ -6,10 +6,10 @@ A request can also check whether the hubs are connected. Texts and codes are tho
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.config.options import LeafRemoteOptions
-from pubsub.dataclass import dataclass
 from pubsub.errors import go_quote
 from pubsub.gojson import omit_empty
 from pubsub.monitor.query import Query

@@ -6,9 +6,9 @@ Names and order are those of nats-server 2.15 (``Jsz`` in ``server/monitor.go``)
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import BadMonitorQuery
 from pubsub.gojson import omit_empty
 from pubsub.jetstream.figures import limits, no_stats, settings, stats

@@ -6,11 +6,11 @@ Names, order and omitted empty fields are as in nats-server 2.15's ``Leafz`` and
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.config.options import LeafRemoteOptions
 from pubsub.connection.info import NO_COUNTERS
-from pubsub.dataclass import dataclass
 from pubsub.monitor.goformat import number, rtt
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from twisted.logger import Logger
 
 from pubsub._version import VERSION
 from pubsub.connection.rate_limited_log import RateLimitedLog
-from pubsub.dataclass import dataclass
 from pubsub.errors import BadMonitorQuery, go_quote
 from pubsub.gojson import go_json
 from pubsub.monitor.accountz import accountz

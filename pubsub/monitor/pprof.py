@@ -7,8 +7,8 @@ Protocol Buffers, compressed with gzip.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
-from pubsub.dataclass import dataclass
 from pubsub.monitor.stacks import Call
 from pubsub.steps import Steps, for_each, gzipped
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from twisted.internet.task import deferLater
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import PubSubError, go_quote
 from pubsub.monitor.cpu_samples import PERIOD, CpuSamples
 from pubsub.monitor.goformat import duration

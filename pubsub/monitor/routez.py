@@ -7,10 +7,10 @@ Names, order and omitted empty fields are as in nats-server 2.15's ``Routez`` an
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.connection.info import NO_COUNTERS
-from pubsub.dataclass import dataclass
 from pubsub.interfaces import Permissions, SubscriptionInfo
 from pubsub.monitor.goformat import number, rtt, uptime
 from pubsub.monitor.query import Query

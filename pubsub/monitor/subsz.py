@@ -6,9 +6,9 @@ Names, order and omitted empty fields are as in nats-server 2.15's ``Subsz``
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import BadMonitorQuery
 from pubsub.interfaces import SubscriptionInfo
 from pubsub.monitor.goformat import number

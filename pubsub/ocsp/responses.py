@@ -11,6 +11,7 @@ import hashlib
 import math
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -20,7 +21,6 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import PubSubError
 from pubsub.wire.gotime import rfc3339
 

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -27,7 +28,6 @@ from twisted.internet.defer import CancelledError, Deferred, ensureDeferred
 from twisted.logger import Logger
 
 from pubsub.config.durations import format_duration
-from pubsub.dataclass import dataclass
 from pubsub.ocsp.files import write_file
 from pubsub.ocsp.responses import (
     GOOD,

@@ -13,12 +13,11 @@ import os
 import stat
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from typing import Any
 
 from twisted.logger import Logger
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import PubSubError
 from pubsub.logs.server_log import LogSettings
 from pubsub.logs.syslog import parse_remote_syslog

@@ -21,12 +21,11 @@ import json
 import re
 import zlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import datetime
 from hashlib import sha256
 from typing import Any, NamedTuple
 
-from pubsub.dataclass import dataclass
 from pubsub.wire.traces import HOP
 
 __all__ = ["MOST_CHILDREN", "SpanEvent", "SpanFields", "convert_report"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from dataclasses import dataclass
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -15,7 +16,6 @@ from cryptography.x509.oid import ExtensionOID
 from OpenSSL import SSL
 
 from pubsub.config.options import TlsOptions
-from pubsub.dataclass import dataclass
 from pubsub.errors import InvalidOption
 from pubsub.text_files import read_as_saved, wide_encoding
 

@@ -17,6 +17,7 @@ import socket
 import stat
 import sys
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import Any
 
 from twisted.internet.address import IPv4Address, IPv6Address, UNIXAddress
@@ -29,7 +30,6 @@ from twisted.internet.interfaces import (
 )
 
 from pubsub.config.options import Options
-from pubsub.dataclass import dataclass
 from pubsub.errors import InvalidOption, ListenError
 from pubsub.transport.bound import NO_IPV6, WILDCARDS, address_of, bind
 from pubsub.transport.tcp import BACKLOG, AcceptedConnection, ListeningPort, listen_tcp

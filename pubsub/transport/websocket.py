@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 from twisted.internet.interfaces import IAddress, IHandshakeListener, IReactorTime
@@ -22,7 +23,6 @@ from zope.interface import implementer
 
 from pubsub.closed import ClosedState
 from pubsub.connection.closing import hang_up
-from pubsub.dataclass import dataclass
 from pubsub.transport.layer import READ, TransportLayer
 from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import (

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from pubsub.dataclass import dataclass
 from pubsub.values.connection_type import ConnectionType
 from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions
 from pubsub.values.jetstream import JetStreamLimits

@@ -6,7 +6,7 @@ selectS2AutoModeBasedOnRTT in ``server.go``).
 
 from __future__ import annotations
 
-from pubsub.dataclass import dataclass
+from dataclasses import dataclass
 
 __all__ = [
     "ACCEPT",

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.dataclass import dataclass
 from pubsub.values.connection_type import ConnectionType
 from pubsub.values.links import PeerKind
 

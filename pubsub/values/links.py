@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import enum
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
-
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from collections.abc import Callable

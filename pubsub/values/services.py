@@ -5,9 +5,9 @@ The types of mappers and observers are in :mod:`pubsub.interfaces`, which this m
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from pubsub.dataclass import dataclass
 from pubsub.values.accounts import ResponseType
 
 __all__ = ["ServiceRoute", "ShadowSubscription"]

@@ -12,10 +12,10 @@ from __future__ import annotations
 import base64
 import os
 import re
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from pubsub.dataclass import dataclass
 from pubsub.gojson import go_json
 
 __all__ = ["InfoRenderer", "ServerInfo", "new_nonce"]

@@ -19,9 +19,9 @@ header.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import ProxyHeaderError
 
 __all__ = ["ProxyHeader", "ProxyHeaderParser"]

@@ -13,10 +13,9 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import field, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import MalformedArguments
 from pubsub.gojson import (
     Fields,

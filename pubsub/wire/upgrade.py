@@ -11,11 +11,11 @@ import binascii
 import hashlib
 import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from email.utils import formatdate
 from http import HTTPStatus
 from typing import NamedTuple
 
-from pubsub.dataclass import dataclass
 from pubsub.values.origins import Origin
 
 __all__ = [

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
-
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options

@@ -17,9 +17,9 @@ import signal
 import socket
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from pubsub.dataclass import dataclass
 from pubsub.errors import ListenError, PubSubError
 from pubsub.process.identity import ServerIdentity
 from pubsub.process.notify import notify_systemd, watchdog_seconds

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, fail, succeed
@@ -33,7 +33,6 @@ from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.claims import time_problem
 from pubsub.credentials.jwt import written_algorithm
 from pubsub.credentials.nkeys import KeyKind, is_key_id
-from pubsub.dataclass import dataclass
 from pubsub.errors import AccountEnded, ConfigError, CredentialsError, OutdatedJwt
 from pubsub.interfaces import IAccountBook
 from pubsub.values.accounts import AccountOptions

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredLock
@@ -22,7 +22,6 @@ from pubsub.auth.jwt.resolvers.directory import AccountDirectory, Deletion
 from pubsub.auth.jwt.validation import account_problems
 from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.jwt import decode_generic
-from pubsub.dataclass import dataclass
 from pubsub.errors import CredentialsError
 from pubsub.gojson import go_json
 from pubsub.wire.gotime import rfc3339

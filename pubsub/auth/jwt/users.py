@@ -7,7 +7,7 @@ is the reason in the log. The peer receives the same error for all of them.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from pubsub.auth.jwt.account import permissions_of
 from pubsub.auth.jwt.templates import expand
@@ -18,7 +18,6 @@ from pubsub.credentials.account_claims import AccountClaims, Scope
 from pubsub.credentials.allowed import ALL_ALGORITHMS, AllowedAlgorithms
 from pubsub.credentials.claims import UserClaims, UserLimits
 from pubsub.credentials.jwt import decode_user
-from pubsub.dataclass import dataclass
 from pubsub.errors import (
     AuthenticationFailed,
     AuthorizationViolation,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.cluster.context import LinkContext, no_tls
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from pubsub.cluster.gateways.interfaces import ClusterMember

@@ -4,7 +4,7 @@ use."""
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from pubsub.accounts.automatic import automatic_imports
@@ -17,7 +17,6 @@ from pubsub.cluster.leafnodes.propagation import LeafPropagation
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import SERVER_LINES_PER_SECOND, RateLimitedLog
 from pubsub.connection.tls_refusal import ChainRefusal, no_chain_refusal
-from pubsub.dataclass import dataclass
 from pubsub.errors import ConfigError
 from pubsub.transport.tcp import round_trip
 from pubsub.values.accounts import AccountOptions, ServiceImport

@@ -9,10 +9,8 @@ nats-server: addLeafNodeConnection.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
-
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options

@@ -14,12 +14,11 @@ Permissions apply to the subject after this prefix.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
 from pubsub.auth.permissions import predicates
 from pubsub.cluster.leafnodes.domains import NOTHING_DENIED, Denied
-from pubsub.dataclass import dataclass
 from pubsub.router.subjects import has_wildcard, is_subset, overlaps
 from pubsub.values.identity import Permissions, ResponsePermission
 

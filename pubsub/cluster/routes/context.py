@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.cluster.context import LinkContext, no_tls
 from pubsub.cluster.names import ClusterName
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from pubsub.cluster.routes.interfaces import OtherClusters

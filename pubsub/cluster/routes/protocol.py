@@ -20,7 +20,7 @@ the id of a third server, it announces that server.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from twisted.internet.protocol import Factory
@@ -35,7 +35,6 @@ from pubsub.cluster.names import short_hash
 from pubsub.config.options import RouteUrl
 from pubsub.connection import keepalive
 from pubsub.connection.kinds import ROUTE
-from pubsub.dataclass import dataclass
 from pubsub.errors import (
     ClosedState,
     ConnectedToRoutePort,

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub._version import NATS_VERSION
-from pubsub.dataclass import dataclass
 from pubsub.gojson import omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
-from pubsub.dataclass import dataclass
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.fields import JsonFields
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, ClassVar
 
 from pubsub.config.durations import format_duration
-from pubsub.dataclass import dataclass
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.consumers.config import (

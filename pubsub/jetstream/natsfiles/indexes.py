@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator
+from dataclasses import dataclass
 from hashlib import sha256
 
-from pubsub.dataclass import dataclass
 from pubsub.jetstream.backups.bounds import Bounds
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.natsfiles.numbers import Numbers

@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import hmac
 import struct
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_decrypt
 from nacl.exceptions import CryptoError
-
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import EncryptionKeys

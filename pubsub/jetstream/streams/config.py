@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import ClassVar
 
-from pubsub.dataclass import dataclass
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.fields import JsonFields
 

@@ -10,12 +10,12 @@ part of a change: it waits for purges and rollups, and selects its messages with
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from twisted.internet.defer import Deferred
 
-from pubsub.dataclass import dataclass
 from pubsub.gojson import InvalidJson
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.compiled import compiled_pages

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
-
-from pubsub.dataclass import dataclass
 
 if TYPE_CHECKING:
     from pubsub.histogram import Histogram

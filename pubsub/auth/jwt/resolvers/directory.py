@@ -19,6 +19,7 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 from twisted.logger import Logger
@@ -26,7 +27,6 @@ from twisted.logger import Logger
 from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.jwt import MAX_TOKEN_SIZE, decode_account, written_claims
 from pubsub.credentials.nkeys import KeyKind, is_key_id
-from pubsub.dataclass import dataclass
 from pubsub.durable import sync_file
 from pubsub.errors import CredentialsError, OutdatedJwt
 from pubsub.gojson import InvalidJson

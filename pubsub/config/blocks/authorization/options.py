@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from pubsub.dataclass import dataclass
 from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions
 
 __all__ = ["AuthorizationOptions", "CalloutOptions", "PluginOptions"]

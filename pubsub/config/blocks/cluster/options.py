@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from pubsub.config.blocks.tls.options import TlsOptions
 from pubsub.config.urls import ServerUrl
-from pubsub.dataclass import dataclass
 from pubsub.values.compression import ACCEPT, CompressionOptions
 from pubsub.values.identity import Permissions
 

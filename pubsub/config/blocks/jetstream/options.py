@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
-
-from pubsub.dataclass import dataclass
+from dataclasses import dataclass, field
 
 __all__ = ["ArchiveOptions", "JetStreamOptions", "KeySourceOptions"]
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from urllib.parse import unquote
 
 from pubsub.config.blocks.tls.options import TlsOptions
 from pubsub.config.urls import split_url
-from pubsub.dataclass import dataclass
 from pubsub.values.addresses import host_port
 from pubsub.values.compression import AUTO, CompressionOptions
 from pubsub.values.identity import GLOBAL_ACCOUNT

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from pubsub.config.blocks.tls.options import TlsOptions
-from pubsub.dataclass import dataclass
 
 __all__ = ["ResolverOptions"]
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from pubsub.config.blocks.tls.options import TlsOptions
-from pubsub.dataclass import dataclass
 
 __all__ = ["WebSocketOptions"]
 

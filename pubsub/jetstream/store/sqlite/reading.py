@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from pubsub.dataclass import dataclass
 from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.sqlite.errors import is_damage
 from pubsub.jetstream.store.sqlite.rows import TABLES, head_sum, is_intact, number, text_sum
