@@ -1,13 +1,13 @@
 """The entry point of ``pubsub-server`` and ``python -m pubsub``, and the end of the process.
 
 A supervisor or a test suite may stop a server while it is still loading its modules. So this module
-first installs signal handlers, and loads only :mod:`pubsub.early` before that.
+first installs signal handlers, and loads only :mod:`pubsub.process.early` before that.
 """
 
 import os
 import sys
 
-from pubsub.early import EarlySignals
+from pubsub.process.early import EarlySignals
 
 __all__ = ["end_process", "main"]
 

@@ -1,4 +1,4 @@
-"""All exceptions of this package, in one tree.
+"""All exceptions of this package in one tree, the reasons for closing, and quoting for their texts.
 
 .. code-block:: text
 
@@ -74,10 +74,8 @@ This is one file because programs import every exception from it.
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Sequence
-
-from pubsub.closed import ClosedState
-from pubsub.quoting import go_quote
 
 __all__ = [
     "AccountAuthenticationExpired",
@@ -143,7 +141,79 @@ __all__ = [
     "UserAuthenticationRevoked",
     "UserRefused",
     "go_quote",
+    "quoted",
 ]
+
+_ESCAPES = {
+    '"': '\\"', "\\": "\\\\", "\a": "\\a", "\b": "\\b", "\f": "\\f",
+    "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v",
+}  # fmt: skip
+
+
+def go_quote(raw: bytes) -> str:
+    """Return ``raw`` in double quotes, escaped exactly like Go's ``%q``, since clients compare the
+    text."""
+    out = []
+    for char in raw.decode("utf-8", "surrogateescape"):
+        code = ord(char)
+        if char in _ESCAPES:
+            out.append(_ESCAPES[char])
+        elif 0xDC80 <= code <= 0xDCFF:
+            out.append(f"\\x{code - 0xDC00:02x}")
+        elif char.isprintable():
+            out.append(char)
+        elif code < 0x80:
+            out.append(f"\\x{code:02x}")
+        else:
+            out.append(f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}")
+    return '"' + "".join(out) + '"'
+
+
+def quoted(text: str) -> str:
+    """Quote ``text`` from JSON; unpaired surrogates become ``?``."""
+    return go_quote(text.encode("utf-8", "replace"))
+
+
+class ClosedState(enum.Enum):
+    """The reasons for closing a connection, with the texts of nats-server's ``/connz``."""
+
+    CLIENT_CLOSED = "Client Closed"
+    AUTHENTICATION_TIMEOUT = "Authentication Timeout"
+    AUTHENTICATION_VIOLATION = "Authentication Failure"
+    TLS_HANDSHAKE_ERROR = "TLS Handshake Failure"
+    SLOW_CONSUMER_PENDING_BYTES = "Slow Consumer (Pending Bytes)"
+    SLOW_CONSUMER_WRITE_DEADLINE = "Slow Consumer (Write Deadline)"
+    WRITE_ERROR = "Write Error"
+    READ_ERROR = "Read Error"
+    PARSE_ERROR = "Parse Error"
+    STALE_CONNECTION = "Stale Connection"
+    PROTOCOL_VIOLATION = "Protocol Violation"
+    BAD_CLIENT_PROTOCOL_VERSION = "Bad Client Protocol Version"
+    WRONG_PORT = "Incorrect Port"
+    MAX_CONNECTIONS_EXCEEDED = "Maximum Connections Exceeded"
+    MAX_ACCOUNT_CONNECTIONS_EXCEEDED = "Maximum Account Connections Exceeded"
+    MAX_PAYLOAD_EXCEEDED = "Maximum Message Payload Exceeded"
+    MAX_CONTROL_LINE_EXCEEDED = "Maximum Control Line Exceeded"
+    MAX_SUBSCRIPTIONS_EXCEEDED = "Maximum Subscriptions Exceeded"
+    DUPLICATE_ROUTE = "Duplicate Route"
+    ROUTE_REMOVED = "Route Removed"
+    SERVER_SHUTDOWN = "Server Shutdown"
+    WRONG_GATEWAY = "Wrong Gateway"
+    CLUSTER_NAME_CONFLICT = "Cluster Name Conflict"
+    DUPLICATE_SERVER_NAME = "Duplicate Server Name"
+    AUTHENTICATION_EXPIRED = "Authentication Expired"
+    MISSING_ACCOUNT = "Missing Account"
+    REVOCATION = "Credentials Revoked"
+    NO_RESPONDERS_REQUIRES_HEADERS = "No Responders Requires Headers"
+    DUPLICATE_REMOTE_LEAFNODE_CONNECTION = "Duplicate Remote LeafNode Connection"
+    MINIMUM_VERSION_REQUIRED = "Minimum Version Required"
+    CLUSTER_NAMES_IDENTICAL = "Cluster Names Identical"
+    KICKED = "Kicked"
+    PROXY_NOT_TRUSTED = "Proxy Not Trusted"
+    PROXY_REQUIRED = "Proxy Required"
+
+    # The members are singletons, so identity suffices. Enum's own hash calls Python code.
+    __hash__ = object.__hash__
 
 
 class PubSubError(Exception):

@@ -10,9 +10,9 @@ from pubsub._version import NATS_VERSION, VERSION
 from pubsub.config.flags import PROGRAM, Action, CommandLine, parse_command_line
 from pubsub.config.help import usage
 from pubsub.config.signaling import find_processes, send_signal
-from pubsub.early import EarlySignals
 from pubsub.errors import PubSubError, UsageError
 from pubsub.lean import lean_imports
+from pubsub.process.early import EarlySignals
 from pubsub.text_files import read_file
 
 __all__ = ["main", "read_file"]

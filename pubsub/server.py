@@ -50,7 +50,7 @@ from pubsub.process import announcements, startup
 from pubsub.process.identity import ServerIdentity
 from pubsub.router.choose import better_backends, create_router, router_settings
 from pubsub.server_interfaces import IServerControl, IServerState, IWorker, ProcessUsage
-from pubsub.slow_operations import report_operation
+from pubsub.steps import report_operation
 from pubsub.system.account_figures import AccountFigures
 from pubsub.system.advisories import server_block
 from pubsub.transport.inprocess import (

@@ -91,7 +91,7 @@ def run(options: Options, command_line: CommandLine) -> int:
     :param command_line: reads the configuration again on reload.
     """
     from pubsub import standalone
-    from pubsub.early import EarlySignals
+    from pubsub.process.early import EarlySignals
 
     deprecated("pubsub.service.run", "pubsub.main.main")
     return standalone.run(options, command_line, EarlySignals())

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 
 from pubsub.configured import make_notifier, make_server, read_again
-from pubsub.early import EarlySignals
 from pubsub.errors import PubSubError
 from pubsub.logs.server_log import LogSettings, ServerLog
 from pubsub.process.collector import settle
+from pubsub.process.early import EarlySignals
 from pubsub.process.outcome import Outcome
 from pubsub.process.signals import Signals
 

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Cooperator
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.values.links import TURN
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 __all__ = [
+    "NOTICEABLE",
     "Collected",
     "Slices",
     "Steps",
@@ -38,6 +40,7 @@ __all__ = [
     "empty",
     "for_each",
     "gzipped",
+    "report_operation",
     "result_of",
     "sort",
     "sort_sequences",
@@ -56,6 +59,10 @@ _ITEMS = 64
 _MANY = 1024
 #: zlib's number for gzip files
 _GZIP = 31
+#: Seconds from which on clients notice a delay.
+NOTICEABLE = 0.02
+
+_log = Logger()
 
 
 def for_each(items: Iterable[Item], act: Callable[[Item], object]) -> Steps[None]:
@@ -314,3 +321,20 @@ def _fire(done: Deferred[Result], steps: Steps[Result]) -> Steps[None]:
         done.errback(Failure())
     else:
         done.callback(result)
+
+
+def report_operation(operation: str, seconds: float, **details: str | int) -> None:
+    """Report an operation that has just ended, if it was slow.
+
+    That is an event of the log at level ``debug``, which :mod:`pubsub.telemetry` exports as a span.
+
+    :param operation: a fixed text, such as ``sync``.
+    :param details: what distinguishes this one from others.
+    """
+    if seconds >= NOTICEABLE:
+        _log.debug(
+            "Slow operation: {operation} took {seconds:.3f} s {details}",
+            operation=operation,
+            seconds=seconds,
+            details=details or "",
+        )

@@ -4,7 +4,7 @@ them."""
 from __future__ import annotations
 
 import pubsub.errors
-from pubsub.closed import ClosedState
+from pubsub.errors import ClosedState
 
 
 def test_each_reason_has_a_text_of_its_own() -> None:

@@ -14,8 +14,8 @@ import pytest
 from pubsub import main as main_module
 from pubsub._version import NATS_VERSION, VERSION
 from pubsub.config.options import Options
-from pubsub.early import EarlySignals
 from pubsub.main import main, read_file
+from pubsub.process.early import EarlySignals
 from tests.certs import Authority
 
 

@@ -12,7 +12,7 @@ from zope.interface import Interface, implementer
 from pubsub.config.options import PluginOptions
 from pubsub.errors import BackendUnavailable, InvalidOption
 from pubsub.interfaces import IServerAccess
-from pubsub.named_plugins import NamedPlugins
+from pubsub.plugins import NamedPlugins
 
 SERVER = cast(IServerAccess, object())
 

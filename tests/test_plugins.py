@@ -207,12 +207,10 @@ def test_twistd_help_names_the_server_without_loading_it() -> None:
     # fewer if Twisted's cache describes the plugin files
     assert set(loaded.split()[1:]) <= {
         "pubsub",
-        "pubsub.closed",
         "pubsub.errors",
         "pubsub.interfaces",
         "pubsub.part_interfaces",
         "pubsub.plugins",
-        "pubsub.quoting",
         "pubsub.router_interfaces",
         "pubsub.values",
         "pubsub.store_interfaces",
@@ -221,5 +219,6 @@ def test_twistd_help_names_the_server_without_loading_it() -> None:
         "pubsub.values.identity",
         "pubsub.values.jetstream",
         "pubsub.values.links",
+        "pubsub.values.places",
         "pubsub.values.services",
     }

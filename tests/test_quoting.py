@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub.quoting import go_quote, quoted
+from pubsub.errors import go_quote, quoted
 
 
 @pytest.mark.parametrize(

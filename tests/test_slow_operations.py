@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.logger import LogLevel, formatEvent, globalLogPublisher
 
-from pubsub.slow_operations import NOTICEABLE, report_operation
+from pubsub.steps import NOTICEABLE, report_operation
 
 
 def test_only_slow_operations_are_reported() -> None:

@@ -26,8 +26,8 @@ from pubsub.errors import (
     UserAuthenticationExpired,
     UserAuthenticationRevoked,
     go_quote,
+    quoted,
 )
-from pubsub.quoting import quoted
 from pubsub.values.connection_type import ConnectionType
 
 if TYPE_CHECKING:

@@ -33,9 +33,9 @@ from pubsub.errors import (
     ClosedState,
     MaximumSubscriptionsExceeded,
     go_quote,
+    quoted,
 )
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
-from pubsub.quoting import quoted
 from pubsub.steps import Steps
 from pubsub.values.accounts import AccountLimits
 from pubsub.values.connection_type import ConnectionType

@@ -10,8 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from pubsub.errors import AuthenticationFailed, AuthorizationViolation
-from pubsub.quoting import quoted
+from pubsub.errors import AuthenticationFailed, AuthorizationViolation, quoted
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

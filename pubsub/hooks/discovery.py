@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from pubsub.config.options import PluginOptions
 from pubsub.hooks.chain import HookChain, NamedHook
 from pubsub.interfaces import IMessageHookPlugin, IServerAccess
-from pubsub.named_plugins import NamedPlugins
+from pubsub.plugins import NamedPlugins
 
 __all__ = ["ENTRY_POINTS", "make_hooks"]
 

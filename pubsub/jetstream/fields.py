@@ -25,7 +25,7 @@ from types import NoneType
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
 from pubsub.gojson import fold
-from pubsub.long_json import SHORT_TEXT, JsonArray
+from pubsub.wire.long_json import SHORT_TEXT, JsonArray
 
 __all__ = [
     "InvalidField",

@@ -34,10 +34,10 @@ from pubsub.jetstream.shards.members import ShardMembers
 from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
 from pubsub.jetstream.usage import Usage
-from pubsub.long_json import prepare_decoding
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices, complete
 from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem
+from pubsub.wire.long_json import prepare_decoding
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

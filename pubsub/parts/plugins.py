@@ -37,7 +37,7 @@ def make_parts(
     if not entries:
         return []
     # imported here, because searching for plugins is slow
-    from pubsub.named_plugins import NamedPlugins
+    from pubsub.plugins import NamedPlugins
 
     found = NamedPlugins("part", "parts", IServerPartPlugin, ENTRY_POINTS, plugins)
     parts: list[IServerPart] = []

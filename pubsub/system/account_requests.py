@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
-from pubsub.long_json import LONG
 from pubsub.server_interfaces import IServerState, PageRequest
 from pubsub.steps import Steps, result_of
 from pubsub.system.advisories import permissions_block
@@ -26,6 +25,7 @@ from pubsub.system.requests import SkipRequest, ZRequests
 from pubsub.system.subscriber_counts import SubscriberCounts, count_subscribers
 from pubsub.wire.gotime import nanoseconds, rfc3339
 from pubsub.wire.headers import get_header
+from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:
     from pubsub.client.interfaces import OpenClient

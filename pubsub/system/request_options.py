@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pubsub.gojson import GO_TYPES, InvalidJson, JsonObject, WrongType, as_json_object, fold
-from pubsub.long_json import read_payload, syntax_error
+from pubsub.wire.long_json import read_payload, syntax_error
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options

@@ -22,7 +22,7 @@ from pubsub.errors import BackendUnavailable, InvalidOption
 from pubsub.monitor.metrics.pauses import PauseMeter
 from pubsub.part_interfaces import IServerPartPlugin
 from pubsub.parts.part import ServerPart
-from pubsub.slow_operations import NOTICEABLE, report_operation
+from pubsub.steps import NOTICEABLE, report_operation
 from pubsub.telemetry.spans import SpanFields, convert_report
 from pubsub.wire.headers import get_header
 

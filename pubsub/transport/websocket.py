@@ -21,8 +21,8 @@ from twisted.logger import LogLevel
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from pubsub.closed import ClosedState
 from pubsub.connection.closing import hang_up
+from pubsub.errors import ClosedState
 from pubsub.transport.layer import READ, TransportLayer
 from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import (

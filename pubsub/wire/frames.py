@@ -16,7 +16,7 @@ from websockets.extensions.permessage_deflate import PerMessageDeflate
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side, State
 
-from pubsub.closed import ClosedState
+from pubsub.errors import ClosedState
 from pubsub.extensions import are_enabled
 from pubsub.wire.frame_reader import FrameReader
 from pubsub.wire.upgrade import MAX_WINDOW_BITS

@@ -34,7 +34,7 @@ from pubsub.workers.shared import SharedNumbers
 if TYPE_CHECKING:
     from pubsub.config.flags import CommandLine
     from pubsub.config.options import Options
-    from pubsub.early import EarlySignals
+    from pubsub.process.early import EarlySignals
 
 __all__ = ["Supervisor", "supervise"]
 

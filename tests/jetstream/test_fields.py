@@ -11,8 +11,8 @@ from pubsub.jetstream import fields as f
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.fields import InvalidField, parse_moment, render_moment
 from pubsub.jetstream.streams.config import StreamConfig
-from pubsub.long_json import decode_long
 from pubsub.steps import complete
+from pubsub.wire.long_json import decode_long
 
 _WRONG = "json: cannot unmarshal"
 _FIELD = "Go struct field StreamConfig"

@@ -13,7 +13,6 @@ from twisted.internet.task import Clock
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
-from pubsub import named_plugins
 from pubsub.config.options import Options, PluginOptions
 from pubsub.errors import BackendUnavailable, InvalidOption, MessageRefused, PubSubError
 from pubsub.interfaces import ILink, IMessageHook, IMessageHookPlugin, IServerAccess
@@ -64,7 +63,7 @@ class Plugin:
 def plugin(monkeypatch: pytest.MonkeyPatch) -> Plugin:
     """The only installed plugin."""
     watched = Plugin()
-    monkeypatch.setattr(named_plugins, "installed", lambda interface: [watched])
+    monkeypatch.setattr("pubsub.plugins.installed", lambda interface: [watched])
     return watched
 
 

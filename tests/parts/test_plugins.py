@@ -12,7 +12,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock, deferLater
 from zope.interface import implementer
 
-from pubsub import named_plugins
 from pubsub.config.options import Options, PluginOptions
 from pubsub.errors import BackendUnavailable, InvalidOption
 from pubsub.interfaces import IServerAccess
@@ -80,7 +79,7 @@ class Plugin:
 def events(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The calls that the parts of the plugin ``diary`` received."""
     plugins = [Plugin("diary"), Plugin("bad")]
-    monkeypatch.setattr(named_plugins, "installed", lambda interface: plugins)
+    monkeypatch.setattr("pubsub.plugins.installed", lambda interface: plugins)
     return plugins[0].events
 
 
@@ -114,7 +113,7 @@ async def test_clients_receive_what_a_part_publishes_at_its_end(
 
     plugin = Plugin("diary")
     monkeypatch.setattr(plugin, "create", lambda options, server: Farewell())
-    monkeypatch.setattr(named_plugins, "installed", lambda interface: [plugin])
+    monkeypatch.setattr("pubsub.plugins.installed", lambda interface: [plugin])
     server = PubSubServer(options_of({}), reactor)
     await server.open()
     client = await connect("127.0.0.1", server.port)

@@ -16,7 +16,7 @@ from twisted.logger import globalLogPublisher
 from pubsub.config.build import configure
 from pubsub.configured import make_server
 from pubsub.errors import InvalidOption, PubSubError
-from pubsub.slow_operations import report_operation
+from pubsub.steps import report_operation
 from pubsub.telemetry.part import TelemetryOptions, read_telemetry
 from pubsub.testing.child import ChildServer
 from tests.patience import PATIENCE, until, wait_for

@@ -25,7 +25,7 @@ from twisted.internet import reactor as installed
 from twisted.internet.threads import deferToThread
 from websockets.frames import CloseCode, Opcode
 
-from pubsub.closed import ClosedState
+from pubsub.errors import ClosedState
 from pubsub.transport import websocket
 from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import UpgradeRules

@@ -21,7 +21,7 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 from zope.interface.verify import verifyObject
 
-from pubsub.closed import ClosedState
+from pubsub.errors import ClosedState
 from pubsub.transport import websocket
 from pubsub.transport.websocket import UpgradeFactory, UpgradeProtocol, WebSocketSettings
 from pubsub.wire.upgrade import Upgrade, UpgradeRules

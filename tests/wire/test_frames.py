@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from websockets.frames import Opcode
 
-from pubsub.closed import ClosedState
+from pubsub.errors import ClosedState
 from pubsub.wire.frames import MAX_COMPRESSED, FrameCodec, close_status
 from tests.wire.peer_frames import (
     BINARY,

@@ -43,9 +43,9 @@ from pubsub.errors import (
     ConnectedToGatewayPort,
     LinkRefused,
     MalformedArguments,
+    quoted,
 )
 from pubsub.interfaces import ServerPeer
-from pubsub.quoting import quoted
 from pubsub.wire.server_lines import TRACING_PROTOCOL, GatewayConnect, GatewayInfo
 
 if TYPE_CHECKING:

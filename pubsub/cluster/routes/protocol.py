@@ -40,9 +40,9 @@ from pubsub.errors import (
     ConnectedToRoutePort,
     LinkRefused,
     MalformedArguments,
+    quoted,
 )
 from pubsub.interfaces import ServerPeer
-from pubsub.quoting import quoted
 from pubsub.values.clusters import NO_CLUSTER
 from pubsub.wire.server_lines import TRACING_PROTOCOL, RouteConnect, RouteInfo
 

@@ -16,8 +16,7 @@ from pubsub.jetstream.api import backups, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.work import StreamWork
-from pubsub.slow_operations import report_operation
-from pubsub.steps import result_of
+from pubsub.steps import report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.jetstream import API_SUBJECTS
 

@@ -19,9 +19,9 @@ from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.origins.identity import IDENTITY, SHARED, identity_at, shared_with
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, add_headers
-from pubsub.long_json import LONG, InvalidSyntax, decode_long, release
 from pubsub.wire.headers import get_header
 from pubsub.wire.json_pieces import go_json_pieces
+from pubsub.wire.long_json import LONG, InvalidSyntax, decode_long, release
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -39,9 +39,9 @@ from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.names import MAX_NAME, is_record, is_valid_name
 from pubsub.jetstream.origins.identity import add_ancestor
 from pubsub.jetstream.origins.positions import is_origin_record
-from pubsub.long_json import decode_long, release
 from pubsub.router.subjects import is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
+from pubsub.wire.long_json import decode_long, release
 
 if TYPE_CHECKING:
     from array import array

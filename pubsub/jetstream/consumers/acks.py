@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pubsub.config.durations import parse_duration
 from pubsub.gojson import InvalidJson, decode_object
-from pubsub.long_json import LONG
+from pubsub.wire.long_json import LONG
 
 __all__ = ["Ack", "AckKind", "Delivery", "read_ack", "read_delivery", "write_delivery"]
 
@@ -98,7 +98,7 @@ def read_ack(payload: bytes) -> Ack:
     """Parse the payload of an acknowledgement.
 
     An invalid delay counts as no delay, and so does one of more than
-    :data:`~pubsub.long_json.LONG` bytes. A longer reason is cut.
+    :data:`~pubsub.wire.long_json.LONG` bytes. A longer reason is cut.
     """
     plain = _PLAIN.get(payload)
     if plain is not None:

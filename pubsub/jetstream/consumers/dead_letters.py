@@ -23,8 +23,8 @@ from pubsub.jetstream.consumers.acks import AckKind
 from pubsub.jetstream.consumers.distant import is_unavailable
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import fetch
-from pubsub.long_json import LONG
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

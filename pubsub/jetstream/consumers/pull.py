@@ -22,8 +22,8 @@ from pubsub.jetstream.consumers.run import Run
 from pubsub.jetstream.consumers.waiting import LAST_RANK, WaitingPull, WaitingPulls
 from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, pending_fields, status
-from pubsub.long_json import LONG
 from pubsub.steps import complete
+from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.priority import PinnedClient

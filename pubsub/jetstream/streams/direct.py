@@ -34,9 +34,9 @@ from pubsub.jetstream.streams.search import (
     next_message,
 )
 from pubsub.jetstream.streams.snapshots import Snapshot
-from pubsub.long_json import read_payload
 from pubsub.router.subjects import has_wildcard
 from pubsub.store_interfaces import StoredMessage, StoreFailed
+from pubsub.wire.long_json import read_payload
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext

@@ -13,8 +13,8 @@ from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entr
 from pubsub.jetstream.backups.packing import PACKERS
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.natsfiles.blocks import DELETED
-from pubsub.long_json import MOST_NAMES
 from pubsub.store_interfaces import StoredMessage
+from pubsub.wire.long_json import MOST_NAMES
 from pubsub.wire.s2 import frames
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.backups.test_tar import make_tar

@@ -25,8 +25,7 @@ from pubsub.jetstream.store.files.disk import (
 from pubsub.jetstream.store.files.journal import FULL, remove_journal
 from pubsub.jetstream.store.files.reserve import Reserve
 from pubsub.jetstream.store.files.syncing import compiled_syncer
-from pubsub.slow_operations import report_operation
-from pubsub.steps import Slices
+from pubsub.steps import Slices, report_operation
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:

@@ -14,7 +14,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pubsub.gojson import InvalidJson, JsonObject, decode
-from pubsub.long_json import (
+from pubsub.steps import complete
+from pubsub.wire.long_json import (
     LONG,
     MOST_NAMES,
     MOST_OBJECTS,
@@ -24,7 +25,6 @@ from pubsub.long_json import (
     release,
     syntax_error,
 )
-from pubsub.steps import complete
 from tests.finished import finished
 
 

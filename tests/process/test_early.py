@@ -13,7 +13,7 @@ import pubsub
 
 BEGIN = """
 import os, signal
-from pubsub.early import EarlySignals
+from pubsub.process.early import EarlySignals
 early = EarlySignals()
 early.install()
 """
@@ -86,4 +86,4 @@ main()
     # -S: the .pth files of other packages may import anything
     command = [sys.executable, "-S", "-c", program]
     output = subprocess.check_output(command, cwd=Path(pubsub.__file__).parents[1], text=True)
-    assert output.split() == ["pubsub", "pubsub.__main__", "pubsub.early"]
+    assert output.split() == ["pubsub", "pubsub.__main__", "pubsub.process", "pubsub.process.early"]
