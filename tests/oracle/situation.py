@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 
 from tests.oracle.steps import API, Message, Step
 from tests.oracle.view import Info, View
@@ -107,3 +108,17 @@ class Situation:
         """Whether a new message of the stream may be delivered at once."""
         consumers = self.stream["consumers"].values()
         return bool(self.copies) or any(c["num_waiting"] or c.get("push_bound") for c in consumers)
+
+
+Rule = Callable[[Situation], object]
+
+
+class Rules(list[Rule]):
+    """Situations in which nats-server is wrong or not deterministic.
+
+    The docstring of each rule is its reason.
+    """
+
+    def add(self, rule: Rule) -> Rule:
+        self.append(rule)
+        return rule

@@ -1,0 +1,128 @@
+"""Steps about streams, messages, copies and accounts that are left out. See :class:`Rules`."""
+
+from __future__ import annotations
+
+from tests.oracle.situation import Rules, Situation
+from tests.oracle.view import origins
+
+RULES = Rules()
+
+
+@RULES.add
+def missing_origin(s: Situation) -> object:
+    """A copy notices only after 10 seconds or more that its origin has come or gone."""
+    if s.request in ("STREAM.CREATE", "STREAM.UPDATE"):
+        for origin in origins(s.fields):
+            account = "A" if "external" in origin else s.step.account
+            if origin["name"] not in s.view.streams(account):
+                return True
+    return s.request == "STREAM.DELETE" and s.copies
+
+
+@RULES.add
+def restart_beyond_limits(s: Situation) -> object:
+    """At its start, nats-server leaves out streams and consumers that a lowered limit forbids."""
+    if s.request == "grant" and s.grant is None:
+        return s.step.argument
+    if s.request not in ("restart", "crash"):
+        return False
+    latest = {step.account: step for step in s.view.steps if step.action == "grant"}
+    return any(
+        int(stream["created"][6:-1]) < step.number
+        for account, step in latest.items()
+        if step.argument
+        for stream in s.view.streams(account).values()
+    )
+
+
+@RULES.add
+def raised_first_seq(s: Situation) -> object:
+    """nats-server accepts the update, then loses all messages at a restart and cannot restore."""
+    first = max(s.stream["state"].get("first_seq", 0), 1)
+    return s.request == "STREAM.UPDATE" and s.config and s.fields.get("first_seq", 0) > first
+
+
+@RULES.add
+def change_of_tier(s: Situation) -> object:
+    """nats-server leaves existing streams in the tier that the JWT does not have any more."""
+    if s.request != "grant" or not s.view.streams(s.step.account):
+        return False
+    grants = (s.step.argument, s.grant)
+    return None not in grants and grants[0].get("tiered") != grants[1].get("tiered")
+
+
+@RULES.add
+def direct_get_with_a_mirror(s: Situation) -> object:
+    """The origin or its mirror answers, by chance; in nats-server even a former mirror."""
+    requests = (step.messages[0] for step in s.view.steps if step.messages)
+    mirrors = (each.fields.get("mirror") or {} for each in requests if "mirror" in each.body)
+    return s.request == "DIRECT.GET" and any(mirror.get("name") == s.name for mirror in mirrors)
+
+
+@RULES.add
+def restart_with_a_durable_copy(s: Situation) -> object:
+    """nats-server needs more than 10 seconds to continue, and may lose messages of the origin."""
+    policies = (consumer["config"]["ack_policy"] for consumer in s.view.all_consumers())
+    return s.restarts and "flow_control" in policies
+
+
+@RULES.add
+def last_id_in_a_fast_batch(s: Situation) -> object:
+    """nats-server reports a mismatch as a failure of its store."""
+    return s.message.reply and s.message.header("Nats-Expected-Last-Msg-Id")
+
+
+@RULES.add
+def two_ways_for_a_message(s: Situation) -> object:
+    """If two sources of a stream get the same message, or it is its own, the order is random."""
+    names = [origin["name"] for origin in origins(s.fields)]
+    return s.name in names or (
+        len(names) > 1 and (len(set(names)) < len(names) or {"M", "X"} & set(names))
+    )
+
+
+@RULES.add
+def backup_with_a_floor_below_the_stream(s: Situation) -> object:
+    """nats-server restores such a consumer without its progress."""
+    return s.request == "STREAM.SNAPSHOT" and any(
+        each["delivered"]["consumer_seq"]
+        and each["ack_floor"]["stream_seq"] < s.stream["state"]["first_seq"] - 1
+        for each in s.stream["consumers"].values()
+    )
+
+
+@RULES.add
+def last_messages_up_to_a_future_sequence(s: Situation) -> object:
+    """The file store of nats-server finds none."""
+    return s.fields.get("up_to_seq", 0) > s.stream["state"].get("last_seq", 0)
+
+
+@RULES.add
+def new_retention_without_acknowledgements(s: Situation) -> object:
+    """nats-server goes on with the old policy for consumers with the ack policy ``none``."""
+    changes = s.request == "STREAM.UPDATE" and s.fields.get("retention") != s.config.get(
+        "retention"
+    )
+    policies = (each["config"]["ack_policy"] for each in s.stream["consumers"].values())
+    return changes and (s.copies or "none" in policies)
+
+
+@RULES.add
+def invalid_ttl_without_interest(s: Situation) -> object:
+    """nats-server acknowledges the message if no consumer needs it."""
+    invalid = any(message.header("Nats-TTL") in ("0", "1ms", "x") for message in s.step.messages)
+    return invalid and s.config.get("retention") == "interest"
+
+
+@RULES.add
+def purge_beyond_the_end_of_a_mirror(s: Situation) -> object:
+    """The mirror of nats-server stops copying for a while."""
+    beyond = s.fields.get("seq", 0) > s.stream["state"].get("last_seq", 0) + 1
+    return s.request == "STREAM.PURGE" and "mirror" in s.config and beyond
+
+
+@RULES.add
+def new_source_for_a_reader(s: Situation) -> object:
+    """Delivery runs beside the copying of a backlog, so its pending counts depend on chance."""
+    is_new = any(origin not in origins(s.config) for origin in origins(s.fields))
+    return s.request == "STREAM.UPDATE" and is_new and s.has_readers
