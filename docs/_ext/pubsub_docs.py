@@ -118,7 +118,7 @@ def own_options() -> list[str]:
     """The options that nats-server does not have."""
     lines = [".. list-table::", "   :header-rows: 1", "", "   * - Option", "     - Meaning"]
     for row in TABLE:
-        if row.since.startswith("pubsub"):
+        if row.own:
             lines += [f"   * - ``{row.path}``", f"     - {row.description}."]
     return lines
 

@@ -1,8 +1,8 @@
 """Compares the password or token of a client with the configured one.
 
 A configured password or token is clear text, a bcrypt string (``$2a$10$…``) or an argon2 string
-(``$argon2id$v=19$m=65536,t=3,p=4$…``, since pubsub 0.2). Checking a hash takes tenths of a second
-of CPU time, so it runs in a thread (:mod:`pubsub.auth.slowwork`).
+(``$argon2id$v=19$m=65536,t=3,p=4$…``). Checking a hash takes tenths of a second of CPU time, so
+it runs in a thread (:mod:`pubsub.auth.slowwork`).
 """
 
 from __future__ import annotations

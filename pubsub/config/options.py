@@ -148,9 +148,9 @@ class Options:
 
     # routing
     mappings: tuple[MappingEntry, ...] = ()
-    #: name of the router backend, ``"auto"`` for the best available (since pubsub 0.1)
+    #: name of the router backend, ``"auto"`` for the best available
     router: str = "auto"
-    #: plugins that see every message of every client, in this order (since pubsub 0.2)
+    #: plugins that see every message of every client, in this order
     hooks: tuple[PluginOptions, ...] = ()
 
     # other servers
@@ -177,7 +177,7 @@ class Options:
     logtime_utc: bool = False
     #: ``""`` for standard error
     log_file: str = ""
-    #: ``"text"`` for nats-server's format, or ``"json"`` (since pubsub 0.1)
+    #: ``"text"`` for nats-server's format, or ``"json"``
     log_format: str = "text"
     #: rotate the log file at that size, 0 for never
     log_size_limit: int = 0
@@ -214,21 +214,21 @@ class Options:
     allowed_algorithms: tuple[str, ...] = ()
     ocsp: OcspOptions = OcspOptions()
     ocsp_cache: OcspCacheOptions = OcspCacheOptions()
-    #: plugins that are parts of the server, in the order in which they start (since pubsub 0.2)
+    #: plugins that are parts of the server, in the order in which they start
     parts: tuple[PluginOptions, ...] = ()
     websocket: WebSocketOptions = WebSocketOptions()
     jetstream: JetStreamOptions = JetStreamOptions()
     #: a port for profiles of the process, on ``host``; 0 for none, -1 lets the kernel choose
     prof_port: int = 0
-    #: ``()`` for everybody (since pubsub 0.2)
+    #: ``()`` for everybody
     http_users: tuple[HttpUser, ...] = ()
-    #: whether operators may see the page ``/debug`` (since pubsub 0.2)
+    #: whether operators may see the page ``/debug``
     http_debug: bool = False
     #: the most series on ``/metrics`` for accounts, connections, streams and consumers
     max_metric_series: int = 10_000
     #: log functions that delay all clients for so many seconds; 0.0 for none
     log_stalls: float = 0.0
-    #: processes that serve clients as one server; -1 for one per core (since pubsub 0.2)
+    #: processes that serve clients as one server; -1 for one per core
     workers: int = 1
     #: as configured; see :mod:`pubsub.config.feature_flags`
     feature_flags: Mapping[str, bool] = field(default_factory=dict)

@@ -48,7 +48,8 @@ plugins, as at the start, but opens no port and writes no file. It reports all e
 the file, or else the first error that would prevent the start.
 
 A reload applies changes to options that are marked *reload*. If any other option has changed, the
-server refuses the reload.
+server refuses the reload. A version of nats-server beside an option is the first one that has it;
+"only here" marks the options that nats-server does not have.
 """
 
 #: Blocks with the same keys as another block; the page refers to the table of that one.
@@ -160,7 +161,9 @@ def _remarks(row: Option) -> str:
     if row.flag is not None:
         remarks.append(f"``{flag_text(row.flag)}``")
     if row.since:
-        remarks.append(f"since {row.since}")
+        remarks.append(f"nats-server {row.since}")
+    if row.own:
+        remarks.append("only here")
     if row.reloadable:
         remarks.append("*reload*")
     if row.path in _ALIKE:

@@ -73,8 +73,10 @@ class Option:
     default: object = None
     #: bytes, seconds, percent…
     unit: str = ""
-    #: the release of nats-server that introduced it, if known; ``"pubsub 0.1"`` for our own options
+    #: the release of nats-server that introduced it, if known
     since: str = ""
+    #: nats-server does not have it
+    own: bool = False
     reloadable: bool = False
     #: the feature that is not built yet, ``""`` for a supported option
     unsupported: str = ""

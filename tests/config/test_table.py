@@ -108,7 +108,7 @@ BLOCKS = {
 
 @pytest.mark.parametrize("path", BLOCKS)
 def test_keys_of_blocks_are_those_of_nats_server_and_our_own(path: str) -> None:
-    ours = {name for name, row in children(path).items() if row.since.startswith("pubsub")}
+    ours = {name for name, row in children(path).items() if row.own}
     assert set(children(path)) - ours == set(BLOCKS[path].split())
 
 

@@ -58,7 +58,7 @@ def finish_block(path: str, token: Token, settings: Settings) -> None:
 
 
 def _listen(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
-    """Read one address, as in nats-server; since pubsub 0.1 also endpoints, and a list of both.
+    """Read one address, as in nats-server, or an endpoint, or a list of both.
 
     The first address becomes ``host`` and ``port``; the others become ``listen``.
     """

@@ -45,11 +45,11 @@ class AuthorizationOptions:
     token: str = field(default="", repr=False)
     #: seconds a client has to send CONNECT; with TLS the default is ``tls.timeout`` + 1
     timeout: float = 2.0
-    #: name of an authenticator plugin (since pubsub 0.1), ``""`` for the built-in ones
+    #: name of an authenticator plugin, ``""`` for the built-in ones
     plugin: str = ""
     #: passed to that plugin as they were written: strings, numbers, lists, maps
     options: Mapping[str, object] = field(default_factory=dict, repr=False)
-    #: several plugins, called in this order before the built-in ones (since pubsub 0.2)
+    #: several plugins, called in this order before the built-in ones
     plugins: tuple[PluginOptions, ...] = ()
     #: for users of the global account without permissions
     default_permissions: Permissions | None = None

@@ -48,14 +48,14 @@ ROWS = (
         K.BOOL,
         "Page /debug for operators in http_users: stalls, delayed calls, CPU time and memory by "
         "function",
-        since="pubsub 0.2",
+        own=True,
         reloadable=True,
     ),
     Option(
         "max_metric_series",
         K.INTEGER,
         "Maximum number of series on /metrics for accounts, servers, streams and consumers",
-        since="pubsub 0.2",
+        own=True,
         reloadable=True,
         minimum=0,
     ),

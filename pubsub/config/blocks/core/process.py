@@ -37,7 +37,7 @@ ROWS = (
         "workers",
         K.COUNT,
         "Number of processes that serve clients together as one server; auto for one per core",
-        since="pubsub 0.2",
+        own=True,
         minimum=1,
         maximum=_MOST_WORKERS,
         go_name="Workers",

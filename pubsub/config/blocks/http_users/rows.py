@@ -7,8 +7,6 @@ from pubsub.config.row import ValueKind as K
 
 __all__ = ["ROWS"]
 
-_SINCE = "pubsub 0.2"
-
 
 def _row(name: str, kind: K, description: str, *aliases: str, secret: bool = False) -> Option:
     return Option(
@@ -16,7 +14,7 @@ def _row(name: str, kind: K, description: str, *aliases: str, secret: bool = Fal
         kind,
         description,
         aliases,
-        since=_SINCE,
+        own=True,
         secret=secret,
         attribute=None,
     )
@@ -27,7 +25,7 @@ ROWS = (
         "http_users",
         K.LIST,
         "Users of the monitoring port and prof_port; without this list, anyone has access",
-        since=_SINCE,
+        own=True,
         reloadable=True,
     ),
     _row("user", K.STRING, "User for basic authentication", "username"),

@@ -10,7 +10,7 @@ __all__ = ["ArchiveOptions", "JetStreamOptions", "KeySourceOptions"]
 
 @dataclass(frozen=True)
 class KeySourceOptions:
-    """``jetstream { key_source }``: the plugin that returns the keys (since pubsub 0.2)."""
+    """``jetstream { key_source }``: the plugin that returns the keys."""
 
     plugin: str = "file"
     #: passed to the plugin as they were written
@@ -19,7 +19,7 @@ class KeySourceOptions:
 
 @dataclass(frozen=True)
 class ArchiveOptions:
-    """``jetstream { archive }``: where older parts of streams are kept (since pubsub 0.2)."""
+    """``jetstream { archive }``: where older parts of streams are kept."""
 
     plugin: str = "directory"
     #: passed to the plugin as they were written
@@ -35,7 +35,7 @@ class JetStreamOptions:
     enabled: bool = False
     #: the server creates a subdirectory in it; ``""`` for one in the directory of temporary files
     store_dir: str = ""
-    #: the plugin that stores the streams of ``storage: file`` (since pubsub 0.2)
+    #: the plugin that stores the streams of ``storage: file``
     backend: str = "file"
     #: passed to a plugin for shared streams as they were written
     backend_options: Mapping[str, object] = field(default_factory=dict, repr=False)
@@ -51,7 +51,7 @@ class JetStreamOptions:
     cipher: str = "chachapoly"
     #: ``None`` without an archive
     archive: ArchiveOptions | None = None
-    #: the oldest nats-server that has to restore the backups (since pubsub 0.2)
+    #: the oldest nats-server that has to restore the backups
     backup_format: str = "2.15"
     #: refuse requests with unknown fields
     strict: bool = True

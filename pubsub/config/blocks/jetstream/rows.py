@@ -48,7 +48,7 @@ def _own(
 ) -> Option:
     """An option that nats-server does not have."""
     return Option(f"jetstream.{name}", kind, description, (), default, secret=secret,
-                  since="pubsub 0.2", choices=choices, attribute=None,
+                  own=True, choices=choices, attribute=None,
                   reloadable=name in LIMITS)  # fmt: skip
 
 
