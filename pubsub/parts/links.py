@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import gatherResults
 
@@ -12,7 +12,6 @@ from pubsub.parts.gateways import Supercluster
 from pubsub.parts.leafnodes import Leafs
 from pubsub.parts.part import ServerPart
 from pubsub.parts.routes import Cluster
-from pubsub.parts.standalone import PreparedLinks
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -21,8 +20,18 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.part_interfaces import Reload
     from pubsub.parts.access import ServerAccess
+    from pubsub.parts.leafnodes import Prepared
+    from pubsub.transport.tls import ServerTls
 
 __all__ = ["ServerLinks"]
+
+
+class PreparedLinks(NamedTuple):
+    """The result of :meth:`ServerLinks.prepare`."""
+
+    cluster: ServerTls | None
+    gateways: ServerTls | None
+    leafs: Prepared | None
 
 
 class ServerLinks(ServerPart):

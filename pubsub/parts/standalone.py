@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.part_interfaces import Reload
     from pubsub.parts.access import ServerAccess
-    from pubsub.parts.leafnodes import Prepared
     from pubsub.parts.links import ServerLinks
     from pubsub.transport.tls import ServerTls
 
@@ -31,7 +30,6 @@ __all__ = [
     "NoGateways",
     "NoLeafs",
     "NoLinks",
-    "PreparedLinks",
     "make_links",
     "may_be_linked",
 ]
@@ -63,14 +61,6 @@ def may_be_linked(options: Options, system_account: str) -> bool:
     return any(each.port for each in links) or any(
         remote.account == system_account for remote in options.leafnodes.remotes
     )
-
-
-class PreparedLinks(NamedTuple):
-    """The result of :meth:`pubsub.parts.links.ServerLinks.prepare`."""
-
-    cluster: ServerTls | None
-    gateways: ServerTls | None
-    leafs: Prepared | None
 
 
 @implementer(IMembers)
