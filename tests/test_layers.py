@@ -1,11 +1,11 @@
-"""The rules of the source tree: imports point down, and files and functions are small."""
+"""The rules of the source tree: imports point down, and a file holds one concept."""
 
 from __future__ import annotations
 
 import ast
 import gc
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -15,13 +15,10 @@ import pytest
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "pubsub"
 
+#: The docstring of a longer file says why it is "one file".
+LONG_FILE_LINES = 600
 MAX_FILE_LINES = 1000
 MAX_BODY_LINES = 60
-
-#: modules that may import each other
-MAX_CYCLE = 3
-#: Folders whose modules still form larger cycles.
-CYCLES: set[str] = set()
 
 #: From the bottom up. A module may import its own package and lower layers, but no other package of
 #: the same layer.
@@ -71,6 +68,13 @@ LAYERS = (
 )
 RANK = {name: rank for rank, names in enumerate(LAYERS) for name in names}
 
+#: Packages within one layer that still import each other. This list may only get shorter.
+PACKAGE_CYCLES = [
+    ["pubsub.config.blocks.authorization", "pubsub.config.blocks.operator"],
+    ["pubsub.jetstream.backups", "pubsub.jetstream.natsfiles"],
+    ["pubsub.jetstream.consumers", "pubsub.jetstream.origins", "pubsub.jetstream.streams"],
+]
+
 #: The only modules that may import the reactor; all others receive a clock.
 REACTOR = (
     "pubsub/transport/",
@@ -83,12 +87,6 @@ REACTOR = (
     # an in-process server runs on the reactor of the test
     "pubsub/testing/inprocess.py",
 )
-
-#: Contracts that have not been moved to a file of interfaces yet.
-CONTRACTS_IN_OTHER_FILES = {
-    "pubsub/jetstream/store/files/commit.py Committed",
-    "pubsub/jetstream/store/sqlite/transactions.py Changing",
-}
 
 #: Public functions that nothing in the package calls, and their callers.
 CALLED_FROM_OUTSIDE = {
@@ -149,9 +147,21 @@ def _module(path: Path) -> str:
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
 
-def _imports(path: Path) -> Iterator[tuple[int, str]]:
-    """Yield line and dotted name of all imports, including those inside functions."""
-    for node in ast.walk(_tree(path)):
+def _executed(node: ast.AST) -> Iterator[ast.AST]:
+    """Like ``ast.walk``, without the blocks that only type checkers read."""
+    yield node
+    for_checkers = isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
+    for child in node.orelse if for_checkers else ast.iter_child_nodes(node):
+        if not isinstance(child, ast.expr):
+            yield from _executed(child)
+
+
+def _imports(path: Path, *, run_time: bool = False) -> Iterator[tuple[int, str]]:
+    """Yield line and dotted name of all imports, including those inside functions.
+
+    :param run_time: leave out the imports for type checkers.
+    """
+    for node in (_executed if run_time else ast.walk)(_tree(path)):
         if isinstance(node, ast.Import):
             yield from ((node.lineno, alias.name) for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -231,6 +241,17 @@ def test_top_level_links_lead_into_the_package() -> None:
 def test_files_are_short() -> None:
     sizes = {_name(path): len(path.read_text(encoding="utf-8").splitlines()) for path in TEXTS}
     assert {name: size for name, size in sizes.items() if size > MAX_FILE_LINES} == {}
+
+
+def test_long_files_say_why_they_are_one() -> None:
+    unexplained = []
+    for path in TEXTS:
+        text = path.read_text(encoding="utf-8")
+        docstring = re.search(r'"""(.*?)"""', text, re.DOTALL)
+        explained = docstring is not None and re.search(r"\bone\s+file\b", docstring[1])
+        if len(text.splitlines()) > LONG_FILE_LINES and not explained:
+            unexplained.append(_name(path))
+    assert unexplained == [], 'add "This is one file because ..." to the docstring'
 
 
 def test_function_bodies_are_short() -> None:
@@ -417,24 +438,36 @@ def _cycles(graph: dict[str, set[str]]) -> list[frozenset[str]]:
     return found
 
 
-def _folder(module: str) -> str:
-    return module.rpartition(".")[0]
-
-
-def test_no_large_import_cycles() -> None:
-    """At most three modules import each other, counting imports for type checkers."""
-    modules = {_module(path): path for path in SOURCES}
-    graph = {
-        module: {name for _, name in _imports(path) if name in modules and name != module}
+def _import_graph(*, run_time: bool) -> dict[str, set[str]]:
+    """The modules that each module imports."""
+    modules = {_module(path): path for path in SOURCES if path.name != "__init__.py"}
+    return {
+        module: {name for _, name in _imports(path, run_time=run_time) if name in modules}
         for module, path in modules.items()
-        if path.name != "__init__.py"
     }
-    graph = {module: names & graph.keys() for module, names in graph.items()}
-    large = [cycle for cycle in _cycles(graph) if len(cycle) > MAX_CYCLE]
-    folders = [{_folder(module) for module in cycle} for cycle in large]
-    new = [sorted(cycle) for cycle, of in zip(large, folders, strict=True) if not of <= CYCLES]
-    assert new == []
-    assert set().union(*folders) == CYCLES, "a folder has no large cycle any more: remove it here"
+
+
+def test_cycles_are_found() -> None:
+    assert _cycles({"a": {"b"}, "b": {"c", "d"}, "c": {"a"}, "d": {"d"}}) == [frozenset("abc")]
+
+
+def test_modules_form_no_cycle_at_run_time() -> None:
+    """An import inside a function counts; one for type checkers does not."""
+    assert [sorted(cycle) for cycle in _cycles(_import_graph(run_time=True))] == []
+
+
+def test_packages_form_no_cycle() -> None:
+    """Checks the packages in each folder, with their imports for type checkers."""
+    graph: defaultdict[str, set[str]] = defaultdict(set)
+    for module, others in _import_graph(run_time=False).items():
+        for other in others:
+            ours, theirs = module.split(".")[:-1], other.split(".")[:-1]
+            for depth in range(1, min(len(ours), len(theirs)) + 1):
+                if ours[:depth] != theirs[:depth]:
+                    graph[".".join(ours[:depth])].add(".".join(theirs[:depth]))
+                    graph.setdefault(".".join(theirs[:depth]), set())
+                    break
+    assert sorted(map(sorted, _cycles(graph))) == PACKAGE_CYCLES
 
 
 def test_plugin_directory_has_no_init_file() -> None:
