@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import time
-from contextlib import suppress
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
-from pubsub.extensions import are_enabled
-
-__all__ = ["nanoseconds", "rfc3339", "rfc3339_in_python"]
+__all__ = ["nanoseconds", "rfc3339"]
 
 _SECOND = 1_000_000_000
 
@@ -19,7 +15,7 @@ def nanoseconds(seconds: float) -> int:
     return round(seconds * _SECOND)
 
 
-def rfc3339_in_python(seconds: float) -> str:
+def rfc3339(seconds: float) -> str:
     """Format a time as Go's ``RFC3339Nano`` in UTC: RFC 3339 with as many decimals as necessary.
 
     :param seconds: since the epoch. A float has the precision of microseconds for current times, so
@@ -34,11 +30,3 @@ def rfc3339_in_python(seconds: float) -> str:
 def _second(seconds: int) -> str:
     """The text for a second. Monitoring pages often have many times in the same one."""
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
-
-
-rfc3339 = rfc3339_in_python
-
-if are_enabled() and not TYPE_CHECKING:
-    # otherwise it is not compiled
-    with suppress(ImportError):
-        from pubsub.wire.native.gotime import rfc3339

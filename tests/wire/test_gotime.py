@@ -2,26 +2,11 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable
-
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from pubsub.wire.gotime import nanoseconds, rfc3339_in_python
-
-FUNCTIONS: dict[str, Callable[[float], str]] = {"python": rfc3339_in_python}
-try:
-    from pubsub.wire.native import gotime
-
-    FUNCTIONS["compiled"] = gotime.rfc3339
-except ImportError:
-    if os.environ.get("PUBSUB_EXPECT") == "native":
-        raise
+from pubsub.wire.gotime import nanoseconds, rfc3339
 
 
-@pytest.mark.parametrize("rfc3339", FUNCTIONS.values(), ids=FUNCTIONS)
 @pytest.mark.parametrize(
     ("seconds", "text"),
     [
@@ -38,15 +23,8 @@ except ImportError:
         (-0.5, "1969-12-31T23:59:59.5Z"),
     ],
 )
-def test_times_have_no_trailing_zeros(
-    rfc3339: Callable[[float], str], seconds: float, text: str
-) -> None:
+def test_times_have_no_trailing_zeros(seconds: float, text: str) -> None:
     assert rfc3339(seconds) == text
-
-
-@given(st.floats(-1e9, 2e9) | st.floats(0, 253402300799) | st.integers(0, 253402300799))
-def test_all_functions_have_the_same_result(seconds: float) -> None:
-    assert len({rfc3339(seconds) for rfc3339 in FUNCTIONS.values()}) == 1
 
 
 def test_durations_in_json_are_nanoseconds() -> None:
