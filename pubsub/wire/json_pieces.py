@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from functools import cache
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
-from pubsub.extensions import are_enabled
 from pubsub.gojson import escape_html
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps
 
-__all__ = ["PythonJsonWriter", "go_json_pieces"]
+__all__ = ["go_json_pieces"]
 
 #: The number of members of an object or array that are encoded at once.
 _MEMBERS = 64
@@ -25,6 +23,8 @@ _CREATED = 16
 #: a piece ends. Both take a fraction of a millisecond.
 _TEXTS = 60
 _LENGTH = 16_384
+#: the number of characters that one step escapes
+_ESCAPED = 65_536
 
 #: the types of values that can have members
 _NESTED = (dict, list, tuple, Iterator)
@@ -34,33 +34,35 @@ _PLACE = [""]
 _PLACE_TEXT = '[""]'
 
 
-class PythonJsonWriter:
-    """Encodes a value like Go's ``encoding/json``, piece by piece.
+def go_json_pieces(value: object, indent: int = 0) -> Steps[list[bytes]]:
+    """The same as :func:`pubsub.gojson.go_json` for long texts, which are created in steps.
 
     An iterator becomes an array, whose members are created one by one while they are encoded. So a
     long page needs less memory and time.
 
-    :param indent: spaces for each level, 0 for compact text.
-    :ivar done: whether all pieces were returned.
+    :param indent: spaces for each level, as in Go's ``json.MarshalIndent``; 0 for compact text.
     """
+    pieces: list[bytes] = []
+    for text in _joined(_texts(value, "\n" if indent else "", " " * indent)):
+        # Escaping makes a long string up to six times as long, and takes more time than encoding.
+        for start in range(0, len(text), _ESCAPED):
+            if pieces:
+                yield
+            pieces.append(escape_html(text[start : start + _ESCAPED]).encode("utf-8", "replace"))
+    return pieces
 
-    def __init__(self, value: object, indent: int = 0) -> None:
-        self.done = False
-        self._texts = _texts(value, "\n" if indent else "", " " * indent)
 
-    def write(self, length: int) -> bytes:
-        """Return the next piece, which has about this number of characters, or fewer if creating
-        them takes long."""
-        texts: list[str] = []
-        size = 0
-        for text in self._texts:
-            texts.append(text)
-            size += len(text)
-            if size >= length or len(texts) == _TEXTS:
-                break
-        else:
-            self.done = True
-        return escape_html("".join(texts)).encode("utf-8", "replace")
+def _joined(texts: Iterator[str]) -> Iterator[str]:
+    """Join as many texts as one step may create."""
+    taken: list[str] = []
+    size = 0
+    for text in texts:
+        taken.append(text)
+        size += len(text)
+        if size >= _LENGTH or len(taken) == _TEXTS:
+            yield "".join(taken)
+            taken, size = [], 0
+    yield "".join(taken)
 
 
 def _texts(value: Any, outside: str, indent: str) -> Iterator[str]:
@@ -153,24 +155,3 @@ def _encoder(inside: str) -> Callable[[object], str]:
     """The encoder for members with this line break and indentation."""
     separators = (f",{inside}", ": " if inside else ":")
     return json.JSONEncoder(ensure_ascii=False, separators=separators).encode
-
-
-JsonWriter = PythonJsonWriter
-
-if are_enabled() and not TYPE_CHECKING:
-    # otherwise it is not compiled
-    with suppress(ImportError):
-        from pubsub.wire.native.json_pieces import JsonWriter
-
-
-def go_json_pieces(value: object, indent: int = 0) -> Steps[list[bytes]]:
-    """The same as :func:`pubsub.gojson.go_json` for long texts, which are created in steps.
-
-    :param indent: spaces for each level, as in Go's ``json.MarshalIndent``; 0 for compact text.
-    """
-    writer = JsonWriter(value, indent)
-    pieces = [writer.write(_LENGTH)]
-    while not writer.done:
-        yield
-        pieces.append(writer.write(_LENGTH))
-    return pieces

@@ -42,7 +42,6 @@ TESTS = (
     "tests/transport/test_reactor.py",
     "tests/wire/test_frame_reader.py",
     "tests/wire/test_highwayhash.py",
-    "tests/wire/test_json_pieces.py",
     "tests/wire/test_s2.py",
 )
 
