@@ -6,8 +6,8 @@ has all features, and both write the same bytes.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.consumers.config import ACK_NONE
 from pubsub.jetstream.extensions import COMPILED
@@ -20,12 +20,16 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.intake import Intake
 
 __all__ = [
+    "UNLIMITED",
+    "Run",
     "compiled_acks",
     "compiled_copies",
     "compiled_delivery",
     "compiled_intake",
     "compiled_pages",
 ]
+
+UNLIMITED = 2**62
 
 
 def compiled_intake(intake: Intake, stream: StreamContext, head: bytes) -> Any:
@@ -82,6 +86,17 @@ def _compiled_link(stream: StreamContext) -> Any:
     if isinstance(link, NativeLink) and type(stream.store) in (FileStream, MemoryStream):
         return link
     return None
+
+
+class Run(NamedTuple):
+    """The targets and limits of the next batch of a compiled delivery."""
+
+    #: the subjects that get the messages, in rotation
+    targets: Sequence[bytes]
+    #: the maximum number of messages
+    most: int = UNLIMITED
+    #: the maximum number of bytes; the message that exceeds it is still delivered
+    credit: int = UNLIMITED
 
 
 def compiled_delivery(config: ConsumerConfig, stream: StreamContext) -> Any:

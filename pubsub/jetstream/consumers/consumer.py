@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from zope.interface import implementer
 
 from pubsub.gojson import go_json
+from pubsub.jetstream.compiled import UNLIMITED
 from pubsub.jetstream.consumers.acks import (
     Ack,
     AckKind,
@@ -39,24 +40,22 @@ from pubsub.jetstream.consumers.config import (
 )
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.dead_letters import DeadLetters
-from pubsub.jetstream.consumers.distant import DistantMessages, is_unavailable
-from pubsub.jetstream.consumers.earlier import EarlierMessages
+from pubsub.jetstream.consumers.delivery import DistantMessages, OriginalPace, Runs
 from pubsub.jetstream.consumers.events import ConsumerEvents
 from pubsub.jetstream.consumers.inactivity import Inactivity
-from pubsub.jetstream.consumers.pace import OriginalPace
 from pubsub.jetstream.consumers.priority import PinnedClient
-from pubsub.jetstream.consumers.progress import Progress
+from pubsub.jetstream.consumers.progress import EarlierMessages, Progress
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject, read_last
 from pubsub.jetstream.consumers.read_ahead import ReadAhead
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.removed import RemovedMessages
 from pubsub.jetstream.consumers.rules import check_reset
-from pubsub.jetstream.consumers.run import UNLIMITED, Runs
 from pubsub.jetstream.consumers.subjects import AnswerSubjects
 from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
 from pubsub.jetstream.status import status
+from pubsub.jetstream.streams.fetching import is_unavailable
 from pubsub.jetstream.streams.headers import add_headers
 from pubsub.steps import current_items, for_each
 from pubsub.store_interfaces import StoreFailed

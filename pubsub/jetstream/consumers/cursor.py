@@ -18,7 +18,6 @@ from pubsub.jetstream.consumers.config import (
     NEW,
     ConsumerConfig,
 )
-from pubsub.jetstream.consumers.gaps import Gaps
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.interfaces import IStreamObserver
 from pubsub.jetstream.streams.search import each_subject, last_message
@@ -28,11 +27,12 @@ from pubsub.steps import Collected, discard, empty, sort
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from pubsub.jetstream.streams.commits import Commits
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore, SubjectState
 
-__all__ = ["Cursor", "first_sequence"]
+__all__ = ["Cursor", "Gaps", "first_sequence"]
 
 #: The number of messages between two steps.
 _TOGETHER = 64
@@ -57,6 +57,40 @@ def first_sequence(config: ConsumerConfig, store: IStreamStore) -> Steps[int]:
         return end
     assert policy in (ALL, LAST_PER_SUBJECT), policy
     return max(int(store.first_seq), 1)
+
+
+class Gaps:
+    """The removals of messages that one consumer had not delivered.
+
+    A consumer does not wait until such a removal is durable: on a full stream with busy publishers
+    there is always one, and a slow consumer would never get a message. If the removal is lost
+    instead, the consumer returns to the first message that it has skipped, as it would after a
+    crash. Acknowledgements of the later messages were part of the lost commits, so none of them was
+    confirmed.
+    """
+
+    __slots__ = ("_commits", "_firsts")
+
+    def __init__(self, commits: Commits) -> None:
+        self._commits = commits
+        #: the lowest sequence, by the number of the last commit that can contain its removal
+        self._firsts: dict[int, int] = {}
+
+    def add(self, seq: int) -> None:
+        """Undelivered messages were removed, none of them below this sequence."""
+        number = self._commits.begun + 1
+        first = self._firsts.get(number)
+        if first is None:
+            durable = self._commits.durable
+            self._firsts = {each: low for each, low in self._firsts.items() if each > durable}
+        if first is None or seq < first:
+            self._firsts[number] = seq
+
+    def take_lost(self) -> int:
+        """Forget the removals of the commit that has just failed, and of all later ones; return
+        their lowest sequence, 0 if there are none."""
+        lost = [number for number in self._firsts if number >= self._commits.failed_last]
+        return min(map(self._firsts.pop, lost), default=0)
 
 
 @implementer(IStreamObserver)

@@ -20,9 +20,8 @@ from twisted.logger import Logger
 from pubsub.errors import RequestTimeout
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.consumers.acks import AckKind
-from pubsub.jetstream.consumers.distant import is_unavailable
 from pubsub.jetstream.streams import headers as h
-from pubsub.jetstream.streams.fetching import fetch
+from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.long_json import LONG
 

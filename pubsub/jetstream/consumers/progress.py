@@ -24,12 +24,14 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IConsumerStore
 
-__all__ = ["Dropped", "Progress"]
+__all__ = ["Dropped", "EarlierMessages", "Progress"]
 
 _SECOND = 1_000_000_000
 #: The most seconds that a stored time is away from its deadline, or a deadline from now: 25 years.
 #: So every stored time is after 1970, and fits into 63 bits.
 _LONGEST = 25 * 365 * 86400.0
+#: The number of messages that are acknowledged at once: this takes a millisecond.
+_TOGETHER = 1024
 
 
 class _Pending:
@@ -485,3 +487,43 @@ class Progress:
             {seq: PendingAck(p.consumer_seq, p.time) for seq, p in self.pending.items()},
             dict(self.counts),
         )
+
+
+class EarlierMessages:
+    """Acknowledges many earlier messages in steps, as if the client had done so one part after the
+    other. The ack policies ``all`` and ``flow_control`` need this.
+
+    :param acknowledge: acknowledges all messages up to a stream sequence.
+    :param wake: called after the steps, as more messages can be delivered.
+    """
+
+    def __init__(
+        self,
+        progress: Progress,
+        acknowledge: Callable[[int, int], object],
+        wake: Callable[[], object],
+    ) -> None:
+        self._progress = progress
+        self._acknowledge = acknowledge
+        self._wake = wake
+        self._closed = False
+
+    def before(self, seq: int, consumer_seq: int, act: Callable[[], object]) -> Steps[None] | None:
+        """Call ``act``, which acknowledges all messages up to ``seq``. If these are many, return
+        steps that acknowledge most of them before."""
+        if self._progress.part_up_to(seq, _TOGETHER):
+            return self._in_parts(seq, consumer_seq, act)
+        act()
+        return None
+
+    def _in_parts(self, seq: int, consumer_seq: int, act: Callable[[], object]) -> Steps[None]:
+        while (part := self._progress.part_up_to(seq, _TOGETHER)) and not self._closed:
+            self._acknowledge(part, consumer_seq)
+            yield
+        if not self._closed:
+            act()
+            self._wake()
+
+    def close(self) -> None:
+        """End the steps, because the consumer ends."""
+        self._closed = True

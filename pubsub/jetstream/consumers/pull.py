@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, ClassVar
 from pubsub.config.durations import format_duration
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream import fields as f
+from pubsub.jetstream.compiled import Run
 from pubsub.jetstream.consumers.config import (
     NO_PRIORITY,
     OVERFLOW,
@@ -18,7 +19,6 @@ from pubsub.jetstream.consumers.config import (
     PRIORITIZED,
     ConsumerConfig,
 )
-from pubsub.jetstream.consumers.run import Run
 from pubsub.jetstream.consumers.waiting import LAST_RANK, WaitingPull, WaitingPulls
 from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, pending_fields, status

@@ -6,8 +6,8 @@ import secrets
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream.compiled import Run
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ConsumerConfig
-from pubsub.jetstream.consumers.run import Run
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, status
 from pubsub.jetstream.streams.headers import read_number
 from pubsub.wire.headers import get_header

@@ -3,8 +3,8 @@
 A consumer forgets a message when the stream removes it, and a stream with the retention
 ``workqueue`` or ``interest`` removes a message when it was acknowledged. If the disk refuses the
 removal, the message exists again. Then the consumer delivers it again if its acknowledgement was
-due, and returns to it if it has skipped it (:mod:`~pubsub.jetstream.consumers.gaps`); otherwise the
-message is removed later.
+due, and returns to it if it has skipped it (:class:`~pubsub.jetstream.consumers.cursor.Gaps`);
+otherwise the message is removed later.
 
 If bytes on the disk were damaged, acknowledgements or deliveries may be missing. Then the consumer
 delivers all messages again that it may have to.

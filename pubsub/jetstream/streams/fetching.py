@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore, StoreFailed
 
-__all__ = ["fetch", "fetched"]
+__all__ = ["fetch", "fetched", "is_unavailable"]
 
 
 def fetch(store: IStreamStore, seq: int) -> Deferred[StoreFailed | None] | None:
@@ -37,3 +37,8 @@ def fetched(store: IStreamStore, seq: int) -> Steps[None]:
         yield ready.addCallback(outcome.append)
         if outcome[0] is not None:
             raise outcome[0]
+
+
+def is_unavailable(store: IStreamStore, seq: int) -> bool:
+    """Whether a message that the store has failed to load still exists, instead of being lost."""
+    return bool(store.subject_of(seq)) and seq not in store.lost

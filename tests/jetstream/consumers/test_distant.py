@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
-from pubsub.jetstream.consumers.distant import DistantMessages
+from pubsub.jetstream.consumers.delivery import DistantMessages
 from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
 
 

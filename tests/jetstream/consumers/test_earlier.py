@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub.jetstream.consumers.earlier import EarlierMessages
-from pubsub.jetstream.consumers.progress import Progress
+from pubsub.jetstream.consumers.progress import EarlierMessages, Progress
 from pubsub.jetstream.store.memory import MemoryStream
 
 

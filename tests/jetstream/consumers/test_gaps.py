@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pubsub.jetstream.consumers.gaps import Gaps
+from pubsub.jetstream.consumers.cursor import Gaps
 
 
 def _commits() -> Any:

@@ -8,7 +8,7 @@ from typing import Any, cast
 from twisted.internet.task import Clock
 
 from pubsub.jetstream.consumers.config import INSTANT, ORIGINAL, ConsumerConfig
-from pubsub.jetstream.consumers.pace import OriginalPace
+from pubsub.jetstream.consumers.delivery import OriginalPace
 
 _SECOND = 10**9
 
