@@ -92,7 +92,7 @@ class AccountConsumers:
     ) -> Consumer:
         config, ended = record.config, partial(self._ended, hosted)
         consumer = hosted.add_consumer(name, config, record.created, kept, ended, cursor, progress)
-        if consumer.push is not None:
+        if consumer.sender.push is not None:
             self._account.interest.add(config.deliver_subject, consumer)
         return consumer
 
@@ -103,7 +103,7 @@ class AccountConsumers:
 
         def lost(failure: StoreFailed) -> None:
             stream.work.run(self._revert, hosted, consumer.name)
-            consumer.wait_for_answer()
+            consumer.sender.wait_for_answer()
 
         if consumer.config.is_stored:
             stream.commits.if_lost(lost)
@@ -123,7 +123,7 @@ class AccountConsumers:
             # its successor, whose creation was lost, too
             self._remove(hosted, known, with_stream=True)
         back = yield from self._resume(hosted, name, record, stored[1])
-        (back.push or back.pulls).last_active += _RETRY
+        (back.sender.push or back.sender.pulls).last_active += _RETRY
 
     def delete_all(self, hosted: HostedStream) -> Steps[None]:
         """Delete the consumers of a stream that will be deleted, in steps."""
@@ -136,7 +136,7 @@ class AccountConsumers:
     def forget(self, hosted: HostedStream) -> None:
         """Stop notifying the consumers of a stream that is closed."""
         for consumer in hosted.consumers.values():
-            if consumer.push is not None:
+            if consumer.sender.push is not None:
                 self._account.interest.remove(consumer.config.deliver_subject, consumer)
 
     def create(
@@ -193,7 +193,7 @@ class AccountConsumers:
         else:
             kept = self._in_memory()
         consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
-        consumer.wait_for_answer()
+        consumer.sender.wait_for_answer()
         self._advise("CREATED", "create", hosted, name)
         return consumer
 
@@ -255,7 +255,7 @@ class AccountConsumers:
         self._advise("DELETED", "delete", hosted, name)
 
     def _remove(self, hosted: HostedStream, consumer: Consumer, *, with_stream: bool) -> None:
-        if consumer.push is not None:
+        if consumer.sender.push is not None:
             self._account.interest.remove(consumer.config.deliver_subject, consumer)
         hosted.remove_consumer(consumer.name, with_stream=with_stream)
 

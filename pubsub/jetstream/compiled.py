@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.intake import Intake
 
 __all__ = [
-    "UNLIMITED",
     "Run",
     "compiled_acks",
     "compiled_copies",
@@ -29,7 +28,7 @@ __all__ = [
     "compiled_pages",
 ]
 
-UNLIMITED = 2**62
+_UNLIMITED = 2**62
 
 
 def compiled_intake(intake: Intake, stream: StreamContext, head: bytes) -> Any:
@@ -94,9 +93,9 @@ class Run(NamedTuple):
     #: the subjects that get the messages, in rotation
     targets: Sequence[bytes]
     #: the maximum number of messages
-    most: int = UNLIMITED
+    most: int = _UNLIMITED
     #: the maximum number of bytes; the message that exceeds it is still delivered
-    credit: int = UNLIMITED
+    credit: int = _UNLIMITED
 
 
 def compiled_delivery(config: ConsumerConfig, stream: StreamContext) -> Any:

@@ -36,7 +36,7 @@ def test_the_contracts_are_kept(world: World) -> None:
     assert verifyObject(ISubscriptionListener, world.jetstream)
     assert verifyObject(IStreamAccount, account)
     assert verifyObject(IStreamReader, account.find("S").consumers["c"])
-    cursor = account.find("S").consumers["c"]._cursor
+    cursor = account.find("S").consumers["c"].sender.cursor
     assert verifyObject(IStreamObserver, cursor)
     assert verifyObject(IOutlet, account.client)
     assert verifyObject(IAdvisories, account.advisories)

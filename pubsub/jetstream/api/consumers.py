@@ -111,7 +111,7 @@ def _make(
     if is_continued:
         # the mirror may have lost messages that it has not acknowledged
         yield from consumer.reset(0)
-    if consumer.is_paused:
+    if consumer.sender.is_paused:
         consumer.announce_pause()
     # An older mirror begins after the last delivered message of the answer. So a new consumer
     # delivers nothing before it.
@@ -250,7 +250,7 @@ def _unpin(request: ApiRequest) -> Answer:
         raise ApiError(errors.INVALID_JSON, "consumer group not specified")
     if group not in consumer.config.priority_groups:
         raise ApiError(errors.CONSUMER_INVALID_PRIORITY_GROUP)
-    consumer.unpin()
+    consumer.sender.unpin()
     return {}
 
 

@@ -1,28 +1,59 @@
-"""When, and in which batches, a consumer delivers its messages."""
+"""The sending half of a consumer: which message goes to which client, and when.
+
+::
+
+    stream ──▶ Cursor ──▶ Sender ──▶ PullRequests or PushSubject ──▶ clients
+                            │
+                            ▼
+                         Progress
+
+Nothing here is stored: a sender starts from a :class:`Progress` and a cursor at its position. It
+reads from the progress which messages are pending or due again, and records its deliveries there.
+It does not know the consumer, which handles the acknowledgements and sets the timer.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.jetstream.compiled import Run, compiled_delivery
-from pubsub.jetstream.consumers.config import ORIGINAL, ConsumerConfig
-from pubsub.jetstream.streams.fetching import fetch
+from pubsub.jetstream.compiled import compiled_delivery
+from pubsub.jetstream.consumers.acks import Delivery, write_delivery
+from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ACK_NONE, ORIGINAL, ConsumerConfig
+from pubsub.jetstream.consumers.priority import PinnedClient
+from pubsub.jetstream.consumers.pull import PullRequests
+from pubsub.jetstream.consumers.push import PushSubject
+from pubsub.jetstream.consumers.read_ahead import ReadAhead
+from pubsub.jetstream.status import status
+from pubsub.jetstream.streams.fetching import fetch, is_unavailable
+from pubsub.jetstream.streams.headers import add_headers
 from pubsub.router.internal import BacklogPace
+from pubsub.store_interfaces import StoreFailed
+from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
+    from pubsub.interfaces import IInternalClient
     from pubsub.jetstream.consumers.cursor import Cursor
+    from pubsub.jetstream.consumers.events import ConsumerEvents
+    from pubsub.jetstream.consumers.progress import Progress
+    from pubsub.jetstream.consumers.removed import RemovedMessages
     from pubsub.jetstream.consumers.subjects import AnswerSubjects
     from pubsub.jetstream.streams.context import StreamContext
-    from pubsub.store_interfaces import IStreamStore, StoreFailed
+    from pubsub.jetstream.streams.retention import Retention
+    from pubsub.steps import Steps
+    from pubsub.store_interfaces import IStreamStore, StoredMessage
 
-__all__ = ["DistantMessages", "OriginalPace", "Runs"]
+__all__ = ["DistantMessages", "OriginalPace", "Sender"]
 
 _SECOND = 1_000_000_000
+#: The most messages to deliver before the reactor runs other work.
+_AT_ONCE = 256
+#: Seconds until a subscriber with much pending output is checked again.
+_HELD = 0.002
 #: The maximum number of messages in one batch: less than a millisecond of work.
 _LONGEST = 2048
 #: the maximum number of bytes in one batch
@@ -31,50 +62,362 @@ _LARGEST = 1024 * 1024
 _AGAIN = 1.0
 
 
-class Runs:
-    """Delivers batches of new messages of one consumer.
+class Sender:
+    """Sends the messages of one consumer, and records each delivery in its progress.
 
-    :param answers: the subjects for the acknowledgements of messages.
-    :ivar is_held: the last batch ended because a subscriber has too much pending output.
+    :param answers: the subjects for the answers of clients.
+    :param wake: called when more messages may be ready; it has to call :meth:`deliver`.
+    :ivar cursor: the position in the stream; :meth:`move` replaces it.
+    :ivar last_delivered: the time of the last delivery, nanoseconds since 1970; 0 for none.
+    :ivar is_busy: whether :meth:`deliver` must not be called: a delivery or a :meth:`move` is under
+        way, or the sender is closed.
+    :ivar unanswered: the number of requests whose answers the deliveries wait for.
     """
 
     def __init__(
-        self, config: ConsumerConfig, stream: StreamContext, answers: AnswerSubjects
+        self,
+        name: str,
+        config: ConsumerConfig,
+        stream: StreamContext,
+        retention: Retention,
+        outlet: IInternalClient,
+        answers: AnswerSubjects,
+        events: ConsumerEvents,
+        cursor: Cursor,
+        progress: Progress,
+        removed: RemovedMessages,
+        wake: Callable[[], object],
     ) -> None:
-        self._stream = stream
-        self._answers = answers
-        self._pace = BacklogPace(stream.outlet)
-        self.is_held = False
-        self.configure(config)
+        self._config, self.cursor = config, cursor
+        self._stream, self._retention, self._outlet = stream, retention, outlet
+        self._answers, self._events, self._wake = answers, events, wake
+        self._progress, self._removed = progress, removed
+        self._seconds: Callable[[], float] = stream.clock.seconds
+        self._pinned = PinnedClient(
+            config,
+            self._seconds,
+            stream.now,
+            lambda pin: events.pinned(self._config, pin),
+            lambda reason: events.unpinned(self._config, reason),
+        )
+        self.pulls = PullRequests(config, outlet, stream, progress.last, self._pinned)
+        self.push: PushSubject | None = None
+        if config.is_push:
+            self.push = PushSubject(config, outlet, self._seconds, progress.last, answers)
+        self._compiled = compiled_delivery(config, stream)
+        self._backlog = BacklogPace(stream.outlet)
+        self._pace = OriginalPace(config, stream.store, self._seconds)
+        self._distant = DistantMessages(stream, name, wake)
+        self._ahead = ReadAhead(stream, self._deliver_read)
+        self.last_delivered = self.unanswered = 0
+        self.is_busy = self._closed = False
+        #: whether the last batch ended because a subscriber has too much pending output
+        self._is_held = False
+
+    # delivering
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether delivery is paused."""
+        until = self._config.pause_until
+        return until > 0 and until > self._stream.now()
+
+    def wait_for_answer(self) -> None:
+        """Deliver nothing until the current request about the stream has its answer. So the client
+        gets the answer before the effects of its request, which are durable by then."""
+
+        def answered() -> None:
+            self.unanswered -= 1
+            self._wake()
+
+        def refused(failure: StoreFailed) -> None:
+            # the stream and its consumers return to their stored state in this turn
+            self._stream.clock.callLater(0, self._stream.account.slices.call, answered)
+
+        self.unanswered += 1
+        # this work follows the request, whose answer waits for the commit by then
+        self._stream.work.run(self._stream.commits.after, answered, refused)
+
+    def deliver(self) -> bool:
+        """Deliver what can be delivered in this turn; return whether to be called again soon."""
+        self.is_busy = True
+        try:
+            cursor, visible = self.cursor, self._stream.visible
+            self._removed.update(cursor)
+            more = cursor.counted < visible or cursor.counted < cursor.horizon
+            more = more and not cursor.advance(visible)
+            if self.is_paused:
+                self.pulls.at_end()
+            elif not self.unanswered:
+                self._is_held = False
+                # earlier messages of the server have to be delivered first
+                more = self._backlog.must_wait() or self._deliver() or more
+        finally:
+            self.is_busy = self._closed
+        return more
+
+    def _deliver(self) -> bool:
+        """Deliver some messages; return whether more messages may be ready."""
+        left, end = _AT_ONCE, self._seconds() + TURN / 2
+        while left == _AT_ONCE or (left > 0 and self._seconds() < end):
+            if not (self.push.active if self.push is not None else self.pulls):
+                return False
+            seq, again = self._next()
+            if not seq:
+                if self.push is None or self.cursor.horizon > self._stream.visible:
+                    self._at_end()
+                return self.cursor.is_searching
+            done = 0 if again else self._run(seq)
+            left -= done or 1
+            if done:
+                continue
+            if self._is_held or self._distant.must_wait(seq):
+                return False
+            message = self._load(seq)
+            if message is not None and not self._send(message, again):
+                return False
+        return True
+
+    def _at_end(self) -> None:
+        """No durable message can be delivered now."""
+        cursor = self.cursor
+        if cursor.is_searching or self._is_full() or (self._pace.until and self._delay()):
+            return
+        if cursor.horizon > self._stream.visible and not self._delay() and not cursor.is_short:
+            self._ahead.begin(cursor)
+        if self.push is None and not self._ahead.is_waiting:
+            self.pulls.at_end()
+
+    def _deliver_read(self, messages: Sequence[StoredMessage], left: int) -> None:
+        """Deliver messages that were read before their commit, see :class:`ReadAhead`."""
+        if self.is_busy:
+            return
+        self.is_busy = True
+        try:
+            self._removed.update(self.cursor)
+            for message in () if self.unanswered or self.is_paused else messages:
+                if self._is_full() or self._delay() or not self._send(message, False, left - 1):
+                    break
+                left -= 1
+                if not self._stream.store.subject_of(message.seq):
+                    self._removed.drop([message.seq])
+                if not left:
+                    self.pulls.at_end()
+        finally:
+            self.is_busy = self._closed
+        self._wake()
+
+    def _run(self, seq: int) -> int:
+        """Deliver a batch of new messages with compiled code; return their number."""
+        if self._pace.until:
+            return 0
+        self._is_held = False
+        cursor, progress, target = self.cursor, self._progress, self.push or self.pulls
+        if self._compiled is None or not cursor.in_order or (run := target.next_run()) is None:
+            return 0
+        most, credit = min(run.most, _LONGEST), min(run.credit, _LARGEST)
+        acks = self._config.ack_policy != ACK_NONE
+        if acks and self._config.max_ack_pending > 0:
+            most = min(most, self._config.max_ack_pending - len(progress.pending))
+        if cursor.horizon and cursor.is_short:
+            most = min(most, cursor.left - 1)
+        visible, ack = min(self._stream.visible, cursor.counted), self._answers.ack
+        seqs, size = self._compiled.run(
+            cursor, seq, visible, progress.consumer_seq, run.targets, most, credit, ack
+        )
+        self._is_held = self._compiled.full
+        if seqs:
+            self.last_delivered = now = self._stream.now()
+            progress.next_seq = max(progress.next_seq, cursor.seq)
+            if acks:
+                progress.delivered_all(seqs, now, self._deadline(1))
+            else:
+                progress.passed(seqs[-1], len(seqs))
+                # an update of the stream may have changed its retention
+                self._retention.acknowledged_all(seqs)
+            self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
+            target.ran(len(seqs), size)
+        return len(seqs)
+
+    def _is_full(self) -> bool:
+        """Whether ``max_ack_pending`` messages are waiting for their acknowledgements."""
+        most = self._config.max_ack_pending
+        return self._config.ack_policy != ACK_NONE and 0 < most <= len(self._progress.pending)
+
+    def _next(self) -> tuple[int, bool]:
+        """The next message and whether it is a redelivery; 0 if there is none."""
+        seq = self._progress.next_again()
+        if seq:
+            return seq, True
+        if self._is_full() or self._delay() or self._ahead.is_waiting:
+            self.cursor.is_searching = False
+            return 0, False
+        if self.cursor.horizon and self.cursor.left <= 1 and self.cursor.is_short:
+            self.cursor.is_searching = True
+            return 0, False
+        return self.cursor.peek(self._stream.visible), False
+
+    def _load(self, seq: int) -> StoredMessage | None:
+        """Load a message, or return ``None``. A deleted or damaged one is skipped; after another
+        failure, delivery waits for the next attempt."""
+        store = self._stream.store
+        try:
+            message = store.load(seq)
+        except StoreFailed as error:
+            if is_unavailable(store, seq):
+                self._distant.try_later(seq, error)
+                return None
+            self._events.skipped(seq, error)
+            message = None
+        if message is None:
+            if self.cursor.is_ahead(seq):
+                self.cursor.take(seq)
+            self._progress.drop([seq])
+        return message
+
+    def _send(self, message: StoredMessage, again: bool, left: int | None = None) -> bool:
+        """Deliver a message; return whether delivery can go on.
+
+        :param left: for a message that was read ahead, the number of those that followed it.
+        """
+        headers, payload = message.headers, message.payload
+        if self._config.headers_only:
+            size_field = (b"Nats-Msg-Size", b"%d" % len(payload))
+            headers, payload = add_headers(headers, [size_field]), b""
+        count = self._progress.count(message.seq) + 1
+        is_read_ahead = left is not None
+        if left is None:
+            left = self.cursor.left - (0 if again else 1)
+        delivery = Delivery(message.seq, self._progress.consumer_seq + 1, count)
+        reply = self._answers.ack + write_delivery(delivery, message.time, max(left, 0))
+        size = len(message.subject) + len(reply) + len(headers) + len(payload)
+        if self.push is not None:
+            target = self.push.choose(size)
+        else:
+            target = self.pulls.choose(size, left + 1, len(self._progress.pending))
+        if not target:
+            return False
+        if self._pinned.id:
+            headers = add_headers(headers, [(b"Nats-Pin-Id", self._pinned.id.encode())])
+        shown = b"%b@%b" % (reply, message.subject)
+        if not self._outlet.publish(target, payload, shown, headers):
+            (self.push or self.pulls).undelivered()
+            return self.push is None and not is_read_ahead
+        if is_read_ahead and not self._stream.store.subject_of(message.seq):
+            self.cursor.skip_to(message.seq + 1)
+        elif not again:
+            self.cursor.take(message.seq)
+        self._delivered(message, again, count)
+        (self.push or self.pulls).sent(size)
+        return True
+
+    def _delivered(self, message: StoredMessage, again: bool, count: int) -> None:
+        self.last_delivered = now = self._stream.now()
+        if not again:
+            self._progress.next_seq = max(self._progress.next_seq, message.seq + 1)
+            self._pace.delivered(message.time)
+        if self._config.ack_policy == ACK_NONE:
+            self._progress.passed(message.seq)
+            self._retention.acknowledged(message.seq)
+        else:
+            self._progress.delivered(message.seq, now, self._deadline(count))
+        self._stream.commits.touched()
+
+    def _delay(self) -> float:
+        """Seconds until ``replay_policy`` and the rate limit allow the next new message."""
+        if not (self._config.rate_limit_bps or self._pace.until):
+            return 0.0
+        limit = self.push.delay() if self.push is not None else 0.0
+        pace = self._pace.delay(self.cursor.peek(self._stream.visible)) if self._pace else 0.0
+        return max(limit, pace)
+
+    def _deadline(self, count: int) -> float:
+        """The acknowledgement deadline of a message after its ``count``-th delivery."""
+        return self._seconds() + self._config.wait_after(count)
+
+    # requests of clients
+
+    def add_pull(self, reply: bytes, text: bytes) -> None:
+        """Add a pull request, or refuse it."""
+        if self.push is not None:
+            self._outlet.publish(reply, b"", headers=status(409, "Consumer is push based"))
+            return
+        self.cursor.advance(self._stream.visible)
+        left = self.cursor.left or int(self.cursor.is_short)
+        self.pulls.add(reply, text, left + self._progress.waiting_again)
+
+    def unpin(self) -> None:
+        """Unpin the pinned client, so that another one can be pinned."""
+        self.wait_for_answer()
+        if not self._pinned.id:
+            self._events.unpinned(self._config, "admin")
+        self._pinned.unpin("admin")
+
+    # timers
+
+    def due_times(self, now: float, soon: bool) -> list[float | None]:
+        """When :meth:`tick` or :meth:`deliver` has something to do; ``None`` stands for never.
+
+        :param soon: whether more messages may be ready.
+        """
+        target = self.pulls if self.push is None else self.push
+        times = [self._pinned.deadline(), target.next_tick()]
+        if (delay := self._delay()) or soon:
+            times.append(now + delay)
+        if self._is_held:
+            times.append(now + _HELD)
+        return times
+
+    def tick(self) -> None:
+        """Send heartbeats, and end the requests and the pin that have expired."""
+        self._pinned.tick()
+        if self.push is not None:
+            self.push.tick()
+            if self._config.ack_policy == ACK_FLOW_CONTROL and self._progress.pending:
+                self.push.request_flow_control()
+        else:
+            self.pulls.tick()
+
+    # position and configuration
+
+    def move(self, begin: Steps[Cursor]) -> Steps[None]:
+        """Replace the cursor in steps. Nothing is delivered in the meantime."""
+        self.is_busy = True
+        self._ahead.discard()
+        try:
+            self.cursor = yield from self.cursor.replace(begin)
+        finally:
+            self.is_busy = self._closed
+            if self._closed:
+                self.cursor.close()
+
+    def restart(self) -> None:
+        """Forget the last delivery, as the consumer was reset."""
+        self._pace.restart()
+        self.last_delivered = 0
+
+    def reverted(self) -> None:
+        """Forget the messages that were read before their commit, which the store has lost."""
+        self._ahead.discard()
 
     def configure(self, config: ConsumerConfig) -> None:
         """Apply a new configuration."""
+        self._config = self.pulls.config = config
+        if self.push is not None:
+            self.push.configure(config)
+        self._pinned.configure(config)
         self._compiled = compiled_delivery(config, self._stream)
 
-    def must_wait(self) -> bool:
-        """Whether earlier messages of the server have to be delivered first. The consumer asks this
-        before each attempt to deliver, which also ends :attr:`is_held`."""
-        self.is_held = False
-        return self._pace.must_wait()
+    def priority_groups(self) -> list[dict[str, Any]]:
+        """The field of that name in ``ConsumerInfo``."""
+        return [self._pinned.info()]
 
-    def deliver(
-        self, run: Run | None, cursor: Cursor, seq: int, consumer_seq: int, most: int
-    ) -> tuple[Sequence[int], int]:
-        """Deliver new messages; return their sequences and total bytes: none without compiled code.
-
-        :param seq: the first message.
-        :param consumer_seq: the consumer sequence of the last delivery.
-        """
-        self.is_held = False
-        if self._compiled is None or run is None or not cursor.in_order:
-            return [], 0
-        most, credit = min(most, run.most, _LONGEST), min(run.credit, _LARGEST)
-        visible = min(self._stream.visible, cursor.counted)
-        found: tuple[Sequence[int], int] = self._compiled.run(
-            cursor, seq, visible, consumer_seq, run.targets, most, credit, self._answers.ack
-        )
-        self.is_held = self._compiled.full
-        return found
+    def close(self) -> None:
+        """Deliver nothing any more. The pull requests stay until the consumer ends them."""
+        self.cursor.close()
+        self._ahead.discard()
+        self.is_busy = self._closed = True
+        self._distant.close()
 
 
 class OriginalPace:

@@ -147,6 +147,10 @@ class Progress:
         self._clear()
         self._store.replace(ConsumerProgress((0, first_seq - 1), self.floor))
 
+    def last(self) -> tuple[int, int]:
+        """The consumer sequence and stream sequence of the last delivery."""
+        return self.consumer_seq, self.next_seq - 1
+
     def numbers(self, max_deliver: int) -> dict[str, int]:
         """The numbers of unacknowledged and redelivered messages, as in ``ConsumerInfo``."""
         return {

@@ -42,18 +42,21 @@ _RETRY = 10.0
 class RemovedMessages:
     """The messages that one consumer has to forget, to remember, or to remove again.
 
+    :param reader: the consumer.
     :param selected: returns the current filter of the consumer, ``None`` for all messages.
     :param wake: called when the consumer has more messages to deliver.
     """
 
     def __init__(
         self,
+        reader: IStreamReader,
         progress: Progress,
         stream: StreamContext,
         retention: Retention,
         selected: Callable[[], SubjectFilter | None],
         wake: Callable[[], object],
     ) -> None:
+        self._reader = reader
         self._progress = progress
         self._stream = stream
         self._retention = retention
@@ -82,11 +85,11 @@ class RemovedMessages:
         self._stream.commits.changed()
         self._wake()
 
-    def update(self, reader: IStreamReader, cursor: Cursor) -> None:
+    def update(self, cursor: Cursor) -> None:
         """Read the removals that the stream has not passed to the consumer and its cursor yet."""
         if (notices := self._stream.notices).backlog:
             cursor.update()
-            notices.update_reader(reader)
+            notices.update_reader(self._reader)
 
     def drop(self, seqs: Sequence[int]) -> Sequence[Dropped]:
         """Forget messages that were removed from the stream; return what was known of them."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Delivers consecutive new messages of a stream: the compiled version of ``Consumer._send``.
+"""Delivers consecutive new messages of a stream: the compiled version of ``Sender._send``.
 
 A *run* ends when anything but the next message is due: then Python code continues. No other Python
 code may run during a run. So if a subscriber is in this process, its run has only one message,

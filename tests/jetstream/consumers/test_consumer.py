@@ -426,5 +426,5 @@ def test_many_scattered_deliveries_are_committed_without_the_delay(
     client.pull("pulled", batch=20)
     world.advance()
     assert len(client.replies()) == 20
-    together = subject == "S.*" and hosted.consumers["c"]._runs._compiled is not None
+    together = subject == "S.*" and hosted.consumers["c"].sender._compiled is not None
     assert hosted.stream.context.commits.begun - before == (0 if together else 1)

@@ -411,4 +411,4 @@ def test_pull_request_without_a_reply_subject_is_ignored(world: World) -> None:
     world.client().publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", b"")
     world.advance()
     assert len(everything) == 1
-    assert len(world.jetstream.accounts["A"].streams["S"].consumers["c"].pulls) == 0
+    assert len(world.jetstream.accounts["A"].streams["S"].consumers["c"].sender.pulls) == 0
