@@ -1,12 +1,12 @@
 """Runs random histories against this server and nats-server, and compares what they answer.
 
-    python -m tests.oracle --minutes 20
+    python -m tests.oracle --minutes 20 --jobs 2
     python -m tests.oracle --seed 17
 
 NATS_SERVER is the path of a nats-server of the version that this server follows. Each finding is
 printed as a short history; ``steps.py`` explains its placeholders. The exit status is 1 after a
-finding. ``intended.py`` lists the differences that are no findings, and ``avoided.py`` the steps
-that are left out.
+finding. ``intended.py`` lists the intended differences, ``incomparable.py`` what depends on the
+moment, and ``avoided.py`` the steps that are left out.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ import shutil
 import sys
 import time
 from collections import Counter
-from collections.abc import Sequence
-from itertools import count
+from collections.abc import Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
+from itertools import count, islice
+from typing import NamedTuple
 
 from pubsub._version import NATS_VERSION
 from tests.interop.conftest import version_of
@@ -43,42 +45,79 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--seed", type=int, help="the first seed; by default a random one")
     parser.add_argument("--minutes", type=float, help="go on with the next seeds for this long")
+    parser.add_argument("--jobs", type=int, default=1, help="histories at the same time")
     parser.add_argument("--show", action="store_true", help="print all steps of each history")
     options = parser.parse_args(arguments)
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
     command = os.environ.get("NATS_SERVER") or shutil.which("nats-server")
     if not command or ".".join(map(str, version_of(command))) != NATS_VERSION:
         parser.error(f"set NATS_SERVER to the path of nats-server {NATS_VERSION}")
     first = random.randrange(10**9) if options.seed is None else options.seed
-    return _search(Programs([command]), first, 60 * (options.minutes or 0), show=options.show)
+    seconds = 60 * (options.minutes or 0)
+    return _report(first, _search(Programs([command]), first, seconds, options.jobs, options.show))
 
 
-def _search(programs: Programs, first: int, seconds: float, *, show: bool) -> int:
+class _Outcome(NamedTuple):
+    steps: int
+    #: the reason of an early end
+    ended: str
+    #: ``finding``, ``once`` for a difference that did not repeat, or ``same``
+    verdict: str
+    text: str
+
+
+def _examine(programs: Programs, seed: int, show: bool) -> _Outcome:
+    history = explore(programs, seed)
+    verdict, lines = "same", [f"seed {seed}, {history}"] if show else []
+    if (mismatch := history.mismatch) and is_confirmed(programs, history):
+        verdict = "finding"
+        lines += [f"FINDING of seed {seed}: {mismatch.kind}", f"{shrink(programs, history)}\n"]
+    elif mismatch:
+        verdict = "once"
+        lines.append(f"seed {seed} differed once, but not when repeated: {mismatch.differences[0]}")
+    return _Outcome(len(history.steps), history.ended, verdict, "\n".join(lines))
+
+
+def _search(
+    programs: Programs, first: int, seconds: float, jobs: int, show: bool
+) -> Iterator[_Outcome]:
+    """Begin histories until the time is over, and finish all that were begun."""
+    deadline = time.monotonic() + seconds
+    with ProcessPoolExecutor(jobs) as pool:
+        begun = (pool.submit(_examine, programs, seed, show) for seed in count(first))
+        running = {*islice(begun, jobs if seconds else 1)}
+        while running:
+            done, running = wait(running, return_when=FIRST_COMPLETED)
+            if time.monotonic() < deadline:
+                running |= {*islice(begun, len(done))}
+            yield from (each.result() for each in done)
+
+
+def _report(first: int, outcomes: Iterator[_Outcome]) -> int:
     began = reported = time.monotonic()
-    findings: Counter[str] = Counter()
-    steps = unrepeated = 0
-    for seed in count(first):
-        history = explore(programs, seed)
-        steps += len(history.steps)
-        if show:
-            _say(f"seed {seed}, {history}")
-        if (mismatch := history.mismatch) and not is_confirmed(programs, history):
-            unrepeated += 1
-            _say(f"seed {seed} differed once, but not when repeated: {mismatch.differences[0]}")
-        elif mismatch:
-            findings[mismatch.kind] += 1
-            is_new = findings[mismatch.kind] == 1
-            _say(f"FINDING of seed {seed}: {mismatch.kind}")
-            _say(f"{shrink(programs, history)}\n" if is_new else "(like an earlier one)")
-        now = time.monotonic()
-        if now >= min(reported + _PROGRESS, began + seconds):
-            reported = now
-            _say(
-                f"{now - began:.0f} s: seeds {first} to {seed}, {steps} steps,"
-                f" {findings.total()} findings, {unrepeated} not repeated"
-            )
-        if now >= began + seconds:
-            break
-    return 1 if findings else 0
+    verdicts: Counter[str] = Counter()
+    ends: Counter[str] = Counter()
+    steps = 0
+
+    def summary() -> str:
+        return (
+            f"{time.monotonic() - began:.0f} s: {verdicts.total()} histories from seed {first},"
+            f" {steps} steps, {verdicts['finding']} findings,"
+            f" {verdicts['once']} differed once without repeating, {ends.total()} ended early"
+        )
+
+    for outcome in outcomes:
+        steps += outcome.steps
+        verdicts[outcome.verdict] += 1
+        ends.update(filter(None, [outcome.ended]))
+        if outcome.text:
+            _say(outcome.text)
+        if time.monotonic() >= reported + _PROGRESS:
+            reported = time.monotonic()
+            _say(summary())
+    _say("\n".join([summary(), *(f"{n:6}  {reason}" for reason, n in ends.most_common())]))
+    return 1 if verdicts["finding"] else 0
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.oracle.situation import Rules, Situation, matches
+from tests.oracle.view import filters
 
 RULES = Rules()
 
@@ -101,8 +102,12 @@ def new_queue_group(s: Situation) -> object:
 @RULES.add
 def removal_for_a_blocked_reader(s: Situation) -> object:
     """If a purge frees a consumer from ``max_ack_pending``, nats-server does not wake it; if a
-    limit does, the next delivery races with the count of the new message."""
-    removes = s.request == "STREAM.PURGE" or (s.request == "PUBLISH" and s.may_free)
+    limit does, the next delivery races with the count of the new message, or with more removals."""
+    limits = ("max_msgs", "max_bytes", "max_msgs_per_subject", "max_age")
+    lowers = s.request == "STREAM.UPDATE" and any(
+        0 < s.fields.get(limit, 0) != s.config.get(limit) for limit in limits
+    )
+    removes = lowers or s.request == "STREAM.PURGE" or (s.request == "PUBLISH" and s.may_free)
     return removes and any(
         (each["num_waiting"] or each.get("push_bound"))
         and 0 < each["config"].get("max_ack_pending", 0) <= each["num_ack_pending"]
@@ -157,3 +162,55 @@ def selected_message_without_a_taker(s: Situation) -> object:
     config = s.consumer.get("config", {})
     choosy = {"max_bytes", "min_pending", "min_ack_pending", "id"} & s.fields.keys()
     return choosy and config.get("deliver_policy") == "last_per_subject"
+
+
+@RULES.add
+def new_priority_policy(s: Situation) -> object:
+    """nats-server serves the requests that the old policy held back only when something wakes the
+    consumer. It keeps a pin, for which nobody can ask any more."""
+    old, new = s.consumer.get("config"), s.fields.get("config")
+    if not old or not new or old.get("priority_policy") == new.get("priority_policy"):
+        return False
+    is_pinned = any("pinned_client_id" in each for each in s.consumer.get("priority_groups", ()))
+    holds_back = old.get("priority_policy") == "overflow" and s.consumer["num_waiting"]
+    return is_pinned or holds_back
+
+
+@RULES.add
+def removal_of_sample_freq(s: Situation) -> object:
+    """nats-server accepts the update, but goes on sampling."""
+    old, new = s.consumer.get("config", {}), s.fields.get("config")
+    return new and old.get("sample_freq") and not new.get("sample_freq")
+
+
+@RULES.add
+def ack_between_selected_messages(s: Situation) -> object:
+    """nats-server confirms it if it has searched past the message, which its state does not show.
+    The delivery was before a reset, or by an earlier consumer of that name."""
+    if s.request != "ACK" or not s.consumer:
+        return False
+    position = s.consumer["delivered"]["stream_seq"]
+    following = s.view.selected(s.step.account, s.name, s.consumer["config"], position)
+    return position < s.acknowledged < next(following, 2**64)
+
+
+@RULES.add
+def purge_across_a_filter(s: Situation) -> object:
+    """nats-server tells a consumer of a purge only if one of their filters includes the other, so
+    the messages stay pending."""
+    purged = s.request == "STREAM.PURGE" and s.fields.get("filter")
+    subjects = [
+        each for each in s.stream["state"].get("subjects", ()) if matches(purged or "", each)
+    ]
+    return any(
+        any(matches(own, subject) for own in filters(each["config"]) for subject in subjects)
+        and not any(
+            _includes(own, purged) or _includes(purged, own) for own in filters(each["config"])
+        )
+        for each in s.stream["consumers"].values()
+        if each["num_ack_pending"]
+    )
+
+
+def _includes(wide: str, narrow: str) -> bool:
+    return matches(wide, narrow) and (wide.endswith(">") or not narrow.endswith(">"))

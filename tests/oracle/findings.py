@@ -27,6 +27,8 @@ class History(NamedTuple):
     mismatch: Mismatch | None
     #: see :attr:`tests.oracle.run.Run.effects`
     effects: Mapping[int, set[str]]
+    #: see :attr:`tests.oracle.run.Run.ended`
+    ended: str
 
     def relevant(self) -> list[Step]:
         """A guess at the steps that matter: those that changed the streams of the mismatch."""
@@ -58,7 +60,7 @@ def explore(programs: Programs, seed: int, length: int = 120) -> History:
     setup = Setup.choose(chance)
     with running(programs, setup, _PATIENCE) as run:
         mismatch = next(filter(None, map(run.perform, generate(chance, run.view, length))), None)
-        return History(setup, run.view.steps, mismatch or run.finish(), run.effects)
+        return History(setup, run.view.steps, mismatch or run.finish(), run.effects, run.ended)
 
 
 def repeat(
@@ -67,7 +69,7 @@ def repeat(
     """Perform these steps, up to the first mismatch."""
     with running(programs, setup, patience) as run:
         mismatch = next(filter(None, map(run.perform, steps)), None)
-        return History(setup, run.view.steps, mismatch or run.finish(), run.effects)
+        return History(setup, run.view.steps, mismatch or run.finish(), run.effects, run.ended)
 
 
 def is_confirmed(programs: Programs, history: History) -> bool:

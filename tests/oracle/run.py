@@ -20,7 +20,9 @@ from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from tests.interop.json_differences import MISSING, Difference, differences
 from tests.oracle.avoided import is_avoided
 from tests.oracle.connection import ConnectionFailed
-from tests.oracle.intended import Intended, is_intended
+from tests.oracle.incomparable import INCOMPARABLE
+from tests.oracle.intended import INTENDED
+from tests.oracle.rows import Row
 from tests.oracle.setups import Setup, Site
 from tests.oracle.side import Side
 from tests.oracle.situation import Situation
@@ -71,15 +73,15 @@ class Run:
         self._ours, self._theirs = self._sides = sides
         self._patience = patience
         self.view = View(site, self._theirs)
-        #: whether the states differ as intended, or both servers stayed busy in the same way
-        self._ended = False
+        #: why the history has ended early: the states differ as intended, or both servers stay busy
+        self.ended = ""
         #: by step, the streams (``A.S``) whose state or consumers it has changed
         self.effects: dict[int, set[str]] = {}
 
     def perform(self, step: Step) -> Mismatch | None:
         """Perform a step, unless it is avoided or refers to a step that is missing."""
         situation = Situation(step, self.view)
-        if self._ended or is_avoided(situation):
+        if self.ended or is_avoided(situation):
             return None
         self._timeline.begin(step.number)
         if step.action == "grant":
@@ -122,12 +124,12 @@ class Run:
             # ours first: it is at rest sooner, so the other has to reach its final state to agree
             ours, theirs = (self._observe(side) for side in self._sides)
             self.view.seen, self.view.state = theirs, theirs["state"]
-            found = _compare(situation, ours, theirs)
             now = time.monotonic()
             overdue = now > began + _REST_TIMEOUT
             if (ours, theirs) != previous and not overdue:
                 previous, changed = (ours, theirs), now
                 continue
+            found = _compare(situation, ours, theirs)
             busy = any(self.view.is_busy(situation.step, seen["state"]) for seen in (ours, theirs))
             if any(_is_final(difference) for difference, _ in found):
                 break
@@ -138,9 +140,9 @@ class Run:
             pause = min(pause * 2, 0.1)
         for side in self._sides:
             side.messages.clear()
-        diverged = any(row and row.diverges for _, row in found)
-        self._ended = busy or diverged
-        return [] if diverged else [difference for difference, row in found if not row]
+        reasons = [row.reason for _, row in found if row and row.diverges]
+        self.ended = reasons[0] if reasons else "both servers stay busy" if busy else ""
+        return [] if reasons else [difference for difference, row in found if not row]
 
     @staticmethod
     def _observe(side: Side) -> dict[str, Any]:
@@ -157,9 +159,7 @@ class Run:
         return seen
 
 
-def _compare(
-    situation: Situation, ours: Any, theirs: Any
-) -> list[tuple[Difference, Intended | None]]:
+def _compare(situation: Situation, ours: Any, theirs: Any) -> list[tuple[Difference, Row | None]]:
     """The differences that are worth waiting for, the most telling first, each with its row."""
     if ours == theirs:
         return []
@@ -167,8 +167,13 @@ def _compare(
         differences(_indexed(ours, theirs), _indexed(theirs, ours)),
         key=lambda each: (not _is_final(each), each.path.startswith("state"), each.path),
     )
-    rows = ((each, is_intended(each, situation)) for each in found)
+    rows = ((each, _row(each, situation)) for each in found)
     return [(each, row) for each, row in rows if not row or row.diverges or row.may_be_late]
+
+
+def _row(difference: Difference, situation: Situation) -> Row | None:
+    rows = (*INCOMPARABLE, *INTENDED)
+    return next((row for row in rows if row.covers(difference, situation)), None)
 
 
 def _is_final(difference: Difference) -> bool:
@@ -177,13 +182,14 @@ def _is_final(difference: Difference) -> bool:
 
 
 def _indexed(value: Any, other: Any) -> Any:
-    """Turn lists into objects, so that their order counts. Parts equal to the other's are kept."""
-    if value == other or type(value) is not type(other):
+    """Turn lists into objects, so that their order counts. Leave out what both have."""
+    if type(value) is not type(other):
         return value
     if isinstance(value, list):
         value, other = ({str(n): item for n, item in enumerate(each)} for each in (value, other))
     if isinstance(value, dict):
-        return {key: _indexed(item, other.get(key)) for key, item in value.items()}
+        pairs = ((key, item, other.get(key, MISSING)) for key, item in value.items())
+        return {key: _indexed(item, theirs) for key, item, theirs in pairs if item != theirs}
     return value
 
 

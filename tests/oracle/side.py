@@ -187,7 +187,7 @@ class Side:
             return {name: info for name, info in streams.items() if "error" not in info}
         for name, info in streams.items():
             consumers = answers[f"_OBSERVED.list.{name}"].get("consumers") or ()
-            info["consumers"] = {consumer["name"]: consumer for consumer in consumers}
+            streams[name] = {**info, "consumers": {each["name"]: each for each in consumers}}
         return streams
 
     def next_match(self, account: str, stream: str, subject: str, seq: int) -> int | None:

@@ -11,6 +11,7 @@ import json
 import re
 import time
 from bisect import bisect_right
+from functools import lru_cache
 from typing import Any
 
 from pubsub.jetstream.fields import parse_moment, render_moment
@@ -78,6 +79,8 @@ class Symbols:
         #: placeholders by generated name
         self._names: dict[str, str] = {}
         self._times: dict[str, str] = {}
+        #: most observations repeat an earlier one
+        self._parse = lru_cache(maxsize=64)(self._parse_text)
 
     def fill(self, account: str, text: str) -> str:
         """Replace the placeholders in a text for the server.
@@ -124,8 +127,10 @@ class Symbols:
         return described
 
     def read(self, payload: bytes) -> Any:
-        """A payload as a JSON value, or else as text."""
-        text = self._text(payload.decode(errors="replace"))
+        """A payload as a JSON value, or else as text. Equal payloads may share the value."""
+        return self._parse(self._text(payload.decode(errors="replace")))
+
+    def _parse_text(self, text: str) -> Any:
         try:
             return json.loads(text, object_hook=self._object) if text[:1] == "{" else text
         except ValueError:

@@ -17,6 +17,11 @@ def origins(stream: Info) -> list[Info]:
     return [stream["mirror"]] if stream.get("mirror") else list(stream.get("sources") or ())
 
 
+def filters(config: Info) -> set[str]:
+    """The filters in the configuration of a consumer."""
+    return {*(config.get("filter_subjects") or [config.get("filter_subject") or ">"])}
+
+
 class View:
     """:ivar steps: those that were performed, including the current one."""
 
@@ -64,6 +69,14 @@ class View:
         stream = self.streams(account)[name]
         before = max(stream["config"].get("first_seq", 0) - 1, 0)
         return bool(stream["state"]["messages"] != stream["state"]["last_seq"] - before)
+
+    def selected(self, account: str, name: str, config: Info, seq: int) -> Iterator[int]:
+        """The messages of a stream after ``seq`` that match the filters of a consumer."""
+        while seq := min(
+            filter(None, (self.next_match(account, name, f, seq + 1) for f in filters(config))),
+            default=0,
+        ):
+            yield seq
 
     def all_streams(self) -> Iterator[Info]:
         return (stream for streams in self.state.values() for stream in streams.values())
