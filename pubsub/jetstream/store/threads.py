@@ -1,4 +1,4 @@
-"""Threads for work that waits for a network, which must not occupy those that commits need."""
+"""Threads beside the reactor's pool, for work that must neither occupy it nor wait for it."""
 
 from __future__ import annotations
 

@@ -30,6 +30,7 @@ __all__ = [
     "MARK_LOST",
     "TABLES",
     "VERSION",
+    "Row",
     "Statement",
     "head_sum",
     "is_intact",
@@ -79,6 +80,7 @@ TABLES = (
 ) WITHOUT ROWID""",
 )
 
+Row: TypeAlias = tuple[Any, ...]
 #: SQL, and the values for its placeholders
 Statement: TypeAlias = tuple[str, Sequence[object]]
 
@@ -156,7 +158,7 @@ def text_sum(head: int, headers: bytes, payload: bytes) -> int:
 
 def message_row(
     stream: int, seq: int, time: int, subject: bytes, headers: bytes, payload: bytes
-) -> tuple[object, ...]:
+) -> Row:
     """The values for :data:`INSERT_MESSAGE`."""
     head = crc32(_HEAD % (stream, seq, time, len(headers), len(payload), subject))
     text = crc32(payload, crc32(headers, head))

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from twisted.internet.interfaces import IReactorFromThreads
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
@@ -16,6 +17,7 @@ from pubsub.jetstream.store.sqlite.opening import DATABASE, OpenDatabase, connec
 from pubsub.jetstream.store.sqlite.reading import FoundStream, Unopened
 from pubsub.jetstream.store.sqlite.stream import SqliteStream
 from pubsub.jetstream.store.sqlite.transactions import Transactions
+from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import (
     IReportingStore,
     IReservingStore,
@@ -51,7 +53,6 @@ class SqliteStore:
         sync_interval: float = 0.0,
     ) -> None:
         self._directory = directory
-        self._in_thread = in_thread
         path = f"{directory}/{DATABASE}"
         self._findings = DatabaseFindings(path)
         self._lock = lock_database(path)
@@ -62,6 +63,12 @@ class SqliteStore:
             raise
         self._database = self._open.writer
         self._reader = connect(path)
+        self._thread: PatientThreads | None = None
+        if IReactorFromThreads.providedBy(clock):
+            # A commit must not wait for a thread of the pool, and gets to its own one sooner.
+            self._thread = PatientThreads(clock, 1, "pubsub sqlite")
+            in_thread = self._thread.run
+        self._in_thread = in_thread
         self._transactions = Transactions(
             self._database, self._open.upkeep, self._findings, clock, in_thread, sync_interval
         )
@@ -107,7 +114,10 @@ class SqliteStore:
 
     def _close(self, _: object) -> Deferred[None]:
         self._reader.close()
-        return self._in_thread(self._open.close).addCallback(lambda _: os.close(self._lock))
+        closed = self._in_thread(self._open.close)
+        if self._thread is not None:
+            self._thread.close()
+        return closed.addCallback(lambda _: os.close(self._lock))
 
 
 @implementer(IPlugin, IStoreBackend)

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import replace as replaced
 from functools import partial
 from heapq import nsmallest
+from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import Deferred, fail, succeed
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.revocable import Mark, RevocableIndex
     from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
     from pubsub.jetstream.store.sqlite.reading import FoundStream
-    from pubsub.jetstream.store.sqlite.rows import Statement
+    from pubsub.jetstream.store.sqlite.rows import Row, Statement
     from pubsub.jetstream.store.sqlite.transactions import Transactions
     from pubsub.store_interfaces import ISubjectFilter
 
@@ -63,7 +64,8 @@ class _Committing(NamedTuple):
     """The state that is needed when a commit ends."""
 
     mark: Mark
-    last_seq: int
+    #: the number of new ones
+    messages: int
     undo: list[Callable[[], object]]
 
 
@@ -95,7 +97,7 @@ class SqliteStream(IndexedStream):
         #: A lost message is not in the index, but counts in the row of ``states``.
         self._damage = found.damage
         #: messages that are not written to the database yet
-        self._fresh: dict[int, StoredMessage] = {}
+        self._fresh: dict[int, tuple[int, bytes, bytes, bytes]] = {}
         #: rows that were read ahead, the last one that was loaded, and how many in a row before it
         self._ahead: dict[int, Any] = {}
         self._read_last = self._streak = 0
@@ -116,6 +118,7 @@ class SqliteStream(IndexedStream):
 
     def _begin_commit(self) -> None:
         """Begin to collect the changes for a commit."""
+        self._rows: list[Row] = []
         self._statements: list[Statement] = []
         self._undo: list[Callable[[], object]] = []
         self._erase = False
@@ -139,9 +142,8 @@ class SqliteStream(IndexedStream):
         """Store a message; return its sequence."""
         size = counted_size(len(subject), len(headers), len(payload))
         seq = self._index.append(subject, size, time)
-        self._fresh[seq] = StoredMessage(seq, time, subject, headers, payload)
-        row = rows.message_row(self._key, seq, time, subject, headers, payload)
-        self._statements.append((rows.INSERT_MESSAGE, row))
+        self._fresh[seq] = time, subject, headers, payload
+        self._rows.append(rows.message_row(self._key, seq, time, subject, headers, payload))
         self._added += size
         self.last_time = time
         return seq
@@ -200,28 +202,32 @@ class SqliteStream(IndexedStream):
             failure, self._refused = self._refused, None
             self._revert()
             return fail(failure)
+        state = None
         if not self._is_destroyed:
-            self._write_rest(removed)
-        if not self._statements and not self._committing:
+            self._write_consumers()
+            if self._below or self._removed:
+                self._write_removals(removed)
+            state = self._new_state()
+        if not (state or self._statements or self._committing):
             return succeed(None)
         done: Deferred[None] = Deferred()
-        self._committing.append(_Committing(self._index.mark(), self.last_seq, self._undo))
+        self._committing.append(_Committing(self._index.mark(), len(self._rows), self._undo))
         # even an empty stream takes space
         removed += self._is_destroyed
-        transactions.add(Changes(self, self._statements, done, self._erase, self._added, removed))
+        written = self._rows, state, self._statements
+        transactions.add(Changes(self, *written, done, self._erase, self._added, removed))
         self._begin_commit()
         return done
 
-    def _write_rest(self, removed: int) -> None:
-        """Add the statements for consumers, removals and the state.
-
-        :param removed: the bytes of the removed messages.
-        """
+    def _write_consumers(self) -> None:
         # a deleted consumer, or one that could not be stored, may still be in use
         written = [each for each in self._changed if self._consumers.get(each.key[1]) is each]
         for consumer in written:
             consumer.write()
         self._changed.clear()
+
+    def _write_removals(self, removed: int) -> None:
+        """Add the statements that remove messages of so many bytes."""
         # each row may be in another page
         is_large = removed + PAGE * (self._removals + len(self._removed)) > _AT_ONCE
         start = self._written.first_seq if self._written is not None else 0
@@ -230,24 +236,25 @@ class SqliteStream(IndexedStream):
                 self._statements.append(rows.replace("removals", self._key, first, last))
             else:
                 self._statements.append((_DELETE, (self._key, *map(rows.stored, (first, last)))))
+
+    def _new_state(self) -> Row | None:
+        """The values for the row in ``states``, if this commit changes them."""
         damage = self._damage
         first = min(self.first_seq, *damage.lost) if damage.lost else self.first_seq
         count = self.messages + len(damage.lost) + damage.missing
         state = StreamState(first, self.last_seq, self.last_time, count)
-        if state != self._written:
-            values = self._key, self._account, self.name, *state
-            self._statements.append(rows.replace("states", *values))
-            self._undo.append(partial(self._rewind, self._written, self._written_time))
-            self._rewind(state, self.last_time)
+        if state == self._written:
+            return None
+        self._undo.append(partial(self._rewind, self._written, self._written_time))
+        self._rewind(state, self.last_time)
+        return self._key, self._account, self.name, *state
 
     def kept(self) -> None:
         """The oldest pending commit has succeeded."""
         self._is_new = False
         ended = self._committing.popleft()
         self._index.keep(ended.mark)
-        for seq in [*self._fresh]:
-            if seq > ended.last_seq:
-                break
+        for seq in [*islice(self._fresh, ended.messages)]:
             del self._fresh[seq]
 
     def revert(self, failure: StoreFailed) -> None:
@@ -330,7 +337,7 @@ class SqliteStream(IndexedStream):
             return None
         fresh = self._fresh.get(seq)
         if fresh is not None:
-            return fresh
+            return StoredMessage(seq, *fresh)
         if self._is_destroyed:
             # its missing rows are no damage
             raise StoreFailed(f"stream {self.name} is deleted")
@@ -466,7 +473,7 @@ class SqliteStream(IndexedStream):
         deletions.append(("DELETE FROM streams WHERE id = ?", (self._key,)))
         deletions.append(rows.replace("removals", self._key, 0, rows.END))
         # its other changes would only take space
-        self._statements, self._added, self._is_destroyed = [*deletions], 0, True
+        self._rows, self._statements, self._added, self._is_destroyed = [], [*deletions], 0, True
         self._size_before = self.size
         self._report()
         # The name is free even if this commit fails, and a restart must not find it twice.

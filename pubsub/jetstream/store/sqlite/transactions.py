@@ -19,7 +19,14 @@ from twisted.python.failure import Failure
 
 from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
 from pubsub.jetstream.store.sqlite.reserve import RESERVE
-from pubsub.jetstream.store.sqlite.rows import INSERT_MANY, INSERT_MESSAGE, MANY, Statement
+from pubsub.jetstream.store.sqlite.rows import (
+    INSERT_MANY,
+    INSERT_MESSAGE,
+    MANY,
+    Row,
+    Statement,
+    replace,
+)
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -41,11 +48,15 @@ _ROOM, _AGAIN, _MUCH_ROOM = 256 * 1024, 1.0, 64 * 1024 * 1024
 class Changes(NamedTuple):
     """The changes of one commit of a stream.
 
+    :ivar messages: the rows of new messages; ``state``: the values for ``states``, if they changed.
+        Both may be written before the statements of earlier commits: these concern older messages.
     :ivar erase: whether to overwrite deleted text.
     :ivar added: the bytes of new messages; ``removed``: those of removed ones.
     """
 
     stream: Changing
+    messages: Sequence[Row]
+    state: Row | None
     statements: Sequence[Statement]
     done: Deferred[None]
     erase: bool
@@ -99,14 +110,19 @@ class _Writer:
             self._upkeep.transact(act, keep)
 
     def _execute(self, group: Sequence[Changes]) -> None:
+        """A busy stream commits every few messages, so the commits are joined."""
+        database = self._database
+        rows = [row for changes in group for row in changes.messages]
+        if many := len(rows) // MANY * MANY:
+            flat = (chain.from_iterable(rows[at : at + MANY]) for at in range(0, many, MANY))
+            database.executemany(INSERT_MANY, map(tuple, flat))
+        if len(rows) > many:
+            database.executemany(INSERT_MESSAGE, rows[many:])
+        for state in {each.state[0]: each.state for each in group if each.state}.values():
+            database.execute(*replace("states", *state))
         statements = chain(*[changes.statements for changes in group], self._repeated)
         for sql, same in groupby(statements, itemgetter(0)):
-            rows = [values for _, values in same]
-            if sql is INSERT_MESSAGE and (many := len(rows) // MANY * MANY):
-                flat = (chain.from_iterable(rows[at : at + MANY]) for at in range(0, many, MANY))
-                self._database.executemany(INSERT_MANY, map(tuple, flat))
-                del rows[:many]
-            self._database.executemany(sql, rows)
+            database.executemany(sql, [values for _, values in same])
 
 
 def _error_of(act: Callable[[], object]) -> Exception | None:
