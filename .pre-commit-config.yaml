@@ -23,8 +23,10 @@ repos:
         additional_dependencies:
           - mypy>=1.15
           - mypy-zope>=1.0.11
-          - twisted[tls]>=26.4
+          - twisted[tls]>=26.4,<27
+          - pyOpenSSL>=26.4,<27
           - pytest>=9.0.3
           - bcrypt
           - prometheus-client
           - psycopg>=3.2.1
+          - websockets>=16

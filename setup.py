@@ -221,11 +221,13 @@ class BuildExtensions(build_ext):
 
 # Lower bounds are the first versions without a published flaw that we know of, whether or not
 # the server can be hurt by it; tox.ini and .pre-commit-config.yaml have the same.
+# Twisted and pyOpenSSL have an upper bound, the first year of releases that is not tested: we use
+# private names of both. tests/transport/test_private_names.py lists them.
 TLS = [
     # CVE-2026-69247
     "cryptography>=50",
     # the first that goes with it; CVE-2026-27448, CVE-2026-40475
-    "pyOpenSSL>=26.4",
+    "pyOpenSSL>=26.4,<27",
     # the first that goes with that pyOpenSSL
     "service-identity>=24.2",
     # CVE-2026-45409
@@ -234,23 +236,15 @@ TLS = [
 # user lists: argon2 strings are rare, and their library is compiled; 23.1 is the first with
 # InvalidHashError
 ARGON2 = ["argon2-cffi>=23.1"]
-# the page /metrics
-METRICS = ["prometheus-client>=0.11"]
-# clients over WebSocket; 16 is the first with a limit for frames of its own
-WEBSOCKET = ["websockets>=16"]
 # streams in PostgreSQL; 3.2 waits for notifications with a time limit, and 3.2.0 does not install
 POSTGRESQL = ["psycopg[binary]>=3.2.1"]
 # spans of messages and operations; the exporter has the version of the SDK
 OPENTELEMETRY = ["opentelemetry-sdk>=1.40", "opentelemetry-exporter-otlp-proto-http>=1.40"]
 # an archive of streams in S3
 S3 = ["botocore>=1.36"]
+ALL = [*ARGON2, *OPENTELEMETRY, *POSTGRESQL, *S3]
 TEST = [
-    *ARGON2,
-    *METRICS,
-    *OPENTELEMETRY,
-    *POSTGRESQL,
-    *WEBSOCKET,
-    *S3,
+    *ALL,
     # a local server with the API of S3; flask is what its extra "server" needs for that
     "moto[s3]>=5.1",
     "flask>=3",
@@ -270,13 +264,15 @@ TEST = [
     "jsonschema>=4.18",
     # the manifest of examples/deploy
     "PyYAML>=6",
+    # the pages of the manual
+    "docutils",
     # the packaging tests build distributions
     "setuptools>=78.1.1",
     "Cython>=3.1",
     "wheel",
 ]
 DOCS = ["sphinx>=7", "furo"]
-# without it the pictures are drawn by hand
+# the pictures
 BENCH = ["matplotlib"]
 
 setup(
@@ -316,20 +312,26 @@ setup(
     # PyNaCl: NKeys, JWTs, trusted proxies and the keys of the server
     install_requires=[
         # CVE-2026-42304
-        "twisted>=26.4",
+        "twisted>=26.4,<27",
         "zope.interface>=5.4",
         "bcrypt>=4.3",
         # CVE-2025-69277
         "PyNaCl>=1.6.2",
         *TLS,
+        # the page /metrics
+        "prometheus-client>=0.11",
+        # 16 is the first with a limit for frames of its own
+        "websockets>=16",
     ],
     extras_require={
         "argon2": ARGON2,
-        "metrics": METRICS,
         "opentelemetry": OPENTELEMETRY,
         "postgresql": POSTGRESQL,
-        "websocket": WEBSOCKET,
         "s3": S3,
+        "all": ALL,
+        # Each installation has these features; requirements that name them stay valid.
+        "metrics": [],
+        "websocket": [],
         "test": TEST,
         "bench": BENCH,
         "docs": DOCS,

@@ -28,7 +28,7 @@ import pubsub
 START = Path(__file__).with_name("onefile_start.py")
 PACKAGE = Path(pubsub.__file__).parent
 #: Optional features, since nothing can be installed into the file later.
-EXTRAS = ('extra == "argon2"', 'extra == "metrics"', 'extra == "websocket"')
+EXTRAS = ('extra == "argon2"',)
 #: Sources and tests: half of Twisted.
 LEFT_OUT = shutil.ignore_patterns("__pycache__", "test", "tests", "*.pyx", "*.pxd", "*.[ch]")
 

@@ -284,10 +284,10 @@ _DISTRIBUTIONS = {
     "OpenSSL": "pyopenssl",
     "service_identity": "service-identity",
     "nacl": "pynacl",
-    "argon2": "argon2-cffi",
+    "prometheus_client": "prometheus-client",
 }
 #: optional packages, whose absence the server reports
-_EXTRAS = {"argon2", "botocore", "opentelemetry", "prometheus_client", "psycopg", "websockets"}
+_EXTRAS = {"argon2", "botocore", "opentelemetry", "psycopg"}
 #: required only by pubsub.testing, whose users already have them
 _FROM_THE_USER = {"pytest", "pytest_twisted"}
 _WITHOUT = {"pubsub"} | _EXTRAS | _FROM_THE_USER

@@ -21,7 +21,7 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-VERSIONS = ("3.10", "3.11", "3.12", "3.13")
+VERSIONS = ("3.10", "3.11", "3.12", "3.13", "3.14")
 
 #: -g0, because debugging information would take nine tenths of the wheel
 _BUILD = {"PUBSUB_EXTENSIONS": "yes", "CFLAGS": f"{os.environ.get('CFLAGS', '')} -g0"}

@@ -21,7 +21,6 @@ from pubsub.cluster.leafnodes.remote import LeafRemote
 from pubsub.cluster.leafnodes.table import LeafTable
 from pubsub.gojson import go_json
 from pubsub.parts.link_tls import LinkTls, details_of, join_tls
-from pubsub.parts.websocket_library import require_websockets
 from pubsub.process import startup
 from pubsub.process.addresses import local_addresses
 from pubsub.process.announcements import advertised
@@ -147,10 +146,8 @@ class Leafs:
         """Create the TLS of the listener.
 
         :raises pubsub.errors.PubSubError: the TLS options of the listener or of a remote are
-            invalid, or a library is missing.
+            invalid.
         """
-        if any(url.websocket for remote in options.remotes for url in remote.urls):
-            require_websockets("a leaf node over WebSocket")
         ours = options.tls
         theirs = {
             index: remote.tls

@@ -11,7 +11,6 @@ from zope.interface import implementer
 
 from pubsub.connection.handshake_settings import HandshakeRate
 from pubsub.parts.part import ServerPart
-from pubsub.parts.websocket_library import require_websockets
 from pubsub.process import startup
 from pubsub.server_interfaces import IListenerState
 from pubsub.transport.listen import Listeners
@@ -63,7 +62,7 @@ class WebSockets(ServerPart):
 
     :param clients: the context of the server's clients.
     :param leafs: the leaf nodes, which can connect here, too.
-    :raises pubsub.errors.PubSubError: a library is missing, or TLS or a password is invalid.
+    :raises pubsub.errors.PubSubError: TLS or a password is invalid.
     """
 
     name = "websocket"
@@ -93,7 +92,6 @@ class WebSockets(ServerPart):
 
     def _create(self, options: WebSocketOptions) -> None:
         # imported here, because only servers with such clients need the library for frames
-        require_websockets("websocket")
         from pubsub.client.websocket import WebSocketContext
         from pubsub.transport.websocket import UpgradeFactory, WebSocketSettings
         from pubsub.wire.frames import LARGEST_FRAME

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import socket
 import ssl
 import subprocess
@@ -21,7 +20,7 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger, formatEvent
 
 from pubsub.config.build import configure
-from pubsub.errors import BackendUnavailable, ListenError
+from pubsub.errors import ListenError
 from pubsub.monitor.connz import ConnzOptions, connz
 from pubsub.monitor.query import Query
 from pubsub.parts.websocket import WebSockets
@@ -292,16 +291,6 @@ async def test_port_in_use_is_an_error_with_its_position(opened: Open) -> None:
     two = PubSubServer(configure(text=text, path="f").options, reactor)
     with pytest.raises(ListenError, match=f"127.0.0.1:{port}, Address already in use"):
         await two.open()
-
-
-def test_missing_library_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    """``-t`` reports this, too, since it creates the server."""
-    for name in ("websockets", "websockets.extensions.permessage_deflate"):
-        monkeypatch.setitem(sys.modules, name, None)
-    for name in ("pubsub.wire.frames", "pubsub.transport.websocket"):
-        monkeypatch.delitem(sys.modules, name, raising=False)
-    with pytest.raises(BackendUnavailable, match=re.escape("pip install 'txpubsub[websocket]'")):
-        server("no_tls: true")
 
 
 def test_server_without_the_block_does_not_import_the_library() -> None:

@@ -46,9 +46,6 @@ GROUPS: tuple[MetricGroup, ...] = (
     server.LEFT_OUT,
 )
 
-#: The answer without the library.
-MISSING = b"/metrics needs the library prometheus-client: pip install 'txpubsub[metrics]'\n"
-
 #: The number of series that are written at once, which takes less than a millisecond.
 _WRITTEN = 256
 #: The labels of an object, and the values of its metrics.
@@ -83,10 +80,7 @@ class MetricsPage:
     def answer(self) -> Steps[tuple[int, list[bytes], str]]:
         """The status code, the text in pieces, and its type, in steps."""
         if self._text is None:
-            try:
-                yield from import_late("prometheus_client.core")
-            except ImportError:
-                return 501, [MISSING], "text/plain; charset=utf-8"
+            yield from import_late("prometheus_client.core")
             self._text = MetricsText()
         return 200, (yield from self._body(self._text)), CONTENT_TYPE
 

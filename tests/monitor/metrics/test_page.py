@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 from dataclasses import replace
 
-import pytest
 from twisted.internet.task import Clock
 
 from pubsub.monitor.metrics.page import GROUPS, MetricsPage, divide
@@ -39,16 +37,6 @@ def test_page_without_optional_parts_is_valid(server: FakeServer) -> None:
     assert found["gnatsd_varz_connections"] == {(): 0}
     assert "gnatsd_varz_jetstream_stats_memory" not in found
     assert "jetstream_stream_total_messages" not in found
-
-
-def test_library_is_needed(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The answer is one line that says how to install it."""
-    monkeypatch.setitem(sys.modules, "prometheus_client.core", None)
-    code, body, kind = finished(MetricsPage(server, Clock()).answer())
-    assert (code, kind) == (501, "text/plain; charset=utf-8")
-    assert body == [
-        b"/metrics needs the library prometheus-client: pip install 'txpubsub[metrics]'\n"
-    ]
 
 
 def _with_streams(count: int, most: int) -> Everything:
