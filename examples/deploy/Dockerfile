@@ -1,11 +1,13 @@
 # docker build -t pubsub -f examples/deploy/Dockerfile .
 FROM python:3.13 AS build
 COPY . /src
-RUN PUBSUB_EXTENSIONS=yes pip wheel --no-cache-dir --wheel-dir /wheels /src
+RUN PUBSUB_EXTENSIONS=yes pip wheel --no-cache-dir --wheel-dir /wheels '/src[all]'
 
 FROM python:3.13-slim
 RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
-    pip install --no-cache-dir --no-index --find-links /wheels txpubsub
+    pip install --no-cache-dir --no-index --find-links /wheels 'txpubsub[all]'
+# The official Helm chart calls this name to begin lame duck mode.
+RUN ln -s pubsub-server /usr/local/bin/nats-server
 RUN useradd --system pubsub
 USER pubsub
 EXPOSE 4222 8222

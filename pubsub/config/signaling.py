@@ -29,6 +29,9 @@ _SIGNALS = {
 #: The modules that ``python -m`` can run in place of the console script.
 _MODULES = ("pubsub", "pubsub.main")
 
+#: The second name of the program in the image. nats-server itself is not run by an interpreter.
+_ALIAS = "nats-server"
+
 _PID = re.compile(r"[+-]?[0-9]{1,18}")
 
 
@@ -134,6 +137,8 @@ def _runs(program: str, arguments: Sequence[str]) -> bool:
     for position, argument in enumerate(arguments):
         if os.path.basename(argument) == program:
             return True
+        if os.path.basename(argument) == _ALIAS:
+            return os.path.basename(arguments[0]).startswith(("python", "pypy"))
         if argument in _MODULES and arguments[position - 1] == "-m":
             return True
         # an interpreter and its own switches may precede the script

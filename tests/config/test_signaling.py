@@ -131,6 +131,13 @@ def test_servers_are_found_by_their_command_line(proc: Path) -> None:
     assert find_processes("server", str(proc)) == [7, 8, 9, 10]
 
 
+def test_server_under_the_name_of_nats_server_is_found_but_not_nats_server(proc: Path) -> None:
+    (proc / "11" / "cmdline").write_bytes(b"/usr/bin/python3.13\0/usr/bin/nats-server\0-js\0")
+    (proc / "12" / "cmdline").write_bytes(b"/usr/bin/nats-server\0-js\0")
+    (proc / "13" / "cmdline").write_bytes(b"sudo\0nats-server\0")
+    assert find_processes("server", str(proc)) == [7, 8, 9, 10, 11]
+
+
 def test_workers_are_not_found(proc: Path) -> None:
     """The process that has started them forwards the signals."""
     (proc / "10" / "stat").write_text("10 (my (odd) server) S 9 10 10 0 -1")
