@@ -38,6 +38,7 @@ from pubsub.credentials.nkeys import (
     public_key_of,
 )
 from pubsub.errors import CredentialsError
+from pubsub.extensions import advice_for_extra
 
 __all__ = ["decode_seed", "encode_public_key", "encode_seed", "main", "public_key_of"]
 
@@ -148,7 +149,7 @@ def _argon2(password: bytes) -> str:
         from argon2 import PasswordHasher
     except ImportError as error:
         raise CredentialsError(
-            "--argon2 needs argon2-cffi: pip install 'txpubsub[argon2]'"
+            f"--argon2 needs argon2-cffi: {advice_for_extra('argon2')}"
         ) from error
     return PasswordHasher().hash(password)
 

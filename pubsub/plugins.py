@@ -19,6 +19,7 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.errors import BackendUnavailable, ConfigError, NotConfigured
+from pubsub.extensions import advice_for_extra
 from pubsub.interfaces import (
     IAuthenticator,
     IAuthenticatorPlugin,
@@ -288,7 +289,7 @@ class LazySharedStoreBackend:
             backend: ISharedStoreBackend = _instance(self.path)
         except ImportError as error:
             text = f"jetstream: the store {self.name!r} needs another library ({error}): "
-            raise ConfigError(f"{text}pip install 'txpubsub[{self._extra}]'") from None
+            raise ConfigError(text + advice_for_extra(self._extra)) from None
         stores: Sequence[ISharedStore] = backend.open_shared(
             directory, clock, server, sync_interval, options, extras
         )

@@ -116,7 +116,7 @@ class TestHashes:
 
     def test_without_argon2_the_error_says_what_to_install(self, run, monkeypatch):
         monkeypatch.setitem(sys.modules, "argon2", None)
-        assert "txpubsub[argon2]" in run("--argon2", stdin="secret")[2]
+        assert "pip install 'argon2-cffi>=" in run("--argon2", stdin="secret")[2]
 
 
 class TestKeys:

@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from pubsub.auth.slowwork import DeferToThread
 from pubsub.errors import InvalidOption
+from pubsub.extensions import advice_for_extra
 
 __all__ = ["Secret", "encode_password", "is_argon2", "is_bcrypt", "is_hash"]
 
@@ -123,7 +124,7 @@ def _limit_argon2(configured: str, option: str) -> None:
         import argon2  # noqa: F401
     except ImportError as error:
         raise InvalidOption(
-            f"{option}: argon2 strings need argon2-cffi: pip install 'txpubsub[argon2]'"
+            f"{option}: argon2 strings need argon2-cffi: {advice_for_extra('argon2')}"
         ) from error
 
 

@@ -19,6 +19,7 @@ from zope.interface import implementer
 
 from pubsub.config.durations import parse_duration
 from pubsub.errors import BackendUnavailable, InvalidOption
+from pubsub.extensions import advice_for_extra
 from pubsub.monitor.metrics.pauses import PauseMeter
 from pubsub.part_interfaces import IServerPartPlugin
 from pubsub.parts.part import ServerPart
@@ -119,7 +120,7 @@ class OpenTelemetryPlugin:
         except ImportError as error:
             raise BackendUnavailable(
                 f"the part opentelemetry needs the library of OpenTelemetry ({error}): "
-                "pip install 'txpubsub[opentelemetry]'"
+                f"{advice_for_extra('opentelemetry')}"
             ) from None
         return TelemetryPart(read, server, SpanThread)
 

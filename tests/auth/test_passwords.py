@@ -193,7 +193,7 @@ class TestArgon2:
 
     def test_without_argon2_the_error_says_what_to_install(self, monkeypatch):
         monkeypatch.setitem(sys.modules, "argon2", None)
-        with pytest.raises(InvalidOption, match=r"pip install 'txpubsub\[argon2\]'"):
+        with pytest.raises(InvalidOption, match=r"pip install 'argon2-cffi>="):
             Secret(hashed(), "password")
 
 

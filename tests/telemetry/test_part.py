@@ -56,7 +56,7 @@ def test_invalid_options_are_refused(written: dict[str, Any], complaint: str) ->
 def test_missing_library_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pubsub.telemetry.exporter", None)
     options = configure(text=CONFIG % ("http://localhost", "")).options
-    with pytest.raises(PubSubError, match=r"pip install 'txpubsub\[opentelemetry\]'"):
+    with pytest.raises(PubSubError, match=r"pip install .*'opentelemetry-sdk>="):
         make_server(options, reactor)
 
 

@@ -23,6 +23,7 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.errors import ConfigError
+from pubsub.extensions import advice_for_extra
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
 
 try:
@@ -198,7 +199,7 @@ class S3ArchivePlugin:
             to give it back.
         """
         if Session is None:
-            raise ConfigError("the archive s3 needs botocore: pip install 'txpubsub[s3]'")
+            raise ConfigError(f"the archive s3 needs botocore: {advice_for_extra('s3')}")
         _check(options)
         archive = S3Archive(connect(options), options["bucket"], options.get("prefix", ""))
         error = _try_out(archive)
