@@ -9,7 +9,7 @@ from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_SET_ITEM
 from libc.stdint cimport uint32_t, uint64_t
 
-from pubsub.jetstream.store.removed import Removed
+from pubsub.jetstream.store.blocks import Removed
 
 from pubsub.jetstream.native.index_parts cimport BlockFields, IndexedSubject
 from pubsub.jetstream.native.named_pairs cimport new_tuple

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.columns import Column, expand
 
-__all__ = ["BLOCK", "Block", "RemovedPart", "constant"]
+__all__ = ["BLOCK", "Block", "Removed", "RemovedPart", "constant"]
 
 #: The sequences in one block: few enough that a single remaining message holds only 80 KB.
 BLOCK = 4096
@@ -216,6 +216,16 @@ class Block(_Fields):
 
 def _position(numbers: range, number: int) -> int:
     return numbers.index(number) if number in numbers else -1
+
+
+class Removed(NamedTuple):
+    """A message that was removed."""
+
+    last_seq: int
+    seq: int
+    subject: bytes
+    size: int
+    place: int
 
 
 class RemovedPart(NamedTuple):

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pubsub.jetstream.store.blocks import RemovedPart
+from pubsub.jetstream.store.blocks import Removed, RemovedPart
 from pubsub.jetstream.store.index import MessageIndex
-from pubsub.jetstream.store.removed import Removed
 
 __all__ = ["Mark", "RevocableIndex"]
 
