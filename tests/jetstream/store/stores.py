@@ -21,7 +21,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.jetstream.store import blocks, index, indexed
-from pubsub.jetstream.store.files import hint_writer, hints, placed, recovery
+from pubsub.jetstream.store.files import hint_writer, hints, placed, replay
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
@@ -44,7 +44,7 @@ CREATED = 1_700_000_000_000_000_000
 
 def use_small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small blocks, so that few messages fill blocks of an index."""
-    for module in (blocks, index, indexed, hint_writer, hints, placed, recovery):
+    for module in (blocks, index, indexed, hint_writer, hints, placed, replay):
         monkeypatch.setattr(module, "BLOCK", 16)
     monkeypatch.setattr(index, "_TOGETHER", 4)
     monkeypatch.setattr(hints, "constant", lambda value: array("I", (value,)) * 16)

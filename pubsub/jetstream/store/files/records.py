@@ -106,6 +106,8 @@ FIXED = 32
 #: Bytes of a message's record that do not count, so that stream sizes equal nats-server's.
 UNCOUNTED = 2
 HEADER_SIZE = 48
+#: the bits of its number that an entry contains
+ENTRY_BITS = 0xFFFFFFFF
 
 _header = struct.Struct("<8sHHI8sIIQQ")
 _record = struct.Struct("<IIBBHIQQ")
@@ -185,7 +187,7 @@ def add_record(
 
     :param salt: the CRC-32 of the id of the stream.
     """
-    entry &= 0xFFFFFFFF
+    entry &= ENTRY_BITS
     if headers:
         start = _fields.pack(kind, flags | HAS_HEADERS, len(subject), entry, seq, time)
         start += _length.pack(len(headers)) + subject + headers

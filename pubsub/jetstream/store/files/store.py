@@ -52,13 +52,8 @@ from pubsub.jetstream.store.files.manifest import NAME, Description, KnownStream
 from pubsub.jetstream.store.files.marker import Marker
 from pubsub.jetstream.store.files.open_streams import DIRECTORY, OpenStreams
 from pubsub.jetstream.store.files.placed import PlacedIndex
-from pubsub.jetstream.store.files.recovery import (
-    Contents,
-    Evidence,
-    read_log,
-    unsynced,
-    write_again,
-)
+from pubsub.jetstream.store.files.recovery import Evidence, read_log, unsynced, write_again
+from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.files.unencrypted import find_unencrypted
 from pubsub.jetstream.store.files.unsalted import add_salt

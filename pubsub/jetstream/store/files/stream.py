@@ -24,7 +24,8 @@ from pubsub.jetstream.store.files.log import Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
 from pubsub.jetstream.store.files.reclaim import Reclaimer
-from pubsub.jetstream.store.files.recovery import Contents, read_log
+from pubsub.jetstream.store.files.recovery import read_log
+from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.indexed import IndexedStream

@@ -1,0 +1,175 @@
+"""Builds the state of a stream from the entries of its log."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+from zlib import crc32
+
+from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store.blocks import BLOCK
+from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.checkpoint import RecoveredConsumers
+from pubsub.jetstream.store.files.erase import Erased
+from pubsub.jetstream.store.files.losses import Losses
+from pubsub.jetstream.store.files.placed import PlacedIndex, place_at
+
+if COMPILED:
+    from pubsub.jetstream.native.replay import apply_messages
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.store.files.log import Segment
+    from pubsub.jetstream.store.files.records import Record
+
+__all__ = ["Contents"]
+
+
+class Contents:
+    """The state of a stream, built from the entries of its log in order.
+
+    :ivar name: the name of the stream; empty until an entry with the name was read.
+    :ivar entry: the number of the next entry.
+    :ivar losses: the damage that is not acknowledged.
+    :ivar new_segment: if the log must continue in a new segment, its lowest number; otherwise 0.
+    :ivar was_synced: whether anything says that a part of the log was on disk.
+    :ivar has_unknown_end: whether sequences after the last one may have been used.
+    :ivar synced: the place up to which the log is known to have been on disk.
+    :ivar marked: the place after the entry that says so, if nothing is between both.
+    """
+
+    def __init__(self) -> None:
+        self.index = PlacedIndex()
+        self.synced = self.marked = 0
+        self.name = self.account = ""
+        self.config = b""
+        self.created = self.last_time = 0
+        self.consumers = RecoveredConsumers()
+        self.segments: dict[int, Segment] = {}
+        self.entry = 0
+        self.losses = Losses()
+        self.new_segment = 0
+        self.has_unknown_end = self.was_synced = False
+        #: messages that still have to be overwritten
+        self.erased: list[Erased] = []
+        #: how many entries were missing since the last one with a new sequence
+        self.missing = 0
+        #: the first sequence in the last entry that has one, and whether that message should exist
+        self.floor, self.floor_exists = 0, False
+        #: the last sequence before the first segment, if that was read
+        self.base = 0
+        #: the place of the last entry for the stream
+        self.state_place = 0
+
+    def apply(self, record: Record, place: int, size: int) -> None:
+        """Apply an entry.
+
+        :param size: the bytes that a message adds to the stream.
+        """
+        kind, seq = record.kind, record.seq
+        if kind == records.MESSAGE:
+            self._pass(seq - 1)
+            if seq > self.index.last_seq:
+                self.index.append(record.subject, size, place)
+                self.last_time = record.time
+        elif kind == records.SKIPPED:
+            self.last_time = record.time or self.last_time
+            self._pass(seq)
+        elif kind in (records.REMOVED, records.ERASED):
+            self.remove(record, self.index.remove)
+            self.index.keep()
+        elif kind == records.FLOOR:
+            self._raise_floor(seq)
+        elif kind == records.STREAM:
+            self._apply_stream(record)
+            self.state_place = place
+        elif kind == records.GROUP:
+            # the reader has checked that the log contains the whole group
+            return
+        elif kind == records.SYNCED:
+            if record.payload:
+                self._pass(records.unpack_number(record.payload))
+            self.synced = place_at(seq, record.time)
+            if place == self.synced:
+                self.marked = place + size + records.UNCOUNTED
+        else:
+            self.consumers.apply(record)
+
+    def remove(self, record: Record, remove: Callable[[int], object]) -> None:
+        """Remove the messages in a removal entry."""
+        for first, last in records.unpack_ranges(record.payload):
+            for seq in range(first, last + 1):
+                place = self.index.place_of(seq) if record.kind == records.ERASED else 0
+                if place:
+                    self.erased.append(Erased(seq, place))
+                remove(seq)
+            if self.losses.lost:
+                self.losses.lost.discard(first, last)
+            if first <= self.floor <= last:
+                self.floor_exists = False
+
+    def apply_messages(self, data: bytes, at: int, place: int, salt: int) -> int:
+        """Apply a run of consecutive messages; return the offset of the first other entry.
+
+        :param place: the place of the first byte of ``data``.
+        """
+        if COMPILED:
+            return at if self.missing else int(apply_messages(self, data, at, place, salt, BLOCK))
+        append, unpack, end = self.index.append, records.unpack_record, len(data)
+        entry, seq, time = self.entry, self.index.last_seq, self.last_time
+        view = memoryview(data)
+        while not self.missing and end - at >= records.FIXED:
+            length, found, kind, flags, subject, number, given, stored = unpack(data, at)
+            if (
+                kind != records.MESSAGE
+                or given != seq + 1
+                or number != entry & records.ENTRY_BITS
+                or not records.FIXED <= length <= end - at
+                or crc32(view[at + 8 : at + length], salt) != found
+            ):
+                break
+            text = at + records.FIXED + 4 * (flags & records.HAS_HEADERS)
+            append(data[text : text + subject], length - records.UNCOUNTED, place + at)
+            entry, seq, time = entry + 1, given, stored
+            at += length
+        self.entry, self.last_time = entry, time
+        return at
+
+    def _pass(self, seq: int) -> None:
+        """Skip to a sequence: all sequences up to this one have been used."""
+        last = self.index.last_seq
+        if seq > last:
+            if self.missing:
+                self.losses.lost.add(last + 1, seq)
+            self.index.skip(seq - last)
+        self.missing = 0
+
+    @property
+    def lacks_state(self) -> bool:
+        """Whether a hint was read instead of the last segment with the complete state. That happens
+        if later entries were lost."""
+        hinted = [segment.hinted for _, segment in sorted(self.segments.items())]
+        is_partial = self.consumers.in_checkpoint and not self.consumers.had_checkpoint
+        return any(hinted if is_partial else hinted[-1:])
+
+    def lose_up_to(self, seq: int) -> None:
+        """Report the sequences after the last one as lost, up to this one."""
+        self.missing = 1
+        self._pass(seq)
+
+    def _apply_stream(self, record: Record) -> None:
+        first_seq, self.last_time, self.config = records.unpack_stream(record.payload)
+        if not self.index.last_seq:
+            # older segments were deleted, as all their messages had been removed
+            self.index.skip(record.seq)
+            self.base = record.seq
+        self.name = record.subject.decode()
+        self.account = record.headers.decode()
+        self.created = record.time
+        self._pass(record.seq)
+        self._raise_floor(first_seq)
+        self.consumers.apply_flags(record.flags)
+
+    def _raise_floor(self, seq: int) -> None:
+        self.floor, self.floor_exists = seq, seq <= self.index.last_seq
+        self.index.remove_before(seq)
+        self.index.keep()
