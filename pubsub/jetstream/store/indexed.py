@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.blocks import BLOCK
-from pubsub.store_interfaces import StoredMessage, SubjectState
+from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
 
 if COMPILED:
     from pubsub.jetstream.native.removal import find_firsts, remove_each
@@ -23,7 +23,8 @@ __all__ = ["IndexedStream"]
 class IndexedStream:
     """The methods of :class:`~pubsub.store_interfaces.IStreamStore` that search for messages.
 
-    Subclasses load the messages.
+    Subclasses load the messages. If ``load`` finds one damaged, it removes the message from the
+    index before it raises ``StoreFailed``: then searches continue with the next one.
     """
 
     _index: MessageIndex
@@ -104,16 +105,30 @@ class IndexedStream:
         return self._index.next_seq(selected, seq)
 
     def next_message(self, selected: ISubjectFilter | None, seq: int) -> StoredMessage | None:
-        """The first message at or after a sequence that a filter selects."""
-        found = self._index.next_seq(selected, seq)
-        return self.load(found) if found else None
+        """The first undamaged message at or after a sequence that a filter selects."""
+        return self._undamaged(self._index.next_seq, selected, seq)
 
     def last_message(
         self, selected: ISubjectFilter | None, seq: int | None = None
     ) -> StoredMessage | None:
-        """The last message that a filter selects."""
-        found = self._index.last_matching(selected, self.last_seq if seq is None else seq)
-        return self.load(found) if found else None
+        """The last undamaged message that a filter selects."""
+        last = self.last_seq if seq is None else seq
+        return self._undamaged(self._index.last_matching, selected, last)
+
+    def _undamaged(
+        self,
+        find: Callable[[ISubjectFilter | None, int], int],
+        selected: ISubjectFilter | None,
+        seq: int,
+    ) -> StoredMessage | None:
+        """Load the first message that ``find`` returns and that is undamaged."""
+        while found := find(selected, seq):
+            try:
+                return self.load(found)
+            except StoreFailed:
+                if found in self._index:
+                    raise
+        return None
 
     def subject_state(self, subject: bytes) -> SubjectState | None:
         """The first and last message of a subject, and their number."""

@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.jetstream.store.files.commit import GroupCommit
-    from pubsub.store_interfaces import ISubjectFilter
 
 __all__ = ["FileStream"]
 
@@ -577,27 +576,6 @@ class FileStream(IndexedStream):
         elif segment.key in self.log.segments and not self._closed:
             self.losses.read_failed(segment.path, OSError(None, str(failure)))
         return failure
-
-    def _undamaged(self, find: Callable[[], int]) -> StoredMessage | None:
-        """Load the first message that ``find`` returns and that is undamaged."""
-        while found := find():
-            try:
-                return self.load(found)
-            except StoreFailed:
-                if found not in self.losses.lost:
-                    raise
-        return None
-
-    def next_message(self, selected: ISubjectFilter | None, seq: int) -> StoredMessage | None:
-        """The first undamaged message at or after a sequence that a filter selects."""
-        return self._undamaged(lambda: self._index.next_seq(selected, seq))
-
-    def last_message(
-        self, selected: ISubjectFilter | None, seq: int | None = None
-    ) -> StoredMessage | None:
-        """The last undamaged message that a filter selects."""
-        last = self.last_seq if seq is None else seq
-        return self._undamaged(lambda: self._index.last_matching(selected, last))
 
     def time_of(self, seq: int) -> int:
         """The time when a message was stored."""
