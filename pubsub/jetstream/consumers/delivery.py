@@ -201,7 +201,7 @@ class Sender:
                 left -= 1
                 if not self._stream.store.subject_of(message.seq):
                     self._removed.drop([message.seq])
-                if not left:
+                if not left and not self._is_full():
                     self.pulls.at_end()
         finally:
             self.is_busy = self._closed

@@ -121,7 +121,7 @@ class PullRequests:
         #: the requests that get the messages of the current batch
         self._targets: list[WaitingPull] = []
         #: if :meth:`choose` had more requests to look at: its conditions, and the number of
-        #: those requests
+        #: requests that it has passed
         self._search: tuple[tuple[int, int, str], int] | None = None
         #: whether :meth:`choose` or :meth:`at_end` has left work for the next :meth:`tick`
         self._is_searching = self._is_ending = False
@@ -208,13 +208,13 @@ class PullRequests:
         :param pending: the number of messages that could be delivered, including this one.
         """
         conditions = pending, unacknowledged, self._pinned.id
-        unseen = len(self._waiting)
+        passed = 0
         if self._search is not None and self._search[0] == conditions:
-            unseen = self._search[1]
+            passed = self._search[1]
         self._chosen = self._search = None
         now = self._seconds()
         for _ in range(_AT_ONCE):
-            if not unseen or not self._waiting:
+            if not self._waiting:
                 return b""
             (waiting,) = self._waiting.first(1)
             if waiting.expires and waiting.expires <= now:
@@ -222,18 +222,18 @@ class PullRequests:
             elif self._pinned.wants_other(waiting.pin):
                 self._end(waiting, 423, "Nats-Wrong-Pin-Id")
             elif not self._may_receive(waiting, pending, unacknowledged):
-                if waiting.body.no_wait and (waiting.delivered or not waiting.expires):
-                    self._end_without_messages(waiting)
-                else:
-                    self._waiting.move_back(waiting, LAST_RANK)
-                    unseen -= 1
+                self._waiting.move_back(waiting, LAST_RANK)
+                passed += 1
+                if passed >= len(self._waiting):
+                    self.at_end()
+                    return b""
             elif waiting.body.max_bytes > 0 and waiting.size < size:
                 self._end(waiting, 409, "Message Size Exceeds MaxBytes")
             else:
                 self._chosen = waiting
                 waiting.pin = self._pinned.take(waiting.pin)
                 return waiting.reply
-        self._search, self._is_searching = (conditions, unseen), True
+        self._search, self._is_searching = (conditions, passed), True
         return b""
 
     def next_run(self) -> Run | None:
@@ -292,10 +292,6 @@ class PullRequests:
                 self._pinned.release(self._chosen.pin)
             self._chosen = None
 
-    def _end_without_messages(self, waiting: WaitingPull) -> None:
-        if self._waiting.remove(waiting):
-            self._send_status(waiting.reply, status(404, "No Messages"))
-
     def _end(self, waiting: WaitingPull, code: int, text: str) -> None:
         if not self._waiting.remove(waiting):
             return
@@ -310,7 +306,11 @@ class PullRequests:
         satisfied = self._waiting.satisfied(_AT_ONCE)
         self._is_ending = len(satisfied) == _AT_ONCE
         for waiting in satisfied:
-            self._end_without_messages(waiting)
+            if 0 < waiting.expires <= self._seconds():
+                self.last_active = max(self.last_active, waiting.expires)
+                self._end(waiting, 408, "Request Timeout")
+            elif self._waiting.remove(waiting):
+                self._send_status(waiting.reply, status(404, "No Messages"))
 
     def sweep(self) -> None:
         """Remove requests whose reply subjects have no subscription any more. If there are many,
