@@ -7,9 +7,21 @@ from tests.oracle.rows import Row, code_of, consumer_of, is_higher, selected, st
 from tests.oracle.situation import Situation
 
 
-def _is_right_count(d: Difference, s: Situation) -> bool:
-    """Whether our ``num_pending`` is the number of such messages that nats-server returns."""
-    return bool(d.ours == len(list(selected(d, s, consumer_of(d, s)["delivered"]["stream_seq"]))))
+def _counts_removed_messages(d: Difference, s: Situation) -> bool:
+    """Whether nats-server has missed removals: many at once, or after a new filter."""
+    if d.path.endswith("num_ack_pending"):
+        many = d.theirs > s.view.owner_of(d.path, 3)["state"]["messages"]
+        return bool(d.ours < d.theirs and s.request != "ACK" and (many or s.has_new_filter(d.path)))
+    left = selected(d, s, consumer_of(d, s)["delivered"]["stream_seq"])
+    return bool((s.purges or s.restarts) and d.ours == len([*left]))
+
+
+def _is_wrong_termination(d: Difference, s: Situation) -> bool:
+    """nats-server also announces some purged messages, and ``+TERM`` for one that is still to come.
+    For a removed message, it does not count the first of several deliveries."""
+    if s.request == "ACK":
+        return d.ours is MISSING and s.acknowledged > s.consumer["delivered"]["stream_seq"]
+    return s.purges or (d.path.endswith(".deliveries") and d.ours == d.theirs + 1)
 
 
 # fmt: off
@@ -38,12 +50,8 @@ INTENDED = [
     Row(r"headers", "with no_hdr, too, the end of a direct get counts what is left",
         lambda d, s: s.fields.get("no_hdr") and str((d.ours, d.theirs)).count("204 EOB") == 2),
     # advisories
-    Row(r"MSG_TERMINATED .*",
-        "it is not sent for a purge, or for a message that is still to be delivered",
-        lambda d, s: s.purges or (s.request == "ACK" and d.ours is MISSING
-        and s.acknowledged > s.consumer["delivered"]["stream_seq"])),
-    Row(r"MSG_TERMINATED .*\.deliveries", "the first delivery of a removed message counts",
-        lambda d, s: s.request != "ACK" and d.ours == d.theirs + 1),
+    Row(r"MSG_TERMINATED .*", "it is sent only for a delivery that has ended, and counts all",
+        _is_wrong_termination),
     Row(r"METRIC CONSUMER ACK [^.]*", "sample_freq also applies to the ack policy all",
         lambda d, s: d.theirs is MISSING and s.consumer["config"]["ack_policy"] == "all"),
     Row(r"ADVISORY CONSUMER \w+ \w+ JS_SRC_\w+", "a source with a new start asks again",
@@ -80,18 +88,14 @@ INTENDED = [
         diverges=True),
     Row(r"(mirror|sources\.\d+)\.error", "a copy that cannot store a message says so",
         lambda d, s: "is not stored" in str(d.ours), diverges=True),
-    Row(r"num_pending", "it stays exact after a purge",
-        lambda d, s: (s.purges or s.restarts) and _is_right_count(d, s), diverges=True),
+    Row(r"num_pending|^state\..*\.num_ack_pending", "a consumer never counts a removed message",
+        _counts_removed_messages, diverges=True),
     Row(r"num_pending", "last_per_subject selects once, and counts only what it has selected",
         lambda d, s: consumer_of(d, s)["config"]["deliver_policy"] == "last_per_subject"
         and is_higher(d) and (s.restarts or s.view.has_removed(*stream_of(d, s))), diverges=True),
     Row(r"body\.num_pending", "the policy last starts at the last message that still exists",
         lambda d, s: (d.ours, d.theirs) == (1, 0) and '"last"' in s.message.body
         and s.stream["state"]["last_seq"] in s.stream["state"].get("deleted", ()), diverges=True),
-    Row(r"^state\..*\.num_ack_pending",
-        "a removed message is not pending, even after a new filter or if many go at once",
-        lambda d, s: d.ours < d.theirs and s.request != "ACK" and (s.has_new_filter(d.path)
-        or d.theirs > s.view.owner_of(d.path, 3)["state"]["messages"]), diverges=True),
     Row(r"MAX_DELIVERIES .*",
         "a message is given up at the -NAK or the update, not at the next pull request",
         lambda d, s: d.theirs is MISSING and s.consumer and not s.step.until, diverges=True),

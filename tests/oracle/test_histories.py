@@ -14,7 +14,7 @@ from tests.interop.conftest import followed_server
 from tests.oracle.findings import explore, is_confirmed, repeat, shrink
 from tests.oracle.run import Programs
 from tests.oracle.setups import Setup
-from tests.oracle.steps import HOUR, Message, Step, api, send
+from tests.oracle.steps import HOUR, SECOND, Message, Step, Until, api, request, send
 from tests.thorough import rounds
 
 __all__ = ["followed_server"]
@@ -32,18 +32,42 @@ def test_a_random_history_is_answered_as_by_nats_server(followed_server: str, se
     assert history.steps
 
 
-def test_a_request_with_no_wait_ends_when_too_few_messages_are_left(followed_server: str) -> None:
-    config = {"durable_name": "c", "priority_policy": "overflow", "priority_groups": ["g"]}
-    pull = {"group": "g", "batch": 3, "no_wait": True, "expires": HOUR, "min_pending": 2}
+def _pull(until: Until | None = None, **fields: object) -> Step:
+    message = request("CONSUMER.MSG.NEXT.S.c", {"group": "g", **fields})
+    return send(message._replace(answered=until is not None), until=until)
+
+
+_ENDED = Until(("S", "consumers", "c", "num_waiting"), 0)
+_NO_WAIT = {
+    "too few are left": (9, [_pull(_ENDED, batch=3, no_wait=True, expires=HOUR, min_pending=2)]),
+    "it expires": (1, [_pull(_ENDED, batch=3, no_wait=True, expires=SECOND // 5)]),
+    "another one takes the message": (
+        1,
+        [
+            _pull(_ENDED),
+            _pull(no_wait=True, min_pending=9),
+            _pull(batch=2),
+            send(Message("<ack S.c.1>", "+ACK")),
+        ],
+    ),
+}
+
+
+@pytest.mark.parametrize(("max_ack_pending", "pulls"), _NO_WAIT.values(), ids=_NO_WAIT)
+def test_a_request_with_no_wait_ends_as_in_nats_server(
+    followed_server: str, max_ack_pending: int, pulls: list[Step]
+) -> None:
+    config = {"durable_name": "c", "ack_policy": "explicit", "max_ack_pending": max_ack_pending}
+    overflow = {"priority_policy": "overflow", "priority_groups": ["g"]}
     steps = [
         api("STREAM.CREATE.S", {"name": "S"}),
         send(Message("S"), Message("S")),
-        api("CONSUMER.CREATE.S.c", {"stream_name": "S", "config": config}),
-        api("CONSUMER.MSG.NEXT.S.c", pull),
+        api("CONSUMER.CREATE.S.c", {"stream_name": "S", "config": config | overflow}),
+        *pulls,
     ]
     numbered = [replace(step, number=number) for number, step in enumerate(steps)]
     history = repeat(Programs([followed_server]), Setup(), numbered)
-    assert (history.steps, history.mismatch) == (numbered, None)
+    assert (history.steps, history.mismatch, history.ended) == (numbered, None, "")
 
 
 def _with_fault(followed_server: str, fault: str) -> Programs:
