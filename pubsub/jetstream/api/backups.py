@@ -103,7 +103,9 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
         kind = {"type": "io.nats.jetstream.api.v1.stream_create_response"}
         if isinstance(result, ApiError):
             return {**kind, "error": result.to_json()}
-        return {**kind, **describe_stream(account.find(name))}
+        info = describe_stream(account.find(name))
+        info.pop("domain", None)
+        return {**kind, **info}
 
     restored = yield from account.check_restored(with_level(config))
     restore = Restore(account, restored, finished)

@@ -41,7 +41,7 @@ class MirrorCopier:
         self._position = position
         self._stream = stream
         self._copies = copies
-        self._source = source
+        self.source = source
         self._transforms = OriginTransforms(source)
         self._runs = CopyRuns(stream, copies, self._transforms)
 
@@ -68,13 +68,13 @@ class MirrorCopier:
     def start(self) -> OriginStart:
         """The next sequence; for a new stream as the configuration says."""
         if not self.seq:
-            source = self._source
+            source = self.source
             return OriginStart(source.opt_start_seq, source.opt_start_time)
         return OriginStart(self.seq + 1)
 
     def begin(self, delivered: int, identity: str) -> None:
         """Skip the sequences before the first message."""
-        if delivered > max(MAX_SEQ, self._source.opt_start_seq - 1):
+        if delivered > max(MAX_SEQ, self.source.opt_start_seq - 1):
             raise ApiError(errors.MIRROR_CONSUMER_SETUP_FAILED, "invalid sequence of the origin")
         # a start that no stream reaches leaves the mirror empty
         if delivered <= MAX_SEQ:
@@ -106,5 +106,5 @@ class MirrorCopier:
     def forget_origin(self, shared: int = 0) -> None:
         """Go on after the last sequence, as nats-server does: none can be used twice."""
         self._position.identity = ""
-        if self.seq > max(shared, self._source.opt_start_seq - 1):
+        if self.seq > max(shared, self.source.opt_start_seq - 1):
             self._position.seq = self.seq

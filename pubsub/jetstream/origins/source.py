@@ -50,7 +50,7 @@ class SourceCopier:
     ) -> None:
         self._stream = stream
         self._copies = copies
-        self._source = source
+        self.source = source
         self._position = position
         self._index = index_name(source)
         self._transforms = OriginTransforms(source)
@@ -60,7 +60,7 @@ class SourceCopier:
 
     def _begin_position(self) -> None:
         """Decide where a new source begins, before other messages change the stream."""
-        source, position, store = self._source, self._position, self._stream.store
+        source, position, store = self.source, self._position, self._stream.store
         # Earlier copies may have been among removed messages. nats-server does the same.
         may_have_copies = store.first_seq > 1 or bool(source.opt_start_time)
         if may_have_copies and not position.seq and not source.opt_start_seq:
@@ -91,7 +91,7 @@ class SourceCopier:
         """The next message; at first the one that the configuration says."""
         if self.seq:
             return OriginStart(self.seq + 1)
-        source, since = self._source, self._position.since
+        source, since = self.source, self._position.since
         if source.opt_start_seq:
             return OriginStart(source.opt_start_seq)
         return OriginStart(
@@ -100,7 +100,7 @@ class SourceCopier:
 
     def begin(self, delivered: int, identity: str) -> None:
         """Record the position and the identity of the origin."""
-        if delivered > max(MAX_SEQ, self._source.opt_start_seq - 1):
+        if delivered > max(MAX_SEQ, self.source.opt_start_seq - 1):
             raise ApiError(errors.SOURCE_CONSUMER_SETUP_FAILED, "invalid sequence of the origin")
         self._position.seq = max(self.seq, delivered)
         self._position.identity = identity

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream import errors
@@ -17,7 +18,6 @@ from pubsub.steps import for_each
 if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient
     from pubsub.jetstream.interest import InterestObservers
-    from pubsub.jetstream.origins.interfaces import ICopier
     from pubsub.jetstream.origins.requests import OriginRequest
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.jetstream.streams.stream import Stream
@@ -33,6 +33,7 @@ class _Origin(NamedTuple):
     source: StreamSource
     requests: OriginRequests
     reader: OriginReader
+    copier: MirrorCopier | SourceCopier
     position: StoredPosition
 
 
@@ -78,7 +79,9 @@ class StreamOrigins:
         yield from recall_positions(store, [each for index, each in positions.items() if index])
         for index, source in wanted.items():
             known = self._origins.get(index)
-            if known is not None and known.source == source:
+            if known is not None and _without_start(known.source) == _without_start(source):
+                # a new start applies to the next request, if nothing was copied by then
+                known.copier.source = source
                 continue
             if known is not None:
                 # such as another subject for the deliveries
@@ -102,7 +105,7 @@ class StreamOrigins:
         account = stream.account
         requester = consumer_id(self._stream.name, account.name, account.domain, source, sources)
         requests = OriginRequests(kind, source, requester, self._metadata(kind))
-        copier: ICopier
+        copier: MirrorCopier | SourceCopier
         if not index:
             copier = MirrorCopier(stream, copies, source, position)
             required = errors.MIRROR_CONSUMER_REQUIRES_ACK_FLOW_CONTROL
@@ -119,7 +122,7 @@ class StreamOrigins:
             lambda: self.on_caught_up(),
             self._interest,
         )
-        self._origins[index] = _Origin(source, requests, reader, position)
+        self._origins[index] = _Origin(source, requests, reader, copier, position)
 
     def _metadata(self, kind: str) -> dict[str, str]:
         """The metadata of a consumer, which describes this stream."""
@@ -173,6 +176,10 @@ class StreamOrigins:
         """Stop reading."""
         for each in self._origins.values():
             each.reader.close()
+
+
+def _without_start(source: StreamSource) -> StreamSource:
+    return replace(source, opt_start_seq=0, opt_start_time=0)
 
 
 def _deletions(origins: Iterable[_Origin]) -> Steps[dict[OriginRequest, None]]:

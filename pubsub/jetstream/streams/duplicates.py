@@ -39,11 +39,13 @@ class Duplicates:
 
     :param window: how long to keep an id, in nanoseconds.
     :ivar last: the id of the last message, ``b""`` if it had none.
+    :ivar expired: the time up to which ids have left an earlier, shorter window.
     """
 
     def __init__(self, window: int) -> None:
         self.window = window
         self.last = b""
+        self.expired = -1
         #: the sequence of the last use of each id; it is in the columns, at or after ``_start``
         self._known: BytesDict[bytes, int] = BytesDict()
         #: Columns with one row for each use of an id, by ascending sequence. Compiled code appends
@@ -59,7 +61,8 @@ class Duplicates:
         """The sequence of the message with this id; 0 if there is none within the window."""
         self.forget(now)
         seq = self._known.get(message_id, 0)
-        return seq if seq and self._times[bisect_left(self._seqs, seq)] > now - self.window else 0
+        oldest = max(now - self.window, self.expired)
+        return seq if seq and self._times[bisect_left(self._seqs, seq)] > oldest else 0
 
     def add(self, message_id: bytes, seq: int, now: int) -> None:
         """Add the id of a stored message, which follows all earlier ones."""
@@ -74,7 +77,7 @@ class Duplicates:
         """Add the ids of later messages."""
         for seq, time, message_id in zip(*later.between(0, _END), strict=True):
             self.add(message_id, seq, time)
-        self.last = later.last
+        self.last, self.expired = later.last, later.expired
 
     def between(self, first: int, end: int, most: int = _END) -> IdColumns:
         """The ids of the messages from the sequence ``first`` up to the one before ``end``.
@@ -120,7 +123,7 @@ class Duplicates:
     def forget(self, now: int) -> None:
         """Remove ids that are older than the window: more than were added since the last call."""
         known, seqs, times, ids = self._known, self._seqs, self._times, self._ids
-        oldest, row = now - self.window, self._start
+        oldest, row = max(now - self.window, self.expired), self._start
         end = min(len(ids), row + _MOST + max(0, len(ids) - self._length))
         while row < end and times[row] <= oldest:
             if known.get(ids[row]) == seqs[row]:

@@ -253,6 +253,11 @@ class FastBatches(BatchTable[_Batch]):
         """
         if not info.gaps and batch.last == 1:
             self._remove(info.batch_id)
+            config = self._stream.config
+            if config.no_ack:
+                # the end of a batch is always answered
+                answer = {"error": error.to_json(), "stream": config.name, "seq": 0}
+                self._send(reply, go_json(answer))
             raise error
         self._tell(reply, "err", seq=info.number, error=error.to_json())
         if not info.gaps or info.commits:

@@ -226,6 +226,10 @@ class Stream:
 
         :param record: the encoded configuration.
         """
+        if config.duplicate_window > self.config.duplicate_window:
+            # expired ids are removed late, and a longer window must not bring them back
+            recent = self.context.ids.recent
+            recent.expired = max(recent.expired, self.context.now() - recent.window)
         self.context.config = config
         self.store.update(record)
         self.context.commits.changed()
