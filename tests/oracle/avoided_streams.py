@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.oracle.situation import Rules, Situation
+from tests.oracle.situation import Rules, Situation, matches
 from tests.oracle.view import origins
 
 RULES = Rules()
@@ -16,6 +16,9 @@ def missing_origin(s: Situation) -> object:
             account = "A" if "external" in origin else s.step.account
             if origin["name"] not in s.view.streams(account):
                 return True
+    if s.request == "ACCOUNT.PURGE" and "<account A>" in s.message.subject:
+        configs = (stream["config"] for stream in s.view.streams("B").values())
+        return any("external" in origin for config in configs for origin in origins(config))
     return s.request == "STREAM.DELETE" and s.copies
 
 
@@ -126,3 +129,39 @@ def new_source_for_a_reader(s: Situation) -> object:
     """Delivery runs beside the copying of a backlog, so its pending counts depend on chance."""
     is_new = any(origin not in origins(s.config) for origin in origins(s.fields))
     return s.request == "STREAM.UPDATE" and is_new and s.has_readers
+
+
+@RULES.add
+def interest_with_unselected_messages(s: Situation) -> object:
+    """At a change to ``interest``, nats-server examines only messages that a consumer selects. It
+    removes the others by chance: at a restart, or when a consumer is deleted."""
+    if s.request != "STREAM.UPDATE" or s.config.get("retention") == "interest":
+        return False
+    configs = [each["config"] for each in s.stream["consumers"].values()]
+    filters = [f for c in configs for f in c.get("filter_subjects", [c.get("filter_subject", ">")])]
+    subjects = s.stream["state"].get("subjects", ())
+    unselected = any(not any(matches(each, subject) for each in filters) for subject in subjects)
+    return s.fields.get("retention") == "interest" and configs and unselected
+
+
+@RULES.add
+def last_message_that_was_removed(s: Situation) -> object:
+    """For ``last_by_subj: ">"``, nats-server looks at the last sequence alone."""
+    state = s.stream["state"]
+    return s.fields.get("last_by_subj") == ">" and state.get("last_seq") in state.get("deleted", ())
+
+
+@RULES.add
+def restart_of_counters_with_markers(s: Situation) -> object:
+    """nats-server enables TTLs for the markers, and refuses this configuration when it reads it."""
+    configs = [stream["config"] for stream in s.view.all_streams()] if s.restarts else ()
+    return any(each.get("allow_msg_counter") and each["allow_msg_ttl"] for each in configs)
+
+
+@RULES.add
+def age_of_a_copy_that_never_expires(s: Situation) -> object:
+    """In a stream that does not allow TTLs, nats-server ignores all of them but ``never``."""
+    if s.request != "STREAM.UPDATE" or not s.step.until or s.name not in ("M", "X"):
+        return False
+    ttls = (message.header("Nats-TTL") or "" for step in s.view.steps for message in step.messages)
+    return "never" in map(str.lower, ttls)
