@@ -41,7 +41,11 @@ INCOMPARABLE = [
     Row(r"body\.error\.(code|err_code|description)",
         "if a request has several errors, either may be reported",
         lambda d, s: s.request.endswith(("CREATE", "UPDATE", "restore"))
+        or (s.message.header("Nats-TTL") and s.view.owner_of(d.path, 1)["err_code"] == 10002)
         or any(len(m.headers) + bool(m.reply) > (s.request == "PUBLISH") for m in s.step.messages)),
+    Row(r"headers|hdrs", "the end of a batch and the sources of a counter are added in any order",
+        lambda d, s: d.only_in_value and "Nats-Counter-Sources" in d.ours and "Commit" in d.ours
+        and sorted(d.ours.split(" | ")) == sorted(d.theirs.split(" | "))),
     Row(r"(delivered|ack_floor)\.stream_seq|reset_seq",
         "a position may be anywhere between two messages that the consumer selects",
         lambda d, s: d.only_in_value and _is_same_position(d, s)),

@@ -24,6 +24,57 @@ def _is_wrong_termination(d: Difference, s: Situation) -> bool:
     return s.purges or (d.path.endswith(".deliveries") and d.ours == d.theirs + 1)
 
 
+def _had_interest(d: Difference, s: Situation) -> bool:
+    """Whether the stream may have passed over messages, which sets the time in nats-server."""
+    name = s.view.owner_of(d.path, 2).get("config", s.config)["name"]
+    configs = (step.messages[0].fields for step in s.view.steps if step.messages)
+    return any((each.get("name"), each.get("retention")) == (name, "interest") for each in configs)
+
+
+def _may_add_nothing(d: Difference, s: Situation) -> object:
+    """nats-server refuses a stream that exists at ``max_streams``. At a storage limit, it refuses a
+    message that replaces others, and one of a batch before it knows whether it will be stored."""
+    if "err_code" in str(d.ours):
+        return False
+    if code_of(d.theirs) == 10027:
+        return s.config
+    is_open = s.message.header("Nats-Batch-Id") and s.config.get("allow_rollup_hdrs")
+    is_unwanted = s.message.reply and s.config.get("retention") == "interest"
+    return "'err_code': 10002" in str(d.theirs) and (s.may_free or is_open or is_unwanted)
+
+
+def _trims_subjects_first(d: Difference, s: Situation) -> object:
+    """nats-server may remove the oldest messages for ``max_msgs`` or ``max_bytes``, and then make
+    room by ``max_msgs_per_subject``."""
+    is_update = s.request == "STREAM.UPDATE"
+    if not is_higher(d) or not (is_update or s.message.header("Nats-Batch-Commit")):
+        return False
+    config = s.view.owner_of(d.path, 2)["config"]
+    most, limit = config["max_msgs_per_subject"], max(config["max_msgs"], config["max_bytes"])
+    is_new = not is_update or most != s.config["max_msgs_per_subject"]
+    return is_new and most > 0 and limit > 0 and not 0 < config["max_msgs"] < d.ours
+
+
+def _remembers_removed_messages(d: Difference, s: Situation) -> object:
+    """nats-server reads both from the messages that remain."""
+    if "JS_SRC_" in d.path:
+        return s.request == "restore" and d.path.endswith("opt_start_seq") and is_higher(d)
+    if s.request == "restore" and d.path.endswith("last_seq"):
+        return d.ours < d.theirs and "sources" in s.view.owner_of(d.path, 2)
+    has_id = "Msg-Id" in str(s.step.messages) and s.config
+    return s.has_restarted and has_id and s.view.has_removed(s.step.account, s.name)
+
+
+def _restores_all_or_nothing(d: Difference, s: Situation) -> object:
+    if s.request != "restore" or d.ours is not MISSING:
+        return False
+    if d.path.startswith("state"):
+        return "restore failed" in str(s.view.seen)
+    config = s.view.backups[s.step.account, s.name][0]["config"]
+    too_many = "maximum consumers limit" in str(d.theirs) and config["max_consumers"] > 0
+    return too_many or "exceeds maximum message size" in str(d.theirs)
+
+
 # fmt: off
 INTENDED = [
     # figures
@@ -32,16 +83,12 @@ INTENDED = [
         lambda d, s: is_higher(d) and (consumer_of(d, s)["config"]["max_deliver"] > 0
         or s.view.has_removed(*stream_of(d, s)))),
     Row(r"last_active", "only deliveries and acknowledgements count, and all of them"),
-    Row(r"last_ts",
-        "it is the time of the last stored message, even if that was removed since",
-        lambda d, s: s.view.owner_of(d.path, 2).get("config", s.config)["retention"] != "limits"
-        or (s.has_restarted and d.ours.startswith("<time"))),
+    Row(r"last_ts", "it is the time of the last stored message, even if that was removed since",
+        lambda d, s: _had_interest(d, s) or (s.has_restarted and d.ours.startswith("<time"))),
     Row(r"state\.first_seq", "it stays 0 if a stream that never had a message is purged",
         lambda d, s: (d.ours, d.theirs) == (0, 1)),
     Row(r"sources\.\d+\.seq", "it includes the messages that the source has passed",
         lambda d, s: is_higher(d)),
-    Row(r"body\.domain", "the answer to a restore has it, too",
-        lambda d, s: d.theirs is MISSING and s.request == "restore"),
     Row(r"created|config\.(name|duplicate_window)|body\.error",
         "a restart does not change the description of a consumer or a mirror",
         lambda d, s: s.has_restarted and (
@@ -54,8 +101,6 @@ INTENDED = [
         _is_wrong_termination),
     Row(r"METRIC CONSUMER ACK [^.]*", "sample_freq also applies to the ack policy all",
         lambda d, s: d.theirs is MISSING and s.consumer["config"]["ack_policy"] == "all"),
-    Row(r"ADVISORY CONSUMER \w+ \w+ JS_SRC_\w+", "a source with a new start asks again",
-        lambda d, s: d.theirs is MISSING and s.request == "STREAM.UPDATE", may_be_late=True),
     Row(r"ADVISORY API", "the requests of an account without JetStream are not audited",
         lambda d, s: s.grant is None),
     Row(r"ADVISORY \w+ CREATED .*|answers[-\d]+(\.\d+)?",
@@ -63,26 +108,19 @@ INTENDED = [
         lambda d, s: s.request == "grant"
         and (d.ours is MISSING if "events" in d.path else "409 Leadership" in str(d.ours))),
     # behaviour
-    Row(r"body\.error",
-        "limits count what a request frees, so a stream can be created again at max_streams",
-        lambda d, s: d.ours is MISSING
-        and {10002: s.may_free, 10027: s.config}.get(code_of(d.theirs)), diverges=True),
-    Row(r"state\.messages", "limits apply after a whole atomic batch, so more may stay",
-        lambda d, s: is_higher(d) and s.message.header("Nats-Batch-Commit")
-        and s.config["max_msgs_per_subject"] > 0, diverges=True),
-    Row(r"body\.(duplicate|error|error\.description)|state\.last_seq",
-        "message ids survive a restart even if their messages were removed",
-        lambda d, s: s.has_restarted and "Msg-Id" in str(s.step.messages)
-        and s.view.has_removed(s.step.account, s.name), diverges=True),
+    Row(r"answers[-\d]+(\.\d+(\.body(\.error)?)?)?", "limits count only what a request adds",
+        _may_add_nothing, diverges=True),
+    Row(r"state\.messages", "max_msgs_per_subject applies first, to a whole batch or update",
+        _trims_subjects_first, diverges=True),
+    Row(r"body\.(duplicate|error|error\.description)|state\.last_seq|JS_SRC_\w+\.config\.opt_.*",
+        "ids and positions in sources outlast their messages, also in a restart or a restore",
+        _remembers_removed_messages, diverges=True),
     Row(r"^state\.\w+\.\w+", "streams in memory stay while their account has no JetStream",
         lambda d, s: s.request == "grant" and d.theirs is MISSING
         and d.ours["config"]["storage"] == "memory", diverges=True),
-    Row(r"state\.last_seq", "a source does not copy removed messages again after a restore",
-        lambda d, s: s.request == "restore" and d.ours < d.theirs
-        and "sources" in s.view.owner_of(d.path, 2), diverges=True),
-    Row(r"^state\.\w+\.\w+", "a restore that fails leaves no stream",
-        lambda d, s: s.request == "restore" and d.ours is MISSING
-        and "restore failed" in str(s.view.seen), diverges=True),
+    Row(r"^state\.\w+\.\w+|body\.error",
+        "a restore takes what the stream had, also above lowered limits, or leaves no stream",
+        _restores_all_or_nothing, diverges=True),
     Row(r"body\.error", "the SQLite store does not compress",
         lambda d, s: s.view.setup.backend == "sqlite" and "support compression" in str(d.ours),
         diverges=True),
