@@ -21,7 +21,7 @@ from pubsub.accounts.exports import find_export
 from pubsub.gojson import decode_object, go_json
 from pubsub.interfaces import IClient, ILink, IServiceTracker
 from pubsub.values.accounts import AccountOptions, ServiceExport
-from pubsub.values.digests import sha256
+from pubsub.values.digests import short_hash
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 if TYPE_CHECKING:
@@ -35,7 +35,6 @@ WAIT = 2.0
 
 _SECOND = 1e9
 _SUBJECT = "$SYS.LATENCY.M2."
-_DIGITS = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 #: length of the hash of a server's name, as in nats-server's ``getHash``
 _HASH_LENGTH = 8
 _REPLY = "_R_."
@@ -117,11 +116,10 @@ class RemoteLatency:
         :return: the subject in the system account whose messages have to be passed to
             :meth:`received`.
         """
-        digest = sha256(name.encode("utf-8", "surrogateescape")).digest()
-        word = "".join(_DIGITS[byte % len(_DIGITS)] for byte in digest[:_HASH_LENGTH])
-        self.mark = f".{word}.T".encode()
+        word = short_hash(name, _HASH_LENGTH)
+        self.mark = b".%b.T" % word
         self._publish = publish
-        return f"{_SUBJECT}{word}".encode()
+        return _SUBJECT.encode() + word
 
     def stop(self) -> None:
         """Stop waiting for reports when the server stops."""

@@ -16,6 +16,8 @@ from random import Random
 
 from twisted.logger import Logger
 
+from pubsub.values import digests
+
 __all__ = ["ClusterName", "old_hash", "short_hash"]
 
 _DIGITS = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
@@ -70,8 +72,7 @@ class ClusterName:
 
 def short_hash(name: str) -> bytes:
     """Return the hash of a cluster's name or of a server's id: 6 digits of base 62."""
-    digest = hashlib.sha256(name.encode("utf-8", "surrogateescape")).digest()
-    return "".join(_DIGITS[byte % len(_DIGITS)] for byte in digest[:_HASH_LENGTH]).encode("ascii")
+    return digests.short_hash(name, _HASH_LENGTH)
 
 
 def old_hash(name: str) -> bytes:
