@@ -25,7 +25,7 @@ from zope.interface.verify import verifyObject
 from pubsub.auth.userpass import UserPassAuthenticator
 from pubsub.config.options import AuthorizationOptions, Options, TlsOptions
 from pubsub.connection.handshake import TlsDetails
-from pubsub.errors import ClosedState, MaximumSubscriptionsExceeded, SlowConsumer
+from pubsub.errors import ClosedState, MaximumSubscriptionsExceeded
 from pubsub.interfaces import IClient, ILinkHandler
 from tests.client.conftest import Server
 
@@ -418,10 +418,11 @@ def test_protocol_lines_are_traced_without_secrets(server, log):
 
 
 def test_internal_callbacks_have_no_effect(server):
-    protocol = server.accept().protocol
-    protocol.message_received(b"1", b"foo", b"", b"", b"x")
-    protocol.batch_received([])
-    protocol.fault(SlowConsumer())
+    peer = server.connect()
+    peer.protocol.message_received(b"1", b"foo", b"", b"", b"x")
+    peer.protocol.batch_received([(b"1", b"foo", b"", b"", b"x")])
+    assert peer.send(b"PING\r\n") == b"PONG\r\n"
+    assert not peer.closing
 
 
 class TestPreamble:
