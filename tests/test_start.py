@@ -86,7 +86,6 @@ def greet(port: int) -> None:
 #: Modules that a server without TLS, accounts, links or monitoring port does not need.
 UNUSED = (
     "OpenSSL",
-    "_cffi_backend",
     "argon2",
     "asyncio",
     "bcrypt",
@@ -96,7 +95,6 @@ UNUSED = (
     "importlib.metadata",
     "inspect",
     "logging",
-    "nacl",
     "pubsub.parts.links",
     "pubsub.auth.jwt",
     "pubsub.credentials.jwt",

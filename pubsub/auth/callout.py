@@ -112,11 +112,7 @@ class CalloutAuthenticator:
         self._rest = rest
 
     def use_server(self, server: IServerAccess) -> None:
-        """Check that the server can sign requests, and start.
-
-        :raises pubsub.errors.CredentialsError: the server cannot sign requests.
-        """
-        server.identity.sign(b"")
+        """Start, with the keys of this server."""
         self._server = server
         self._keys = CalloutKeys(server.identity, self._allowed)
 

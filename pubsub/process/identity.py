@@ -1,8 +1,6 @@
 """The identity of the server: its id, its keys, and the Python version.
 
-The id of a server is the public part of an ed25519 key, written as an NKEY (``N…``). The
-cryptographic library is imported when the server signs or encrypts something for the first time,
-which most servers never do.
+The id of a server is the public part of an ed25519 key, written as an NKEY (``N…``).
 """
 
 from __future__ import annotations
@@ -10,17 +8,15 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
+from nacl.exceptions import CryptoError
+from nacl.public import Box, PrivateKey, PublicKey
+from nacl.signing import SigningKey
 from zope.interface import implementer
 
-from pubsub.credentials.edwards25519 import ed25519_public_key, x25519_public_key
 from pubsub.credentials.nkeys import KEY_BYTES, KeyKind, decode_public_key, encode_public_key
 from pubsub.errors import CredentialsError
 from pubsub.interfaces import IServerIdentity
-
-if TYPE_CHECKING:
-    from nacl.public import Box, PrivateKey
 
 __all__ = ["ServerIdentity", "runtime_name"]
 
@@ -49,32 +45,19 @@ class ServerIdentity:
 
     def __init__(self, random_bytes: Callable[[int], bytes] = os.urandom) -> None:
         self._random = random_bytes
-        self._seed = random_bytes(KEY_BYTES)
-        self._curve_seed = random_bytes(KEY_BYTES)
-        self._xkey = ""
+        self._signing_key = SigningKey(random_bytes(KEY_BYTES))
+        self._private_key = PrivateKey(random_bytes(KEY_BYTES))
         #: the public key: 56 characters, beginning with ``N``
-        self.server_id = encode_public_key(KeyKind.SERVER, ed25519_public_key(self._seed))
+        self.server_id = encode_public_key(KeyKind.SERVER, bytes(self._signing_key.verify_key))
+        #: the public curve key (``X…``) with which others encrypt messages to this server
+        self.xkey = encode_public_key(KeyKind.CURVE, bytes(self._private_key.public_key))
 
     def __repr__(self) -> str:
         return f"<ServerIdentity {self.server_id}>"
 
     def sign(self, data: bytes) -> bytes:
-        """Return the ed25519 signature of ``data``, 64 bytes.
-
-        :raises pubsub.errors.CredentialsError: PyNaCl is not installed.
-        """
-        try:
-            from nacl.signing import SigningKey
-        except ImportError as error:
-            raise CredentialsError("signing needs PyNaCl, which is not installed") from error
-        return bytes(SigningKey(self._seed).sign(data).signature)
-
-    @property
-    def xkey(self) -> str:
-        """The public curve key (``X…``) with which others encrypt messages to this server."""
-        if not self._xkey:
-            self._xkey = encode_public_key(KeyKind.CURVE, x25519_public_key(self._curve_seed))
-        return self._xkey
+        """Return the ed25519 signature of ``data``, 64 bytes."""
+        return bytes(self._signing_key.sign(data).signature)
 
     def seal(self, data: bytes, recipient: str) -> bytes:
         """Encrypt ``data`` for the owner of the public curve key ``recipient``, in the format
@@ -93,8 +76,6 @@ class ServerIdentity:
             another key.
         """
         box = self._box(sender)
-        from nacl.exceptions import CryptoError
-
         start = len(_SEALED) + _NONCE_BYTES
         if not data.startswith(_SEALED) or len(data) <= start:
             raise CredentialsError("not in the format xkv1")
@@ -103,19 +84,8 @@ class ServerIdentity:
         except (CryptoError, ValueError) as error:
             raise CredentialsError("could not decrypt input") from error
 
-    def _private_key(self) -> PrivateKey:
-        try:
-            from nacl.public import PrivateKey
-        except ImportError as error:
-            raise CredentialsError("encryption needs PyNaCl, which is not installed") from error
-        return PrivateKey(self._curve_seed)
-
     def _box(self, other: str) -> Box:
-        key = _curve_key(other)
-        private = self._private_key()
-        from nacl.public import Box, PublicKey
-
-        return Box(private, PublicKey(key))
+        return Box(self._private_key, PublicKey(_curve_key(other)))
 
 
 def runtime_name() -> str:

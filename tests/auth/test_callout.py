@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 
 import pytest
 from twisted.internet.defer import CancelledError
 from zope.interface.verify import verifyObject
 
-from pubsub.auth.callout import CalloutAuthenticator, CalloutPlugin
+from pubsub.auth.callout import CalloutPlugin
 from pubsub.config.options import Options
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import (
     AuthenticationFailed,
-    CredentialsError,
     NotConfigured,
     ProxyRequired,
 )
@@ -305,13 +303,6 @@ def test_internal_error_is_logged_and_refuses_the_client(
 ) -> None:
     monkeypatch.setattr(case.server, "server_info", dict)
     assert case.refusal().startswith("callout failed: KeyError")
-
-
-def test_without_pynacl_the_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    case = Case()
-    monkeypatch.setitem(sys.modules, "nacl.signing", None)
-    with pytest.raises(CredentialsError, match="PyNaCl"):
-        CalloutAuthenticator(case.options).use_server(case.server)
 
 
 def test_plugin_is_skipped_unless_configured() -> None:

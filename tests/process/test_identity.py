@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import re
-import sys
 from binascii import crc_hqx
 from collections.abc import Callable
 
@@ -16,7 +15,6 @@ from zope.interface.verify import verifyObject
 from pubsub.credentials.nkeys import KeyKind, encode_public_key
 from pubsub.errors import CredentialsError
 from pubsub.interfaces import IServerIdentity
-from pubsub.process import identity
 from pubsub.process.identity import ServerIdentity, runtime_name
 
 CURVE = KeyKind.CURVE
@@ -121,16 +119,6 @@ def test_only_curve_keys_can_seal(key: str) -> None:
         server.seal(b"x", key)
     with pytest.raises(CredentialsError, match="not a public curve key"):
         server.seal(b"x", server.server_id)
-
-
-def test_without_pynacl_the_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "nacl.signing", None)
-    monkeypatch.setitem(sys.modules, "nacl.public", None)
-    server = identity.ServerIdentity()
-    with pytest.raises(CredentialsError, match="PyNaCl"):
-        server.sign(b"")
-    with pytest.raises(CredentialsError, match="PyNaCl"):
-        server.seal(b"", server.xkey)
 
 
 def test_runtime_name_includes_the_version() -> None:

@@ -346,7 +346,7 @@ def test_unconfigured_modules_are_not_imported() -> None:
         "from twisted.internet import reactor; pubsub.server.PubSubServer(Options(), reactor);"
         "print([n for n in sys.modules if n in ('twisted.web.server', 'twisted.internet.endpoints',"
         " 'unittest', 'pubsub.monitor.ports', 'pubsub.transport.tls', 'pubsub.auth.passwords')"
-        " or n.startswith(('nacl', 'pubsub.auth.jwt', 'pubsub.hooks', 'pubsub.parts.links'))"
+        " or n.startswith(('pubsub.auth.jwt', 'pubsub.hooks', 'pubsub.parts.links'))"
         " or n.startswith('pubsub.cluster.') and n not in ("
         " 'pubsub.cluster.interfaces', 'pubsub.cluster.leafnodes',"
         " 'pubsub.cluster.gateways', 'pubsub.cluster.gateways.modes')])"
