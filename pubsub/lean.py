@@ -116,7 +116,6 @@ _POSTPONED: dict[str, dict[str, object]] = {
     "decimal": {},
     "difflib": {},
     "dis": {},
-    "hashlib": {},
     "html": {},
     "inspect": {
         "currentframe": lambda: sys._getframe(1),

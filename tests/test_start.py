@@ -90,7 +90,6 @@ UNUSED = (
     "asyncio",
     "bcrypt",
     "cryptography",
-    "_hashlib",
     "http.client",
     "importlib.metadata",
     "inspect",

@@ -10,9 +10,9 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from datetime import datetime
+from hashlib import sha256
 
 from pubsub.config.tokens import Token, plain
-from pubsub.values.digests import sha256
 
 __all__ = ["config_digest"]
 

@@ -16,6 +16,7 @@ from __future__ import annotations
 import base64
 import binascii
 import enum
+import hashlib
 import os
 import re
 from functools import lru_cache
@@ -237,9 +238,6 @@ def key_id(text: str) -> str:
     key = read_key(text)
     if key is None or key.hashed or not key.algorithm.post_quantum:
         return text
-    # imported here, because it is slow to import
-    import hashlib
-
     name = f"sha{8 * _HASH_BYTES[key.algorithm]}"
     digest = hashlib.new(name, _long_head(key.kind, key.algorithm) + key.raw).digest()
     return _encode(_long_head(key.kind, key.algorithm, hashed=True) + digest)

@@ -1,21 +1,10 @@
-"""SHA-2 without ``hashlib``, which loads OpenSSL and so takes 3 ms of a server's start.
-
-Python has its own implementation of both functions, which its module ``random`` also uses.
-"""
+"""Short hashes of names, for subjects and file names."""
 
 from __future__ import annotations
 
-try:
-    # since Python 3.12
-    from _sha2 import sha256, sha512  # type: ignore[import-not-found,unused-ignore]
-except ImportError:
-    try:
-        from _sha256 import sha256  # type: ignore[import-not-found,unused-ignore]
-        from _sha512 import sha512  # type: ignore[import-not-found,unused-ignore]
-    except ImportError:
-        from hashlib import sha256, sha512
+from hashlib import sha256
 
-__all__ = ["sha256", "sha512", "short_hash"]
+__all__ = ["short_hash"]
 
 _DIGITS = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
