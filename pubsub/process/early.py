@@ -1,17 +1,11 @@
 """Signals that arrive while the process still loads its modules.
 
-Until the handlers are installed, SIGINT causes a traceback. So this module imports only modules
-that Python has already loaded at its own start: not even ``__future__`` or ``typing``.
+Until the handlers are installed, SIGINT causes a traceback. So this module imports only what it
+needs for them: not even ``__future__`` or ``typing``.
 """
 
 import os
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    import signal
-else:
-    # the built-in part of signal, whose other part imports enum, functools and collections
-    import _signal as signal
+import signal
 
 __all__ = ["EarlySignals"]
 

@@ -72,7 +72,7 @@ print(early.ending_signal())
 def test_no_other_module_is_loaded_before_the_handlers_are_installed() -> None:
     """Until then, SIGINT ends the process with a traceback."""
     program = """
-import os, sys
+import os, signal, sys
 before = set(sys.modules)
 from pubsub.__main__ import EarlySignals, main
 install = EarlySignals.install
