@@ -21,10 +21,7 @@ def main() -> int:
     import gc
 
     gc.disable()
-    from pubsub.lean import lean_imports
-
-    with lean_imports():
-        from pubsub.main import main as execute
+    from pubsub.main import main as execute
 
     return end_process(execute(None, early))
 

@@ -405,7 +405,7 @@ class IServerIdentity(Interface):
     """The keys of a server. Errors are :class:`pubsub.errors.CredentialsError`."""
 
     server_id: str = Attribute("str: the public key, begins with N")
-    xkey: str = Attribute("str: the public curve key, begins with X; created at the first access")
+    xkey: str = Attribute("str: the public curve key, begins with X")
 
     def sign(data: bytes) -> bytes:
         """Sign the data; an ed25519 signature of 64 bytes."""

@@ -11,8 +11,8 @@ from pubsub.config.flags import PROGRAM, Action, CommandLine, parse_command_line
 from pubsub.config.help import usage
 from pubsub.config.signaling import find_processes, send_signal
 from pubsub.errors import PubSubError, UsageError
-from pubsub.lean import lean_imports
 from pubsub.process.early import EarlySignals
+from pubsub.process.lean import import_twisted
 from pubsub.text_files import read_file
 
 __all__ = ["main", "read_file"]
@@ -80,19 +80,15 @@ def _run(command_line: CommandLine, early: EarlySignals) -> int:
     assert options is not None
     if options.workers != 1:
         # only for several processes
-        with lean_imports():
-            from pubsub.workers.supervisor import supervise
+        from pubsub.workers.supervisor import supervise
 
         place, code = supervise(command_line, early)
         if place is None:
             return code
         options = place.options
     # Imported here, because help, version and signals need no reactor and no server.
-    with lean_imports():
-        import twisted.internet.posixbase
-        import twisted.plugin  # noqa: F401
-
-        from pubsub.standalone import run
+    import_twisted()
+    from pubsub.standalone import run
 
     return run(options, command_line, early, place)
 

@@ -29,7 +29,6 @@ LAYERS = (
         "durable",
         "extensions",
         "gojson",
-        "lean",
         "planted",
         "text_files",
     ),

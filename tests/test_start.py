@@ -87,13 +87,10 @@ def greet(port: int) -> None:
 UNUSED = (
     "OpenSSL",
     "argon2",
-    "asyncio",
     "bcrypt",
     "cryptography",
     "http.client",
     "importlib.metadata",
-    "inspect",
-    "logging",
     "pubsub.parts.links",
     "pubsub.auth.jwt",
     "pubsub.credentials.jwt",
@@ -103,7 +100,6 @@ UNUSED = (
     "pubsub.ocsp",
     "pubsub.transport.tls",
     "service_identity",
-    "ssl",
     "twisted.internet.ssl",
     "twisted.protocols.tls",
     "twisted.trial",
@@ -135,7 +131,7 @@ def test_configured_modules_are_imported(start: Start, free_port: Callable[[], i
     loaded = loaded_by(start, free_port, "-m", str(free_port()))
     assert {"pubsub.monitor.server", "twisted.web"} <= loaded
     # HTTP needs neither TLS nor modules for web applications
-    assert not loaded & {"OpenSSL", "_ssl", "twisted.spread", "twisted.web.server"}
+    assert not loaded & {"OpenSSL", "twisted.spread", "twisted.web.server"}
 
 
 MOMENTS = ("pubsub.config.table", "twisted.internet.defer", "pubsub.server", "pubsub.transport.tcp")

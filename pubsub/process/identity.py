@@ -6,7 +6,7 @@ The id of a server is the public part of an ed25519 key, written as an NKEY (``N
 from __future__ import annotations
 
 import os
-import sys
+import platform
 from collections.abc import Callable
 
 from nacl.exceptions import CryptoError
@@ -91,6 +91,4 @@ class ServerIdentity:
 def runtime_name() -> str:
     """Return the interpreter and its version, such as ``CPython 3.11.2``, for the field of INFO
     that contains the Go version in nats-server."""
-    # the same as in the module platform, which is slow to import
-    name = {"cpython": "CPython", "pypy": "PyPy"}.get(sys.implementation.name)
-    return f"{name or sys.implementation.name} {sys.version.split()[0]}"
+    return f"{platform.python_implementation()} {platform.python_version()}"

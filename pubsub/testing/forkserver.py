@@ -205,12 +205,10 @@ def serve() -> NoReturn:
 def _load() -> Callable[[], int]:
     """Import the modules of a server, and return the main function of ``pubsub-server``."""
     from pubsub.__main__ import main
-    from pubsub.lean import lean_imports
 
     gc.disable()
-    with lean_imports():
-        import_module("pubsub.main")
-        import_module("pubsub.standalone")
+    import_module("pubsub.main")
+    import_module("pubsub.standalone")
     for name in _FEATURES:
         # some modules need extensions that may be missing
         with contextlib.suppress(ImportError):
