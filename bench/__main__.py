@@ -12,8 +12,8 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench import compare, generator, plots, report, selftest, summary
-from bench.machine import describe
+from bench import compare, generator, plots, published, report, selftest, summary
+from bench.machine import describe, one_line
 from bench.progress import Progress
 from bench.results import Results, load, save
 from bench.rows import ROWS, Row, select
@@ -76,12 +76,24 @@ def arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     )
     add("--output", metavar="DIR", type=Path, default=HERE / "results", help="%(default)s")
     add("--name", metavar="STEM", help="file name of the results (default: date and time)")
-    add("--readme", metavar="FILE", type=Path, help="write the ten rows of the README into FILE")
-    add("--docs", metavar="FILE", type=Path, help="write the page with all results to FILE")
+    add(
+        "--publish",
+        action="store_true",
+        help='measure the rows of the README and the manual as "latest", and write their tables',
+    )
+    add(
+        "--resume",
+        action="store_true",
+        help="keep the saved results of --name: measure only incomplete rows, or those of --rows",
+    )
     add("--no-plots", action="store_true", help="no pictures")
     options = parser.parse_args(argv)
     if options.rounds is not None and options.rounds < 1:
         parser.error("--rounds must be at least 1")
+    if options.publish:
+        options.name, options.no_mixed = options.name or "latest", True
+    if options.resume and not options.name:
+        parser.error("--resume needs --name or --publish")
     return options
 
 
@@ -97,7 +109,35 @@ def _settings(options: argparse.Namespace) -> Settings:
     return settings
 
 
-def _measure(options: argparse.Namespace, rows: Sequence[Row]) -> Results:
+def _rows(options: argparse.Namespace) -> list[Row]:
+    selected = select(options.rows)
+    if not options.publish:
+        return list(selected)
+    names = {row.name for row in selected}
+    return [row for row in published.published_rows() if row.name in names]
+
+
+def _resume(results: Results, saved: Results, rows: Sequence[Row], *, again: bool) -> list[Row]:
+    """Add the saved rows that stay to ``results``; return the rows to measure.
+
+    :param again: whether complete rows are measured, too.
+    :raises ValueError: the saved rows cannot stand in one table with new ones.
+    """
+    then, now = (
+        (one.settings, one.servers, one.mixed, one_line(one.machine)) for one in (saved, results)
+    )
+    if then != now:
+        raise ValueError("the saved results are of other settings, servers or hardware")
+    left = [row for row in rows if again or not published.is_complete(saved, row)]
+    results.runs, results.failures, results.skipped = saved.runs, saved.failures, saved.skipped
+    for row in left:
+        for by_row in (results.runs, results.failures, results.skipped):
+            by_row.pop(row.name, None)
+    return left
+
+
+def _measure(options: argparse.Namespace, rows: Sequence[Row], path: Path) -> Results:
+    """Measure the rows, and save the results after each one."""
     settings = _settings(options)
     program = generator.build()
     servers = chosen_servers(options, [name for name in options.backends.split(",") if name])
@@ -108,6 +148,10 @@ def _measure(options: argparse.Namespace, rows: Sequence[Row]) -> Results:
         servers=[server_info(server) for server in servers],
         mixed=[server_info(server) for server in mixed],
     )
+    if options.publish:
+        published.conditions_of(results)
+    if options.resume:
+        rows = _resume(results, load(path), rows, again=bool(options.rows))
     progress = Progress(results, rows, settings.rounds)
     with tempfile.TemporaryDirectory(prefix="pubsub-bench-") as directory:
         for server in servers:
@@ -118,11 +162,19 @@ def _measure(options: argparse.Namespace, rows: Sequence[Row]) -> Results:
         # the same as Ctrl-C, so that the servers are stopped, too
         before = signal.signal(signal.SIGTERM, signal.default_int_handler)
         try:
-            runner.run(rows)
+            runner.run(rows, after_row=lambda: save(results, path, {}))
         except KeyboardInterrupt:
             print("\ninterrupted: what was measured is kept", file=sys.stderr)
         finally:
             signal.signal(signal.SIGTERM, before)
+    return results
+
+
+def _replay(options: argparse.Namespace) -> Results:
+    results = load(options.replay)
+    if options.publish:
+        # before the saved results are replaced
+        published.conditions_of(results)
     return results
 
 
@@ -134,16 +186,22 @@ def _derived(results: Results) -> dict[str, object]:
     }
 
 
-def _keep(results: Results, options: argparse.Namespace) -> Path:
-    """Write JSON, Markdown and pictures; return their path."""
+def _path(options: argparse.Namespace) -> Path | None:
+    """Return the JSON file for the results, if they are to be saved."""
+    if options.replay and not options.name:
+        return None
     stem = options.name or dt.datetime.now().strftime("%Y%m%d-%H%M%S")
-    options.output.mkdir(parents=True, exist_ok=True)
-    path: Path = options.output / f"{stem}.json"
-    pictures = [] if options.no_plots else plots.draw(results, options.output, stem)
+    directory: Path = options.output
+    directory.mkdir(parents=True, exist_ok=True)
+    return directory / f"{stem}.json"
+
+
+def _keep(results: Results, options: argparse.Namespace, path: Path) -> None:
+    """Write JSON, pictures and Markdown."""
     save(results, path, _derived(results))
+    pictures = [] if options.no_plots else plots.draw(results, path.parent, path.stem)
     text = report.full_report(results, [picture.name for picture in pictures])
     path.with_suffix(".md").write_text(text)
-    return path
 
 
 def exit_status(results: Results, regressions: int) -> int:
@@ -169,18 +227,16 @@ def _report(results: Results, options: argparse.Namespace, path: Path | None) ->
                 print(f"FAILED: {row} on {server}: {text.splitlines()[0]}")
         for row, why in results.skipped.items():
             print(f"not measured: {row}: {why}")
-    if options.readme:
-        section = report.readme_section(results)
-        options.readme.write_text(report.insert(options.readme.read_text(), section))
-    if options.docs:
-        options.docs.write_text(report.docs_page(results))
+    unpublished = published.publish(results) if options.publish else []
+    if unpublished:
+        print(f"not published, since rounds are missing: {' '.join(unpublished)}", file=sys.stderr)
     if options.compare:
         changes = compare.changes(load(options.compare), results)
         regressions = sum(change.regression for change in changes)
         print(compare.render(changes), file=sys.stderr if options.json else sys.stdout)
     if path:
         print(f"saved as {path} and {path.with_suffix('.md').name}", file=sys.stderr)
-    return exit_status(results, regressions)
+    return FAILED if unpublished else exit_status(results, regressions)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -193,9 +249,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         if options.self_test:
             return FINE if selftest.run(generator.build()) else FAILED
-        rows = select(options.rows)
-        results = load(options.replay) if options.replay else _measure(options, rows)
-        path = None if options.replay and not options.name else _keep(results, options)
+        rows, path = _rows(options), _path(options)
+        results = _measure(options, rows, path) if path and not options.replay else _replay(options)
+        if path:
+            _keep(results, options, path)
         return _report(results, options, path)
     except (generator.GeneratorMissing, ServerFailed, ValueError, OSError) as error:
         print(f"bench: {error}", file=sys.stderr)

@@ -58,5 +58,5 @@ def one_line(machine: dict[str, str | int | float]) -> str:
     gigabytes = int(machine.get("memory", 0)) / 2**30
     return (
         f"{machine['cpu']}, {machine['cores']} cores, {gigabytes:.0f} GiB, "
-        f"{machine['kernel']}, {machine['python']}, {str(machine['date'])[:10]}"
+        f"{machine['kernel']}, {machine['python']}"
     )

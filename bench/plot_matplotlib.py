@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import importlib
+import itertools
 from pathlib import Path
 from typing import Any
 
-from bench.plot_svg import colours
 from bench.plots import Line, Picture, axis_range, axis_ticks
 
 __all__ = ["available", "save"]
@@ -17,6 +17,9 @@ _WIDTH = 10.5
 _MARGINS = 1.7
 _TARGET = "#b00020"
 _INK = "#222222"
+#: Colours of the main comparisons (blue) and of the others (amber); without colours, the order
+#: distinguishes them.
+_COLOURS = {True: ("#1f5fa8", "#6ba3dd", "#a9cbee"), False: ("#c9731b", "#eab273", "#f4d6b3")}
 
 
 def available() -> bool:
@@ -26,6 +29,12 @@ def available() -> bool:
     except ImportError:
         return False
     return True
+
+
+def _colours(picture: Picture) -> list[str]:
+    """Return a colour for each series."""
+    shades = {main: itertools.cycle(some) for main, some in _COLOURS.items()}
+    return [next(shades[main]) for _, main in picture.series]
 
 
 def _draw_line(axes: Any, line: Line, top: float, shades: list[str]) -> float:
@@ -108,7 +117,7 @@ def save(picture: Picture, stem: Path) -> Path:
     height = bars * _BAR + len(picture.lines) * _GAP
     figure = figure_module.Figure(figsize=(_WIDTH, height + _MARGINS), dpi=130, facecolor="white")
     axes = figure.add_axes((0.355, 0.95 / (height + _MARGINS), 0.61, height / (height + _MARGINS)))
-    shades = colours(picture)
+    shades = _colours(picture)
     y = 0.0
     for line in picture.lines:
         y = _draw_line(axes, line, y, shades)

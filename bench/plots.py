@@ -1,12 +1,12 @@
 """Selects the pictures of the ratios, and their content.
 
-matplotlib draws PNGs; without it, :mod:`bench.plot_svg` writes SVG. Bars start at 1× on a
-logarithmic axis, so that factors of 2 and 0.5 have the same length.
+Bars start at 1× on a logarithmic axis, so that factors of 2 and 0.5 have the same length.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from bench.stats import Spread
 from bench.summary import measured_rows, ratio
 from bench.targets import Target, target_for
 
-__all__ = ["Bar", "Line", "Picture", "axis_range", "axis_ticks", "draw", "pictures"]
+__all__ = ["Bar", "Line", "Picture", "axis_range", "axis_ticks", "draw", "pictures", "save"]
 
 
 @dataclass(frozen=True)
@@ -143,9 +143,16 @@ def axis_ticks(low: float, high: float) -> list[float]:
     return [tick for tick in ticks if low <= tick <= high]
 
 
+def save(by_stem: Mapping[Path, Picture]) -> list[Path]:
+    """Draw pictures, and return their files. Without matplotlib, say so and return none."""
+    from bench import plot_matplotlib  # imports the classes above
+
+    if by_stem and not plot_matplotlib.available():
+        print("no pictures, since matplotlib is missing: pip install matplotlib", file=sys.stderr)
+        return []
+    return [plot_matplotlib.save(picture, stem) for stem, picture in by_stem.items()]
+
+
 def draw(results: Results, directory: Path, stem: str) -> list[Path]:
     """Draw all pictures into ``directory``, and return their files."""
-    from bench import plot_matplotlib, plot_svg  # these modules import the classes above
-
-    save = plot_matplotlib.save if plot_matplotlib.available() else plot_svg.save
-    return [save(picture, directory / f"{stem}-{picture.name}") for picture in pictures(results)]
+    return save({directory / f"{stem}-{picture.name}": picture for picture in pictures(results)})

@@ -23,34 +23,15 @@ from bench.summary import (
 from bench.targets import Target, target_for
 
 __all__ = [
-    "csv_table",
-    "docs_page",
+    "figure_cell",
     "full_report",
     "headline_table",
-    "insert",
+    "line_title",
     "mixed_table",
     "ratio_cell",
-    "readme_section",
     "table",
+    "times",
 ]
-
-#: :func:`insert` replaces the text between these two lines.
-BEGIN, END = "<!-- benchmarks: begin -->", "<!-- benchmarks: end -->"
-
-
-#: Rows and metrics in the README, including those in which this server is slower.
-README_ROWS = (
-    ("publish-128", "rate"),
-    ("flow-1-1-128", "rate"),
-    ("flow-1-1-4096", "rate"),
-    ("tls-1-1", "rate"),
-    ("requests-1", "p50"),
-    ("requests-16", "rate"),
-    ("routed-1-1", "rate"),
-    ("store-4096", "rate"),
-    ("idle", "bytes_each"),
-    ("startup", "ready"),
-)
 
 
 def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
@@ -69,21 +50,24 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "\n".join([padded(header), f"|{'|'.join(rule)}|", *map(padded, rows)])
 
 
-def _times(value: float) -> str:
-    return f"{value:.1f}×" if value >= 10 else f"{value:.2f}×"
+def times(value: float) -> str:
+    """Return a ratio with at least two significant digits."""
+    digits = 0 if value >= 100 else 1 if value >= 10 else 2 if value >= 0.1 else 3
+    return f"{value:.{digits}f}×"
 
 
 def ratio_cell(found: Spread | None) -> str:
     """Return the median of some ratios with their range; a dash if there are none."""
     if found is None:
         return "–"
-    return f"**{_times(found.median)}** ({_times(found.minimum)}–{_times(found.maximum)})"
+    return f"**{times(found.median)}** ({times(found.minimum)}–{times(found.maximum)})"
 
 
-def _figure_cell(results: Results, row: Row, metric: str, server: ServerInfo) -> str:
-    if server.key in results.failures.get(row.name, {}):
+def figure_cell(results: Results, row: str, metric: str, server: str) -> str:
+    """Return the median of a metric with its unit."""
+    if server in results.failures.get(row, {}):
         return "FAILED"
-    values = results.values(row.name, server.key, metric)
+    values = results.values(row, server, metric)
     return format_value(metric, spread(values).median) if values else "–"
 
 
@@ -105,7 +89,8 @@ def _promise_cell(results: Results, row: Row, metric: str) -> str:
     return ", ".join(f"{_bound(target)} {'✓' if met else '✗'}" for target, met in judged.items())
 
 
-def _title(row: Row, metric: str) -> str:
+def line_title(row: Row, metric: str) -> str:
+    """Return the first cell of a line."""
     return f"{row.title}: {row.metric_title(metric)}"
 
 
@@ -118,8 +103,10 @@ def headline_table(results: Results) -> str:
     lines = []
     for row in measured_rows(results):
         for metric in headline_metrics(row):
-            line = [_title(row, metric)]
-            line += [_figure_cell(results, row, metric, server) for server in results.servers]
+            line = [line_title(row, metric)]
+            line += [
+                figure_cell(results, row.name, metric, server.key) for server in results.servers
+            ]
             if ours:
                 line += [
                     ratio_cell(ratio(results, row.name, metric, ours.key, peer.key))
@@ -130,9 +117,9 @@ def headline_table(results: Results) -> str:
 
 
 def _mixed_cell(results: Results, row: Row, metric: str, mixed: ServerInfo) -> str:
-    cell = _figure_cell(results, row, metric, mixed)
+    cell = figure_cell(results, row.name, metric, mixed.key)
     found = mixed_ratio(results, row.name, metric, mixed)
-    return f"{cell} (**{_times(found.median)}**)" if found else cell
+    return f"{cell} (**{times(found.median)}**)" if found else cell
 
 
 def mixed_table(results: Results) -> str:
@@ -140,7 +127,7 @@ def mixed_table(results: Results) -> str:
     system of only that peer. Empty if there are none."""
     lines = [
         [
-            _title(row, metric),
+            line_title(row, metric),
             *[_mixed_cell(results, row, metric, mixed) for mixed in results.mixed],
         ]
         for row in measured_rows(results)
@@ -187,11 +174,11 @@ def _verdict_table(results: Results) -> str:
         value = (
             format_value(target.metric, verdict.value)
             if target.absolute and not target.versus
-            else _times(verdict.value)
+            else times(verdict.value)
         )
         against = labels.get(verdict.peer, "–")
         promise = _bound(target)
-        name = _title(row_named(target.row), target.metric)
+        name = line_title(row_named(target.row), target.metric)
         lines.append([name, against, promise, value, "met" if verdict.met else "MISSED"])
     return table(["target", "against", "bound", "median", ""], lines)
 
@@ -204,7 +191,7 @@ def _figure_table(results: Results) -> str:
         cells = [s.median, s.minimum, s.lower_quartile, s.upper_quartile, s.maximum]
         lines.append(
             [
-                _title(row_named(figure.row), figure.metric),
+                line_title(row_named(figure.row), figure.metric),
                 labels[figure.server],
                 *[format_value(figure.metric, cell) for cell in cells],
             ]
@@ -227,104 +214,13 @@ def _ratio_lines(results: Results) -> str:
                     cells += [found.upper_quartile, found.maximum]
                     lines.append(
                         [
-                            _title(row, metric),
+                            line_title(row, metric),
                             f"{ours.label} / {peer.label}",
-                            *[_times(cell) for cell in cells],
+                            *[times(cell) for cell in cells],
                             f"{_bound(target)} {met}" if target else "",
                         ]
                     )
     return table(["", "ratio of", "median", "min", "25 %", "75 %", "max", "target"], lines)
-
-
-def _conditions(results: Results) -> list[str]:
-    """Return sentences about the method and the machine."""
-    rounds, seconds = results.settings["rounds"], results.settings["seconds"]
-    return [
-        f"Medians of {rounds} interleaved rounds of {seconds:g} s each, measured on:",
-        one_line(results.machine) + ".",
-    ]
-
-
-def readme_section(results: Results) -> str:
-    """Return the rows of :data:`README_ROWS`, compared with the last given peer."""
-    ours, peers = main_server(results), results.peers[-1:]
-    servers = [*([ours] if ours else []), *peers]
-    lines = []
-    for name, metric in README_ROWS:
-        row = row_named(name)
-        if not results.runs.get(name):
-            continue
-        line = [_title(row, metric)]
-        line += [_figure_cell(results, row, metric, server) for server in servers]
-        if ours and peers:
-            found = ratio(results, name, metric, ours.key, peers[0].key)
-            line.append(_times(found.median) if found else "–")
-        lines.append(line)
-    header = ["", *["pubsub" if server.ours else server.label for server in servers]]
-    header += ["ratio"] if ours and peers else []
-    return "\n".join([table(header, lines), "", *_conditions(results)])
-
-
-def csv_table(markdown: str) -> list[str]:
-    """Convert a table of :func:`table` to lines of reStructuredText."""
-    header, _, *rows = (
-        [cell.strip().replace('"', '""') for cell in line.split("|")[1:-1]]
-        for line in markdown.splitlines()
-    )
-
-    def quoted(cells: Sequence[str]) -> str:
-        return ", ".join(f'"{cell}"' for cell in cells)
-
-    return [
-        ".. csv-table::",
-        f"   :header: {quoted(header)}",
-        "",
-        *[f"   {quoted(row)}" for row in rows],
-    ]
-
-
-def docs_page(results: Results) -> str:
-    """Return the short table as a page of the documentation."""
-    mixed = mixed_table(results)
-    parts = [
-        "Benchmark results",
-        "=================",
-        "",
-        ".. python -m bench --docs FILE writes this page.",
-        "",
-        *_conditions(results),
-        "Ratios are computed for each round; the table shows their median and, in parentheses,",
-        "their range. The last column has the project's targets and whether they are met.",
-        ":doc:`benchmarks` explains the rows and how to repeat the measurement.",
-        "",
-        *csv_table(headline_table(results)),
-        "",
-    ]
-    if mixed:
-        parts += [
-            "Mixed systems",
-            "-------------",
-            "",
-            "Here the servers of a system alternate between pubsub and nats-server. Publishers",
-            "and requesters connect to the server named first. In parentheses: the ratio to a",
-            "system that consists of that nats-server only.",
-            "",
-            *csv_table(mixed),
-            "",
-        ]
-    return "\n".join(parts)
-
-
-def insert(text: str, section: str) -> str:
-    """Return ``text`` with ``section`` between its two marks.
-
-    :raises ValueError: the marks are missing.
-    """
-    head, begin, rest = text.partition(BEGIN)
-    _, end, tail = rest.partition(END)
-    if not begin or not end:
-        raise ValueError(f"there are no lines {BEGIN} and {END}")
-    return f"{head}{begin}\n{section}\n{end}{tail}"
 
 
 def full_report(results: Results, pictures: Sequence[str] = ()) -> str:

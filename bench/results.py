@@ -66,7 +66,10 @@ def _server(document: dict[str, Any]) -> ServerInfo:
 def save(results: Results, path: Path, extra: dict[str, Any]) -> None:
     """Write the results as JSON; ``extra`` contains the derived tables, for readers of the file."""
     document = {"format": FORMAT, **dataclasses.asdict(results), **extra}
-    path.write_text(json.dumps(document, indent=1) + "\n")
+    # an interruption must not cost the rows that were saved before
+    unfinished = path.with_suffix(".tmp")
+    unfinished.write_text(json.dumps(document, indent=1) + "\n")
+    unfinished.replace(path)
 
 
 def load(path: Path) -> Results:

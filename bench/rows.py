@@ -368,6 +368,9 @@ ROWS = (
     ),
     _storing("512", "512 in flight", "--in-flight", "512"),
     _storing("1", "one in flight", "--in-flight", "1"),
+    _storing(
+        "1-always", "one in flight, each on disk", "--in-flight", "1", sync="sync_interval: always"
+    ),
     _storing("8-publishers", "8 publishers", "--in-flight", "4096", "--publishers", "8"),
     _storing(
         "64-single", "64 publishers, one in flight", *("--in-flight", "1", "--publishers", "64")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import resource
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
@@ -128,22 +128,23 @@ class Runner:
         self._certificates: certificates.Certificates | None = None
         self._database: Database | None = None
 
-    def run(self, rows: Sequence[Row]) -> None:
+    def run(self, rows: Sequence[Row], after_row: Callable[[], None] = lambda: None) -> None:
         """Measure all rows. Failures are stored in ``results.failures``, and do not end the
         benchmark."""
         try:
-            self._run_all(rows)
+            self._run_all(rows, after_row)
         finally:
             if self._database is not None:
                 self._database.remove()
 
-    def _run_all(self, rows: Sequence[Row]) -> None:
+    def _run_all(self, rows: Sequence[Row], after_row: Callable[[], None]) -> None:
         for group in compared([row for row in rows if self._prepare(row)]):
             servers = [server for server in self._servers if participating(server, group)]
             for number in range(self._settings.rounds):
                 for server in rotated(servers, number):
                     for row in participating(server, group):
                         self._run(row, number, server)
+            after_row()
 
     def _prepare(self, row: Row) -> bool:
         """Whether the row can be measured on this machine."""
@@ -168,7 +169,7 @@ class Runner:
         error = ""
         try:
             figures = self._measure(row, server)
-        except (generator.Failure, ServerFailed) as failure:
+        except (generator.Failure, ServerFailed, OSError) as failure:
             error = f"round {number + 1}: {failure}"
             failures[server.key] = error
         else:

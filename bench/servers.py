@@ -19,6 +19,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from bench.results import ServerInfo
+
 __all__ = [
     "SYNC_INTERVAL_SINCE",
     "RunningServer",
@@ -29,6 +31,7 @@ __all__ = [
     "configuration",
     "free_ports",
     "mixed_servers",
+    "named_version",
     "older_than",
     "our_servers",
     "parse_version",
@@ -43,6 +46,8 @@ START_TIMEOUT = 120.0
 STOP_TIMEOUT = 5.0
 #: The first nats-server with the option ``sync_interval``. Debian 12 has an older one.
 SYNC_INTERVAL_SINCE = (2, 10)
+#: ``--router python`` alone would leave other compiled modules in use.
+_WITHOUT_COMPILER = (("PUBSUB_NO_EXTENSIONS", "1"),)
 _POLL = 0.001
 #: The range for free ports: below those of outgoing connections, see ip(7).
 _LOWEST_PORT, _ATTEMPTS = 10_240, 1000
@@ -66,6 +71,8 @@ class Server:
     ours: bool = False
     #: the members of a mixed system, in alternating order
     members: tuple[Server, ...] = ()
+    #: further environment variables, as names and values
+    env: tuple[tuple[str, str], ...] = ()
 
     def member(self, number: int) -> Server:
         """Return the member with this number (from 0) in a system of several servers."""
@@ -82,7 +89,13 @@ class Server:
         """The command for reports, without the directory of the program."""
         if self.members:
             return " and ".join(member.shown for member in self.members)
-        return shlex.join([Path(self.argv[0]).name, *self.argv[1:]])
+        variables = [f"{name}={value}" for name, value in self.env]
+        return shlex.join([*variables, Path(self.argv[0]).name, *self.argv[1:]])
+
+
+def named_version(server: Server | ServerInfo) -> str:
+    """Return the name of a server's program with its version."""
+    return f"pubsub {server.version}" if server.ours else server.label
 
 
 def parse_version(output: str) -> str:
@@ -119,7 +132,11 @@ def our_servers(command: str, backends: Sequence[str]) -> list[Server]:
     if not backends:
         return [Server("ours", f"ours {version}", argv, version, "native", ours=True)]
     return [
-        Server(name, f"pubsub {name}", (*argv, "--router", name), version, name, ours=True)
+        Server(
+            *(name, f"pubsub {name}", (*argv, "--router", name), version, name),
+            ours=True,
+            env=_WITHOUT_COMPILER if name == "python" else (),
+        )
         for name in backends
     ]
 
@@ -241,6 +258,7 @@ class RunningServer:
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=subprocess.STDOUT,
+                    env={**os.environ, **dict(server.env)},
                     start_new_session=True,
                 )
             except OSError as error:

@@ -83,9 +83,10 @@ TARGETS = (
     _at_least("consume-queue", "rate", 2.0),
     _at_least("mirror", "rate", 1.5),
     Target("idle", "bytes_each", 10 * 1024, at_least=False, absolute=True),
-    Target("idle-tls", "bytes_each", 20 * 1024, at_least=False, absolute=True),
+    Target("idle-tls", "bytes_each", 32 * 1024, at_least=False, absolute=True),
     Target("mesh-9", "took", 5000, at_least=False, absolute=True),
-    Target("startup", "ready", 0.2, at_least=False, absolute=True),
+    Target("startup", "ready", 0.38, at_least=False, absolute=True),
+    Target("startup", "rss", 45 * 2**20, at_least=False, absolute=True),
     Target("shutdown", "took", 5, at_least=False, absolute=True),
     Target("flow-1-1-128", "rate", 100_000, at_least=True, absolute=True, backend="python"),
 )

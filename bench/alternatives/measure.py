@@ -45,6 +45,7 @@ def build(folder: Path) -> Path:
     """
     if not shutil.which("go"):
         raise ServerFailed("the clients need Go")
+    folder.mkdir(parents=True, exist_ok=True)
     program = folder / "load"
     built = subprocess.run(
         ["go", "build", "-o", str(program), "."],
@@ -98,7 +99,7 @@ def measure(
         started = sample(pid)
         together = _load(program, *client, "-seconds", str(seconds), "-publishers", str(publishers))
         ended, full = sample(pid), _size(Path(directory, "data"))
-        alone = _load(program, *client, "-seconds", str(seconds / 2))
+        alone = _load(program, *client, "-seconds", str(seconds))
         count = first["messages"] + together["messages"]
         read = {}
         if system.client not in _NOT_READ:

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 
 from bench.alternatives.measure import METRICS
 from bench.alternatives.systems import System
 from bench.plots import Bar, Line, Picture
-from bench.report import csv_table, table
+from bench.report import table
+from bench.rounds import Rounds
 from bench.stats import ratios, spread
 
-__all__ = ["Found", "draw", "picture", "render"]
+__all__ = ["ROW", "TITLES", "picture", "tables"]
 
-#: The figures of each system in each round, by the system's key; none of a failed round.
-Found = Mapping[str, Sequence[Mapping[str, float]]]
+#: The only row: one run measures all metrics.
+ROW = "storing and reading"
+#: The title of each table, by ``System.durable``.
+TITLES = {True: "Confirmed when on disk", False: "Confirmed before that"}
 
 #: the metrics in the picture
 _DRAWN = {
@@ -42,26 +44,22 @@ def _cell(values: Sequence[float]) -> str:
     return f"{_number(found.median)} ({_number(found.minimum)}–{_number(found.maximum)})"
 
 
-def render(found: Found, systems: Sequence[System], *, rst: bool = False) -> str:
+def tables(found: Rounds, systems: Sequence[System]) -> dict[str, str]:
     """Return a table for each kind of durability, with a column for each system."""
-    parts = []
-    for durable, title in ((True, "Confirmed when on disk"), (False, "Confirmed before that")):
-        shown = [each for each in systems if each.durable is durable and found.get(each.key)]
+    by_title = {}
+    for durable, title in TITLES.items():
+        keys = [one.key for one in systems if one.durable is durable and one.key in found.labels]
         lines = [
-            [
-                text,
-                *(_cell([one[name] for one in found[each.key] if name in one]) for each in shown),
-            ]
+            [text, *(_cell(found.values(ROW, key, name)) for key in keys)]
             for name, text in METRICS.items()
         ]
-        text = table(["", *(each.label for each in shown)], lines)
-        parts += [title, "-" * len(title), "", *(csv_table(text) if rst else [text]), ""]
-    return "\n".join(parts)
+        by_title[title] = table(["", *(found.labels[key] for key in keys)], lines)
+    return by_title
 
 
-def picture(found: Found, systems: Sequence[System]) -> Picture:
+def picture(found: Rounds, systems: Sequence[System]) -> Picture:
     """Return the ratios of this server's speed to those of the others."""
-    others = [each for each in systems if each.key not in _OURS and found.get(each.key)]
+    others = [one for one in systems if one.key not in _OURS and found.is_complete(ROW, one.key)]
     present = {_PLACES.get(each.client, each.client) for each in others}
     names = [name for name in _SERIES if name in present]
     lines = []
@@ -70,24 +68,13 @@ def picture(found: Found, systems: Sequence[System]) -> Picture:
             (True, False), _OURS, ("on disk", "on disk later"), strict=True
         ):
             bars = []
-            for each in others if found.get(ours) else ():
-                if each.durable is not durable:
-                    continue
-                pairs = [[one.get(metric, 0) for one in found[key]] for key in (ours, each.key)]
-                if not all(pairs[1]):
-                    continue
-                series = names.index(_PLACES.get(each.client, each.client))
-                bars.append(Bar(series, spread(ratios(*pairs))))
+            for each in others:
+                by_round = ratios(*(found.values(ROW, key, metric) for key in (ours, each.key)))
+                if each.durable is durable and by_round:
+                    series = names.index(_PLACES.get(each.client, each.client))
+                    bars.append(Bar(series, spread(by_round)))
             if bars:
                 lines.append(Line(f"{label}, {text}", tuple(bars), None, 0))
-    series = tuple((f"pubsub / {_SERIES[name]}", name == "nats") for name in names)
+    series_titles = tuple((f"pubsub / {_SERIES[name]}", name == "nats") for name in names)
     title = "Messages per second: pubsub compared with other systems"
-    return Picture("alternatives", title, True, series, tuple(lines))
-
-
-def draw(found: Found, systems: Sequence[System], stem: Path) -> Path:
-    """Draw the picture; return its file."""
-    from bench import plot_matplotlib, plot_svg
-
-    save = plot_matplotlib.save if plot_matplotlib.available() else plot_svg.save
-    return save(picture(found, systems), stem)
+    return Picture("alternatives", title, True, series_titles, tuple(lines))

@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from bench.servers import (
@@ -22,6 +22,7 @@ from bench.servers import (
     ServerFailed,
     free_ports,
     older_than,
+    parse_version,
     peer_server,
 )
 
@@ -51,6 +52,7 @@ class System:
     :ivar durable: whether a confirmed message is on disk. Otherwise, only the operating system has
         it, and a power failure loses the messages of up to some seconds or minutes.
     :ivar missing: why it cannot be started here, ``""`` if it can.
+    :ivar version: returns the name of the program with its version.
     """
 
     key: str
@@ -59,6 +61,7 @@ class System:
     durable: bool
     start: Callable[[Path], Program]
     missing: str = ""
+    version: Callable[[], str] = lambda: "?"
 
 
 def _nats(argv: tuple[str, ...], sync: str) -> Callable[[Path], Program]:
@@ -117,6 +120,7 @@ def _rabbitmq(client: str) -> Callable[[Path], Program]:
         (directory / "rabbitmq.conf").write_text(
             f"listeners.tcp.local = 127.0.0.1:{port}\n"
             f"stream.listeners.tcp.local = 127.0.0.1:{stream}\n"
+            "distribution.listener.interface = 127.0.0.1\n"
             "log.file.level = warning\n"
             "stream.tcp_listen_options.nodelay = true\n"
         )
@@ -125,6 +129,8 @@ def _rabbitmq(client: str) -> Callable[[Path], Program]:
             "HOME": str(directory),
             "ERL_EPMD_ADDRESS": "127.0.0.1",
             "ERL_EPMD_PORT": str(names),
+            # Erlang listens before RabbitMQ has read its configuration
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}",
             "RABBITMQ_NODENAME": "load@localhost",
             "RABBITMQ_DIST_PORT": str(distribution),
             "RABBITMQ_MNESIA_BASE": f"{directory}/data",
@@ -141,6 +147,25 @@ def _rabbitmq(client: str) -> Callable[[Path], Program]:
 
 def _absent(program: str) -> str:
     return "" if shutil.which(program) else f"{program} is not on PATH"
+
+
+def _version(name: str, *argv: str) -> str:
+    """Return the name with the version that a command prints."""
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=START_TIMEOUT, check=False)
+    return f"{name} {parse_version(done.stdout + done.stderr)}"
+
+
+def _kafka_version(libraries: str) -> str:
+    # kafka_SCALA-VERSION.jar
+    version = next(Path(libraries).glob("kafka_*.jar")).stem.split("-")[1]
+    return f"Kafka {version} on {_version('Java', 'java', '--version')}"
+
+
+def _rabbitmq_version() -> str:
+    # rabbitmqctl would leave Erlang's name server behind, which listens on all interfaces
+    home = Path(shutil.which("rabbitmq-server") or "").resolve().parent.parent
+    found = [*home.glob("plugins/rabbit-[0-9]*"), *home.glob("lib/*/plugins/rabbit-[0-9]*")]
+    return f"RabbitMQ {parse_version(found[0].name if found else '')}"
 
 
 def all_systems(ours: str, kafka: str) -> list[System]:
@@ -163,7 +188,7 @@ def all_systems(ours: str, kafka: str) -> list[System]:
         _absent("redis-server"),
     )
     flush = "log.flush.interval.messages=1\n"
-    return [
+    systems = [
         System("pubsub", "pubsub", "nats", True, _nats(argv, "always")),
         System(
             "nats", f"{label}, sync always", "nats", True, _nats(("nats-server",), "always"), nats
@@ -177,6 +202,15 @@ def all_systems(ours: str, kafka: str) -> list[System]:
         System("kafka-later", "Kafka", "kafka", False, _kafka(kafka, ""), java),
         System("stream", "RabbitMQ, stream", "stream", False, _rabbitmq("stream"), rabbitmq),
     ]
+    versions: dict[str, Callable[[], str]] = {
+        "pubsub": lambda: _version("pubsub", *argv, "--version"),
+        "nats": lambda: label,
+        "redis": lambda: _version("Redis", "redis-server", "--version"),
+        "kafka": lambda: _kafka_version(kafka),
+        "quorum": _rabbitmq_version,
+        "stream": _rabbitmq_version,
+    }
+    return [replace(one, version=versions[one.key.removesuffix("-later")]) for one in systems]
 
 
 def _wait(process: subprocess.Popen[bytes], port: int, log: Path) -> None:

@@ -4,23 +4,28 @@ messages or streams."""
 from __future__ import annotations
 
 import argparse
+import dataclasses
 import fnmatch
-import signal
 import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench.generator import Failure
-from bench.machine import describe, one_line
-from bench.report import csv_table, table
-from bench.servers import Server, ServerFailed, add_server_options, chosen_servers
-from bench.streams.costs import ROWS, Costs, Row, measure
+from bench.report import table
+from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
+from bench.servers import Server, add_server_options, chosen_servers
+from bench.streams.costs import ROWS, Row, measure
 
-__all__ = ["main", "render"]
+__all__ = ["BENCHMARK", "main"]
 
-#: The costs of each row on each server, by the server's key; none if it failed.
-Found = dict[str, dict[str, Costs | None]]
+_TITLE = "For each message or stream"
+#: the title and format of each field of :class:`bench.streams.costs.Costs`
+_COLUMNS = {
+    "disk": ("bytes on disk", "{:,.1f}"),
+    "memory": ("bytes of memory", "{:,.1f}"),
+    "restarted": ("after a restart", "{:,.1f}"),
+    "ready": ("ready after", "{:.2f} s"),
+}
 
 
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -29,73 +34,58 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
         description="Measure what stored messages and idle streams cost a server.",
     )
     add_server_options(parser)
+    add_round_options(parser)
     add = parser.add_argument
     add("--store", metavar="NAME", default="file", help="of this server (default: %(default)s)")
     add("--rows", metavar="PATTERN", default="*", help="measure only these rows")
     add("--scale", type=int, metavar="N", default=1, help="do only one N-th of each row")
     add("--list", action="store_true", help="list the rows and exit")
-    add("--rst", action="store_true", help="print the table in reStructuredText")
     options = parser.parse_args(argv)
     if options.scale < 1:
         parser.error("--scale must be at least 1")
     return options
 
 
-def _number(value: float) -> str:
-    return f"{value:,.{0 if value >= 1000 else 1}f}"
+def _rows(options: argparse.Namespace) -> dict[str, Row]:
+    """Return the selected rows by their titles."""
+    return {
+        f"{max(row.count // options.scale, 1):,} {row.name}": row
+        for row in ROWS
+        if fnmatch.fnmatch(row.name, f"*{options.rows}*")
+    }
 
 
-def render(found: Found, servers: Sequence[Server]) -> str:
-    """Return the table, with a line for each row and server."""
-    lines = []
-    for name, by_server in found.items():
-        for server in servers:
-            costs = by_server[server.key]
-            figures = ["FAILED", "", "", ""]
-            if costs is not None:
-                sizes = (costs.disk, costs.memory, costs.restarted)
-                figures = [*(_number(size) for size in sizes), f"{costs.ready:.2f} s"]
-            lines.append([name, server.label, *figures])
-    header = ["", "server", "bytes on disk", "bytes of memory", "after a restart", "ready after"]
-    return table(header, lines)
+def _plan(options: argparse.Namespace) -> Plan:
+    rows = _rows(options)
+    if not rows:
+        raise ValueError(f"there is no row {options.rows}")
 
-
-def _measure(server: Server, row: Row, options: argparse.Namespace) -> Costs | None:
-    more = f"backend: {options.store}" if server.ours else ""
-    try:
+    def run(title: str, server: Server) -> dict[str, float]:
+        more = f"backend: {options.store}" if server.ours else ""
         with tempfile.TemporaryDirectory(prefix="pubsub-streams-") as directory:
-            costs = measure(server, row, Path(directory), options.scale, more)
-            print(f"{row.name}: {server.label}: {costs}", file=sys.stderr)
-            return costs
-    except (Failure, ServerFailed, OSError) as error:
-        print(f"FAILED: {row.name} on {server.label}: {error}", file=sys.stderr)
-        return None
+            costs = measure(server, rows[title], Path(directory), options.scale, more)
+        return dataclasses.asdict(costs)
+
+    return plan_for(list(rows), chosen_servers(options), run)
+
+
+def _tables(found: Rounds) -> dict[str, str]:
+    header = ["", "server", *(title for title, _ in _COLUMNS.values())]
+    forms = {metric: form for metric, (_, form) in _COLUMNS.items()}
+    return {_TITLE: table(header, found.medians(forms))}
+
+
+BENCHMARK = Benchmark("streams", _plan, _tables, {"space": _TITLE})
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command line, and return its exit status: 1 if a run failed, 2 for wrong usage."""
     options = _arguments(argv)
-    rows = [row for row in ROWS if fnmatch.fnmatch(row.name, f"*{options.rows}*")]
     if options.list:
-        print("\n".join(f"{row.name}: {row.count:,}" for row in rows))
+        print("\n".join(_rows(options)))
         return 0
-    try:
-        if not rows:
-            raise ValueError(f"there is no row {options.rows}")
-        servers = chosen_servers(options)
-    except (ServerFailed, ValueError) as error:
-        print(f"bench.streams: {error}", file=sys.stderr)
-        return 2
-    found: Found = {}
-    for row in rows:
-        found[row.name] = {server.key: _measure(server, row, options) for server in servers}
-    text = render(found, servers)
-    print(*(csv_table(text) if options.rst else [text]), sep="\n")
-    print(f"\nFor each message or stream, measured on:\n{one_line(describe())}.")
-    return int(any(costs is None for one in found.values() for costs in one.values()))
+    return BENCHMARK.run(options, argv)
 
 
 if __name__ == "__main__":
-    # the same as Ctrl-C, so that the servers are stopped, too
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     sys.exit(main())

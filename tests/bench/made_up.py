@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from bench.publishing import Conditions
 from bench.results import Results, ServerInfo
+from bench.rounds import Figures, Rounds
 
 NATIVE = ServerInfo("native", "pubsub native", "0.1", "pubsub-server", ours=True, backend="native")
 PYTHON = ServerInfo("python", "pubsub python", "0.1", "pubsub-server", ours=True, backend="python")
@@ -35,6 +37,16 @@ def made_up(**rates: list[float]) -> Results:
         if name in rates
     }
     return results
+
+
+def rounds_of(row: str, rounds: int, labels: dict[str, str], **runs: list[Figures]) -> Rounds:
+    """Results of one row of a smaller benchmark, with these runs by server."""
+    return Rounds(Conditions("measure", "Z80", ["pubsub 1"], rounds, None), labels, {row: runs})
+
+
+def cells(line: str) -> list[str]:
+    """The cells in a line of a Markdown table."""
+    return [cell.strip() for cell in line.split("|")[1:-1]]
 
 
 def with_mixed() -> Results:

@@ -10,10 +10,11 @@ import pytest
 
 from bench.alternatives import __main__ as command
 from bench.alternatives.measure import METRICS
-from bench.alternatives.report import draw, picture, render
+from bench.alternatives.report import ROW, picture, tables
 from bench.alternatives.systems import Program, System, all_systems, running
 from bench.servers import ServerFailed
 from pubsub.testing.child import OWN_COMMAND
+from tests.bench.made_up import rounds_of
 
 SYSTEMS = [
     System("pubsub", "pubsub", "nats", True, lambda directory: Program(("false",), 1)),
@@ -26,23 +27,25 @@ def figures(speed: float) -> dict[str, float]:
     return dict.fromkeys(METRICS, speed)
 
 
-FOUND = {"pubsub": [figures(200), figures(300)], "redis": [figures(100), figures(100)]}
+FOUND = rounds_of(
+    *(ROW, 2, {"pubsub": "pubsub", "redis": "Redis"}),
+    pubsub=[figures(200), figures(300)],
+    redis=[figures(100), figures(100)],
+)
 
 
 def test_table_has_medians_and_ranges_of_systems_that_were_measured() -> None:
-    text = render(FOUND, SYSTEMS)
+    text = tables(FOUND, SYSTEMS)["Confirmed when on disk"]
     assert "250 (200–300)" in text
     assert "Redis" in text
     assert "RabbitMQ" not in text
-    assert ".. csv-table::" in render(FOUND, SYSTEMS, rst=True)
 
 
-def test_picture_has_ratios_of_the_rounds(tmp_path: Path) -> None:
+def test_picture_has_ratios_of_the_rounds() -> None:
     drawn = picture(FOUND, SYSTEMS)
     assert drawn.series == (("pubsub / Redis", False),)
     first = drawn.lines[0]
     assert (first.label, first.bars[0].spread.median) == ("stored together, on disk", 2.5)
-    assert draw(FOUND, SYSTEMS, tmp_path / "picture").stat().st_size > 1000
 
 
 def test_system_that_ends_at_its_start_is_reported(tmp_path: Path) -> None:
@@ -76,7 +79,7 @@ def test_nats_server_without_sync_interval_is_left_out(
 
 
 def test_systems_take_turns_and_failures_are_counted(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     order = []
 
@@ -89,12 +92,8 @@ def test_systems_take_turns_and_failures_are_counted(
     monkeypatch.setattr(command, "all_systems", lambda ours, kafka: SYSTEMS)
     monkeypatch.setattr(command, "build", lambda folder: folder / "load")
     monkeypatch.setattr(command, "measure", measure)
-    saved = tmp_path / "saved.json"
-    assert command.main(["--rounds", "2", "--json", str(saved)]) == 1
-    assert order == ["pubsub", "redis", "quorum", "redis", "quorum", "pubsub"]
-    # a later run adds its rounds
-    assert command.main(["--rounds", "1", "--json", str(saved), "--only", "redis"]) == 0
-    assert saved.read_text().count('"alone":') == 5
+    assert command.main(["--rounds", "2"]) == 1
+    assert order == ["pubsub", "redis", "quorum", "redis", "pubsub"]
     assert "Confirmed when on disk" in capsys.readouterr().out
 
 

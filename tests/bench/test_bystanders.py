@@ -9,23 +9,22 @@ import pytest
 
 from bench.bystanders import __main__ as command
 from bench.bystanders.actions import ACTIONS, IDENTITY
-from bench.bystanders.bystander import Bystander, Waits, measure
-from bench.servers import Server, our_servers
+from bench.bystanders.bystander import Bystander, measure
+from bench.servers import our_servers
 from pubsub.testing.child import OWN_COMMAND
+from tests.bench.made_up import cells, rounds_of
 
-OURS = Server("native", "pubsub native", ("ours",), "1", "native", ours=True)
-PEER = Server("nats-2", "nats 2", ("nats",), "2")
-
-
-def cells(line: str) -> list[str]:
-    return [cell.strip() for cell in line.split("|")[1:-1]]
+LABELS = {"native": "pubsub native", "peer": "nats 2"}
 
 
 def test_table_has_medians_ranges_and_ratios_by_round() -> None:
-    ours = [Waits(0.1, 1.0, longest) for longest in (2.0, 3.0, 40.0)]
-    peer = [Waits(0.2, 4.0, longest) for longest in (4.0, 30.0, 400.0)]
-    found = {"PINGs": {"native": ours, "nats-2": peer}}
-    header, _, line = command.render(found, [OURS, PEER], "longest").splitlines()
+    found = rounds_of(
+        *("PINGs", 3, LABELS),
+        native=[{"p999": 1.0, "longest": longest} for longest in (2.0, 3.0, 40.0)],
+        peer=[{"p999": 4.0, "longest": longest} for longest in (4.0, 30.0, 400.0)],
+    )
+    longest, p999, _ = command.BENCHMARK.tables(found).values()
+    header, _, line = longest.splitlines()
     assert cells(header) == ["meanwhile", "pubsub native", "nats 2", "native / nats 2"]
     assert cells(line) == [
         "PINGs",
@@ -33,13 +32,13 @@ def test_table_has_medians_ranges_and_ratios_by_round() -> None:
         "30.0 ms (4.00–400)",
         "**0.10×** (0.10×–0.50×)",
     ]
-    assert "**0.25×**" in command.render(found, [OURS, PEER], "p999")
+    assert "**0.25×**" in p999
 
 
 def test_failed_server_has_no_figures() -> None:
-    found = {"PINGs": {"native": [Waits(0.1, 1.0, 2.0)], "nats-2": []}}
-    line = command.render(found, [OURS, PEER], "p50").splitlines()[-1]
-    assert cells(line) == ["PINGs", "0.10 ms (0.10–0.10)", "FAILED", "–"]
+    found = rounds_of("PINGs", 1, LABELS, native=[{"p50": 0.1}], peer=[])
+    line = command.BENCHMARK.tables(found)["The median wait"].splitlines()[-1]
+    assert cells(line) == ["PINGs", "0.10 ms (0.10–0.10)", "–", "–"]
 
 
 def test_list_prints_all_actions(capsys: pytest.CaptureFixture[str]) -> None:
@@ -78,7 +77,7 @@ def test_server_without_answers_fails_and_is_not_tried_again(
     assert command.main(options) == 1
     output = capsys.readouterr()
     assert output.err.count("FAILED: nothing on ") == 2
-    assert "FAILED" in output.out
+    assert output.err.count("no figures, since rounds are missing: nothing on ") == 2
 
 
 @pytest.mark.parametrize("options", [["--actions", "nonsense"], ["--server", "/no/such/server"]])

@@ -16,6 +16,7 @@ from bench.links.traffic import Found, measure, messages
 from bench.servers import Server, ServerFailed
 from pubsub.testing.child import OWN_COMMAND
 from pubsub.wire.s2 import COMPRESSES
+from tests.bench.made_up import cells
 from tests.hostile.servers import needs_proc
 
 OURS = Server("native", "pubsub native", OWN_COMMAND, "1", "native", ours=True)
@@ -66,7 +67,7 @@ def test_each_mode_is_a_row(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fake(server: Server, mode: str, directory: Path, **options: Any) -> Found:
-        assert options == {"rate": 1e6, "delay": 0.02, "seconds": 5.0}
+        assert options == {"rate": 1e6, "delay": 0.02, "seconds": 2.0}
         if mode == "s2_best":
             raise ServerFailed("port taken")
         return Found(12345.6, 100.4, 1.23)
@@ -74,11 +75,8 @@ def test_each_mode_is_a_row(
     monkeypatch.setattr(program, "chosen_servers", lambda options: [OURS])
     monkeypatch.setattr(program, "measure", fake)
     assert program.main(["--modes", "off", "--megabits", "8"]) == 0
-    assert [word for word in capsys.readouterr().out.split() if word[0].isdigit()] == [
-        "12,346",
-        "100",
-        "1.2",
-    ]
+    (line,) = (line for line in capsys.readouterr().out.splitlines() if line.startswith("| off"))
+    assert cells(line) == ["off", "pubsub native", "12,346", "100", "1.2"]
     assert program.main(["--modes", "s2_best", "--megabits", "8"]) == 1
     assert "FAILED: s2_best on pubsub native: port taken" in capsys.readouterr().err
 

@@ -38,8 +38,7 @@ def test_json_option_prints_only_json(saved: Path, capsys: pytest.CaptureFixture
 def test_replay_with_a_name_writes_new_files(saved: Path, tmp_path: Path) -> None:
     command.main(["--replay", str(saved), "--name", "again", "--output", str(tmp_path / "out")])
     written = {path.name for path in (tmp_path / "out").iterdir()}
-    assert {"again.json", "again.md"} <= written
-    assert len(written) == 4
+    assert {name for name in written if not name.endswith(".png")} == {"again.json", "again.md"}
     assert "## Targets" in (tmp_path / "out" / "again.md").read_text()
 
 
@@ -47,15 +46,6 @@ def test_no_plots_writes_no_pictures(saved: Path, tmp_path: Path) -> None:
     where = ["--name", "again", "--output", str(tmp_path / "out"), "--no-plots"]
     command.main(["--replay", str(saved), *where])
     assert len(list((tmp_path / "out").iterdir())) == 2
-
-
-def test_readme_option_updates_the_readme(saved: Path, tmp_path: Path) -> None:
-    readme = tmp_path / "README.md"
-    readme.write_text("<!-- benchmarks: begin --><!-- benchmarks: end -->")
-    page = tmp_path / "results.rst"
-    command.main(["--replay", str(saved), "--readme", str(readme), "--docs", str(page)])
-    assert "3.00×" in readme.read_text()
-    assert "**3.00×**" in page.read_text()
 
 
 def test_regression_exits_with_4(saved: Path, tmp_path: Path) -> None:

@@ -1,16 +1,13 @@
 from __future__ import annotations
 
-import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import pytest
 
-from bench import plot_matplotlib, plot_svg
+from bench import plot_matplotlib
 from bench.plots import axis_range, axis_ticks, draw, pictures
 from bench.results import Results
 from tests.bench.made_up import made_up
-
-SVG = "{http://www.w3.org/2000/svg}"
 
 
 def test_picture_has_a_line_for_each_row_and_a_bar_for_each_comparison(results: Results) -> None:
@@ -43,25 +40,20 @@ def test_ticks_are_round_and_fewer_on_a_long_axis() -> None:
     assert axis_ticks(0.01, 100.0) == [0.01, 0.1, 1.0, 10.0, 100.0]
 
 
-def test_svg_has_bars_on_both_sides_of_one_and_the_target(results: Results) -> None:
-    picture = pictures(results)[0]
-    root = ET.fromstring(plot_svg.render(picture))
-    texts = [element.text for element in root.iter(f"{SVG}text")]
-    assert {"Messages per second", "1:1, 128 B", "3.00×", "0.10×"} <= set(texts)
-    blue, amber = plot_svg.colours(picture)
-    bars = {
-        element.get("fill"): (float(element.get("x", 0)), float(element.get("width", 0)))
-        for element in list(root.iter(f"{SVG}rect"))[1:3]
-    }
-    one = bars[blue][0]
-    assert bars[amber][0] + bars[amber][1] == pytest.approx(one, abs=0.2)
-    assert bars[blue][1] > 0
+def test_matplotlib_draws_each_picture(results: Results, tmp_path: Path) -> None:
+    pytest.importorskip("matplotlib")
+    files = draw(results, tmp_path, "latest")
+    assert [file.name for file in files] == ["latest-throughput.png", "latest-cpu.png"]
+    assert all(file.read_bytes().startswith(b"\x89PNG") for file in files)
 
 
-def test_without_matplotlib_pictures_are_svg(
-    results: Results, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_without_matplotlib_one_line_says_that_there_are_no_pictures(
+    results: Results,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.setattr(plot_matplotlib, "available", lambda: False)
-    files = draw(results, tmp_path, "latest")
-    assert [file.name for file in files] == ["latest-throughput.svg", "latest-cpu.svg"]
-    assert all(file.read_text().startswith("<svg") for file in files)
+    assert draw(results, tmp_path, "latest") == list(tmp_path.iterdir()) == []
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("no pictures, since matplotlib is missing")

@@ -1,20 +1,8 @@
 from __future__ import annotations
 
-import pytest
-
-from bench.report import (
-    README_ROWS,
-    docs_page,
-    full_report,
-    headline_table,
-    insert,
-    mixed_table,
-    readme_section,
-    table,
-)
+from bench.report import full_report, headline_table, mixed_table, table
 from bench.results import Results
-from bench.rows import ROWS
-from tests.bench.made_up import MIXED, PEER, made_up, with_mixed
+from tests.bench.made_up import MIXED, PEER, with_mixed
 
 
 def test_table_is_aligned_markdown() -> None:
@@ -57,7 +45,7 @@ def test_failure_is_shown_in_capitals(results: Results) -> None:
 def test_report_has_machine_servers_skipped_rows_and_pictures(results: Results) -> None:
     results.skipped["tls-1-1"] = "No module named 'cryptography'"
     report = full_report(results, ["latest-cpu.png"])
-    assert "Z80, 2 cores, 16 GiB, Linux 6.1, CPython 3.11.7, 2026-01-02." in report
+    assert "Z80, 2 cores, 16 GiB, Linux 6.1, CPython 3.11.7." in report
     assert "- tls-1-1 was not measured: No module named 'cryptography'" in report
     assert "![latest-cpu.png](latest-cpu.png)" in report
     assert "- nats-server 2.9.10: `nats-server`, version 2.9.10" in report
@@ -72,43 +60,6 @@ def test_rows_limited_by_the_generator_are_named(results: Results) -> None:
     for run in results.runs["flow-1-1-128"]["native"]:
         run["server_cpu"] = 0.98
     assert "generator was busy" not in full_report(results)
-
-
-def test_readme_section_replaces_the_text_between_its_marks(results: Results) -> None:
-    readme = "# x\n<!-- benchmarks: begin -->\nold\n<!-- benchmarks: end -->\nrest\n"
-    section = readme_section(results)
-    assert "Medians of 3 interleaved rounds of 2 s" in section
-    assert section.splitlines()[2].split("|")[1:-1] == [
-        " 1:1, 128 B: deliveries per second ",
-        " 6.00 M/s ",
-        "           2.00 M/s ",
-        " 3.00× ",
-    ]
-    once = insert(readme, section)
-    assert once.startswith("# x\n<!-- benchmarks: begin -->\n|")
-    assert once.endswith("\n<!-- benchmarks: end -->\nrest\n")
-    assert "old" not in once
-    assert insert(once, section) == once
-
-
-def test_readme_has_ten_existing_rows() -> None:
-    metrics = {row.name: row.metrics for row in ROWS}
-    assert len(README_ROWS) == 10
-    assert all(metric in metrics[name] for name, metric in README_ROWS)
-
-
-def test_documentation_page_has_every_row() -> None:
-    page = docs_page(with_mixed())
-    assert page.startswith("Benchmark results\n=====")
-    assert page.count(".. csv-table::") == 2
-    assert '   "1:1, 128 B: deliveries per second", "3.00 M/s", ' in page
-    assert '"3.00 M/s (**1.50×**)"' in page
-    assert "Mixed systems" not in docs_page(made_up(native=[1.0]))
-
-
-def test_file_without_marks_is_not_changed() -> None:
-    with pytest.raises(ValueError, match="benchmarks: begin"):
-        insert("# x\n", "table")
 
 
 def test_mixed_systems_have_a_table_of_their_own() -> None:

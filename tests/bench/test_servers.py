@@ -38,6 +38,19 @@ def test_each_backend_is_a_separate_server(fake: str) -> None:
     assert native.version == "1.2.3"
 
 
+def test_python_backend_runs_without_any_compiled_module(
+    fake: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("PUBSUB_NO_EXTENSIONS", raising=False)
+    report = 'import os; print("switch:", os.environ.get("PUBSUB_NO_EXTENSIONS"), flush=True)'
+    program = Path(fake.split()[-1])
+    program.write_text(report + program.read_text())
+    for server, value in zip(our_servers(fake, ["native", "python"]), (None, 1), strict=True):
+        with running(server, tmp_path) as instance:
+            assert instance.log_tail().strip() == f"switch: {value}"
+    assert server.shown.startswith("PUBSUB_NO_EXTENSIONS=1 ")
+
+
 def test_without_backends_the_command_is_unchanged(fake: str) -> None:
     (server,) = our_servers(fake, [])
     assert server.argv == tuple(fake.split())

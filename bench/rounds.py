@@ -1,0 +1,207 @@
+"""What the smaller benchmarks share: servers take turns for some rounds, and the results are
+printed, saved and published."""
+
+from __future__ import annotations
+
+import argparse
+import dataclasses
+import json
+import shlex
+import signal
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from bench import publishing
+from bench.generator import Failure
+from bench.machine import describe, one_line
+from bench.publishing import MIN_ROUNDS, Conditions
+from bench.servers import Server, ServerFailed, named_version
+from bench.stats import Spread, spread
+
+__all__ = ["Benchmark", "Plan", "Rounds", "add_round_options", "plan_for"]
+
+Figures = Mapping[str, float]
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The runs of a round: each row on each server."""
+
+    rows: Sequence[str]
+    #: the titles of the servers, by their keys; this server is the first
+    labels: Mapping[str, str]
+    versions: Sequence[str]
+    #: makes one run, given a row and a key
+    measure: Callable[[str, str], Figures]
+    #: see :class:`bench.publishing.Conditions`
+    seconds: float | None = None
+
+
+def plan_for(
+    rows: Sequence[str],
+    servers: Sequence[Server],
+    measure: Callable[[str, Server], Figures],
+    seconds: float | None = None,
+) -> Plan:
+    """Return the plan for NATS servers."""
+    by_key = {server.key: server for server in servers}
+    labels = {server.key: server.label for server in servers}
+    versions = [named_version(server) for server in servers]
+    return Plan(rows, labels, versions, lambda row, key: measure(row, by_key[key]), seconds)
+
+
+@dataclass
+class Rounds:
+    """The results, as ``runs[row][key][round][metric]``."""
+
+    conditions: Conditions
+    labels: Mapping[str, str]
+    runs: dict[str, dict[str, list[Figures]]] = field(default_factory=dict)
+
+    def is_complete(self, row: str, key: str) -> bool:
+        """Whether a server has all rounds of a row."""
+        return len(self.runs[row].get(key, ())) == self.conditions.rounds
+
+    def values(self, row: str, key: str, metric: str) -> list[float]:
+        """Return a metric of each round; nothing if a round is missing."""
+        runs = self.runs[row][key] if self.is_complete(row, key) else []
+        return [run[metric] for run in runs if metric in run]
+
+    def spread(self, row: str, key: str, metric: str) -> Spread | None:
+        """Return the median and range of :meth:`values`, if there are any."""
+        values = self.values(row, key, metric)
+        return spread(values) if values else None
+
+    def rows(self) -> list[str]:
+        """Return the rows that are complete on some server."""
+        return [row for row in self.runs if any(self.is_complete(row, key) for key in self.labels)]
+
+    def medians(self, forms: Mapping[str, str]) -> list[list[str]]:
+        """Return a line of a table for each row and server, given the format of each metric."""
+        return [
+            [row, label]
+            + [
+                form.format(found.median) if (found := self.spread(row, key, metric)) else "–"
+                for metric, form in forms.items()
+            ]
+            for row in self.rows()
+            for key, label in self.labels.items()
+        ]
+
+    def missing(self) -> list[str]:
+        """Name the rows and servers that lack a round."""
+        return [
+            f"{row} on {label}"
+            for row in self.runs
+            for key, label in self.labels.items()
+            if not self.is_complete(row, key)
+        ]
+
+
+def _count(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
+def add_round_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that :meth:`Benchmark.run` reads."""
+    add = parser.add_argument
+    add("--rounds", type=_count, metavar="N", default=MIN_ROUNDS, help="(default: %(default)s)")
+    add("--publish", action="store_true", help="save each run, and write the manual's tables")
+    add("--resume", action="store_true", help="begin with the saved runs, and add the missing ones")
+    add("--replay", action="store_true", help="measure nothing: use the saved runs")
+
+
+@dataclass(frozen=True)
+class Benchmark:
+    """A program ``python -m bench.NAME``, whose published runs are in ``results/NAME.json``."""
+
+    name: str
+    #: prepares the measurement; may raise ``ServerFailed`` or ``ValueError``
+    plan: Callable[[argparse.Namespace], Plan]
+    #: returns results of :func:`bench.report.table`, by their titles
+    tables: Callable[[Rounds], Mapping[str, str]]
+    #: the titles of the published tables, by the name in their marks
+    published: Mapping[str, str]
+    page: str = publishing.RESULTS_PAGE
+    #: is called with the results after the tables
+    finish: Callable[[Rounds, argparse.Namespace], None] = lambda found, options: None
+
+    @property
+    def _file(self) -> Path:
+        return publishing.path(f"bench/results/{self.name}.json")
+
+    def run(self, options: argparse.Namespace, argv: Sequence[str] | None) -> int:
+        """Do what the options say; return 1 if a run is missing, and 2 for wrong usage."""
+        try:
+            found = self._load() if options.replay else self._measure(options, argv)
+            tables = self.tables(found)
+            for title, table in tables.items():
+                print(f"{title}\n\n{table}\n")
+            print(found.conditions.text())
+            if options.publish and found.rows():
+                chosen = {name: tables[title] for name, title in self.published.items()}
+                publishing.write(self.page, chosen, found.conditions)
+            self.finish(found, options)
+        except (ServerFailed, ValueError, OSError) as error:
+            print(f"bench.{self.name}: {error}", file=sys.stderr)
+            return 2
+        for what in found.missing():
+            print(f"no figures, since rounds are missing: {what}", file=sys.stderr)
+        return int(bool(found.missing()))
+
+    def _load(self) -> Rounds:
+        saved = json.loads(self._file.read_text(encoding="utf-8"))
+        return Rounds(Conditions(**saved["conditions"]), saved["labels"], saved["runs"])
+
+    def _save(self, found: Rounds) -> None:
+        unfinished = self._file.with_suffix(".tmp")
+        unfinished.write_text(json.dumps(dataclasses.asdict(found), indent=1) + "\n")
+        unfinished.replace(self._file)
+
+    def _measure(self, options: argparse.Namespace, argv: Sequence[str] | None) -> Rounds:
+        plan = self.plan(options)
+        words = [word for word in (sys.argv[1:] if argv is None else argv) if word != "--resume"]
+        command = shlex.join(["python", "-m", f"bench.{self.name}", *words])
+        conditions = Conditions(
+            command, one_line(describe()), list(plan.versions), options.rounds, plan.seconds
+        )
+        if options.publish:
+            conditions.check()
+        found = Rounds(conditions, plan.labels, {row: {} for row in plan.rows})
+        if options.resume:
+            found = self._load()
+            if found.conditions != conditions:
+                raise ValueError(f"the saved runs have other conditions: {found.conditions.text()}")
+        # the same as Ctrl-C, so that the servers are stopped, too
+        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        try:
+            for row in plan.rows:
+                self._take_turns(plan, row, found, save=options.publish)
+        except KeyboardInterrupt:
+            print("\ninterrupted: what was measured is kept", file=sys.stderr)
+        finally:
+            signal.signal(signal.SIGTERM, before)
+        return found
+
+    def _take_turns(self, plan: Plan, row: str, found: Rounds, *, save: bool) -> None:
+        """Measure a row, in another order each round. A server that fails gets no further round."""
+        keys = list(plan.labels)
+        for number in range(found.conditions.rounds):
+            first = number % len(keys)
+            for key in (*keys[first:], *keys[:first]):
+                runs = found.runs[row].setdefault(key, [])
+                if len(runs) != number:
+                    continue
+                try:
+                    runs.append(plan.measure(row, key))
+                except (Failure, ServerFailed, OSError) as error:
+                    print(f"FAILED: {row} on {plan.labels[key]}: {error}", file=sys.stderr)
+                    continue
+                shown = {name: round(value, 3) for name, value in runs[-1].items()}
+                print(f"{number + 1} {plan.labels[key]}, {row}: {shown}", file=sys.stderr)
+                if save:
+                    self._save(found)
