@@ -15,13 +15,7 @@ author = "the pubsub contributors"
 copyright = author
 version = release = VERSION
 
-extensions = ["sphinx.ext.autodoc", "pubsub_docs", "jetstream_docs", "metrics_docs"]
+extensions = ["plain_pages"]
 exclude_patterns = ["_build"]
 html_theme = "furo" if importlib.util.find_spec("furo") else "alabaster"
 html_title = "pubsub"
-
-autodoc_member_order = "bysource"
-autodoc_typehints = "signature"
-# zope interfaces are not classes to autodoc; their methods have no self
-autodoc_default_options = {"members": True, "show-inheritance": True}
-nitpicky = False

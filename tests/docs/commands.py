@@ -24,7 +24,6 @@ NOT_RUN: dict[str, dict[Part, str]] = {
     },
 }
 
-_PIP = "test_pip_accepts_an_extra"
 _LIST = "test_benchmark_lists_its_parts"
 _SHORT = "test_short_benchmark_prints_its_results"
 _INSTALL = "test_reader_installs_a_server_with_the_compiled_router"
@@ -32,7 +31,7 @@ _INSTALL = "test_reader_installs_a_server_with_the_compiled_router"
 #: page: a part that the session of the page leaves out: its test in test_special_commands.py or
 #: test_long_commands.py
 OWN_TEST: dict[str, dict[Part, str]] = {
-    "README.md": {0: _INSTALL, 2: "test_reader_runs_the_tests"},
+    "README.md": {0: "test_reader_runs_a_server", 1: "test_reader_runs_the_tests"},
     "CONTRIBUTING.md": {
         0: "test_contributor_installs_the_tools",
         ".venv/bin/tox": "test_contributor_passes_all_environments",
@@ -46,10 +45,6 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         1: "test_pprof_shows_a_profile_in_the_browser",
     },
     "docs/howto/deploy.rst": {0: "test_onefile_is_built_and_starts"},
-    "docs/howto/prometheus.rst": {0: _PIP},
-    "docs/howto/browser.rst": {0: _PIP},
-    "docs/howto/opentelemetry.rst": {0: _PIP},
-    "docs/howto/postgresql.rst": {0: _PIP},
     "docs/topics/dashboard.rst": {
         0: "test_browser_opens_the_dashboard",
         1: "test_npm_has_the_committed_plotting_library",
@@ -64,18 +59,16 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         "python -m bench --rows publish --compare bench/results/latest.json": (
             "test_bench_compares_with_saved_results"
         ),
-        "python -m bench --name latest --readme README.md"
-        " --docs docs/topics/benchmark-results.rst": "test_bench_rewrites_the_published_results",
+        "python -m bench --publish": "test_bench_rewrites_the_published_results",
         1: _SHORT,
-        "python -m bench.streams --peer nats-server --scale 10": (
-            "test_bench_measures_smaller_streams"
+        "python -m bench.streams --scale 5 --publish": "test_bench_measures_smaller_streams",
+        'python -m bench.streams --rows "*one subject" --rounds 1': (
+            "test_bench_measures_one_stream"
         ),
-        'python -m bench.streams --rows "*one subject"': "test_bench_measures_one_stream",
         3: "test_bench_measures_slow_links",
-        "python -m bench.bystanders --peer nats-server --rounds 3": (
-            "test_bench_measures_all_waits"
-        ),
-        'python -m bench.bystanders --actions "*subscriptions end"': (
+        "python -m bench.bystanders --rounds 3": "test_bench_measures_all_waits",
+        'python -m bench.bystanders --actions nothing "million subscriptions end"'
+        ' "30,000 UNSUBs" "CONNECT 20,000" "refused PUBs" --publish': (
             "test_bench_measures_some_waits"
         ),
         "python -m bench.bystanders --list": _LIST,

@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 from nats.aio.client import Client
 
+from docs.refresh.pages import COPY
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import World
@@ -42,7 +43,7 @@ HOWTO = DOCS / "howto" / "security"
 VIOLATION = "Authorization Violation"
 
 _BLOCK = re.compile(r"^\.\. code-block:: \w+\n   :class: (\w+)\n\n((?:   .*\n|\n)+)", re.MULTILINE)
-_TOCTREE = re.compile(r"^\.\. toctree::\n((?:   .*\n|\n)+)", re.MULTILINE)
+_ENTRY = re.compile(r"^\* `[^`<]+<([\w/-]+\.rst)>`__", re.MULTILINE)
 
 
 class Page:
@@ -57,9 +58,8 @@ class Page:
         return [dedent(body) for found, body in _BLOCK.findall(self.text) if found == kind]
 
     def includes(self) -> set[Path]:
-        """Return the files that the page includes."""
-        names = re.findall(r"^ *\.\. literalinclude:: (\S+)$", self.text, re.MULTILINE)
-        return {(self.path.parent / name).resolve() for name in names}
+        """Return the files of which the page has a copy."""
+        return {ROOT / found["path"] for found in COPY.finditer(self.text)}
 
     def contains(self, words: str) -> bool:
         """Whether the page contains these words, regardless of line breaks."""
@@ -78,22 +78,9 @@ class Page:
 
 
 def reachable() -> set[Path]:
-    """Return all pages that the index reaches through toctrees."""
-    found: set[Path] = set()
-    waiting = [DOCS / "index.rst"]
-    while waiting:
-        page = waiting.pop()
-        if page in found:
-            continue
-        found.add(page)
-        for body in _TOCTREE.findall(page.read_text(encoding="utf-8")):
-            names = [line.strip() for line in body.splitlines()]
-            waiting += [
-                (page.parent / f"{name}.rst").resolve()
-                for name in names
-                if name and not name.startswith(":")
-            ]
-    return found
+    """Return the pages that the index lists."""
+    index = (DOCS / "index.rst").read_text(encoding="utf-8")
+    return {DOCS / name for name in _ENTRY.findall(index)}
 
 
 class Site:

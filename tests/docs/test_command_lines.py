@@ -76,10 +76,10 @@ def test_command_lines_are_found() -> None:
 
 def test_documented_extras_exist() -> None:
     """The examples that are packages have extras of their own, and their sessions install them."""
-    named = _found(r"(?:txpubsub|-e '\.)\[([\w,]+)\]")
+    named = _found(r"(?:txpubsub|-e '\.)\[([\w,]+)\]") + _found(r"#extras>`__\s+``(\w+)``")
     documented = {extra for extras in named for extra in extras.split(",")}
     existing = importlib.metadata.metadata("txpubsub").get_all("Provides-Extra") or []
-    assert {"test", "websocket", "s3"} <= documented
+    assert {"dev", "s3"} <= documented
     assert documented <= set(existing)
 
 

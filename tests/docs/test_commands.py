@@ -58,7 +58,8 @@ def start(tmp_path: Path) -> Start:
         else:
             place.mkdir()
             for path in ROOT.iterdir():
-                if path.name != ".venv":
+                # a server of the reader may have left the last two
+                if path.name not in (".venv", "data", "twistd.pid"):
                     (place / path.name).symlink_to(path)
             (place / ".venv").symlink_to(sys.prefix)
         return Terminal(place, **environment)
@@ -105,14 +106,12 @@ def subscribe(terminal: Terminal, command: str, server: str = SERVER) -> None:
 
 @session("README.md")
 def readme(blocks: list[str], start: Start) -> None:
-    server, client = blocks
-    listen, publish = client.splitlines()
+    store, daemon = blocks
     with start() as terminal:
-        subscribe(terminal, listen, f"{server} &")
-        terminal.run(publish)
-        # the output of two programs may be interleaved
-        terminal.see('Received on "greet.joe"')
-        terminal.see("\nhello\n")
+        terminal.type(f"{daemon} &")
+        terminal.see(READY)
+        terminal.run(store)
+        terminal.see("one tea")
 
 
 @session("CONTRIBUTING.md", slow=True)
@@ -197,9 +196,11 @@ def tutorial(blocks: list[str], start: Start) -> None:
 
 @session("docs/tutorial/streams.rst")
 def streams(blocks: list[str], start: Start) -> None:
-    server, store, read, limit = blocks
+    server, store, read, limit, configured, read_again = blocks
+    page = "docs/tutorial/streams.rst"
+    (config,) = [b.text for b in BLOCKS if b.kind == "config" and str(b).startswith(page)]
     with start() as terminal:
-        terminal.type(f"{server} &")
+        terminal.type(f"{server} &\nFIRST=$!")
         terminal.see(READY)
         terminal.run(store)
         terminal.see("one tea")
@@ -207,6 +208,12 @@ def streams(blocks: list[str], start: Start) -> None:
         terminal.see("Acknowledged message")
         terminal.run(limit)
         terminal.see("Maximum Age")
+        terminal.run("kill $FIRST; wait $FIRST")
+        terminal.write("streams.conf", config)
+        terminal.type(f"{configured} &")
+        terminal.run("until nats stream info ORDERS; do sleep 0.2; done")
+        terminal.run(read_again)
+        terminal.see("str seq: 2 ")
 
 
 @session("docs/howto/browser.rst")

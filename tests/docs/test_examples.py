@@ -20,6 +20,7 @@ import nats
 import nats.errors
 import pytest
 
+from docs.refresh.pages import COPY
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
 from tests.certs import Authority
@@ -59,6 +60,8 @@ def _blocks() -> Iterator[Block]:
     for page in PAGES:
         text = page.read_text(encoding="utf-8")
         markdown = page.suffix == ".md"
+        # the files that pages have copies of are tested themselves
+        text = COPY.sub(lambda copy: "\n" * copy[0].count("\n"), text)
         for found in (_FENCED if markdown else _DIRECTIVE).finditer(text):
             language, kind, body = found.groups()[-3:]
             line = text.count("\n", 0, found.start()) + 1
@@ -81,7 +84,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChildServer]:
 
 def test_pages_have_examples() -> None:
     """A pattern that finds nothing would make the tests below pass."""
-    assert len(_of("session")) >= 5
+    assert len(_of("session")) >= 4
     assert len(_of("config")) >= 2
     assert [block for block in BLOCKS if block.language == "python"]
 

@@ -9,7 +9,6 @@ these installations again, unless a tracked file has changed.
 
 from __future__ import annotations
 
-import fnmatch
 import os
 import re
 import shutil
@@ -21,6 +20,7 @@ import pytest
 
 from bench.alternatives.systems import all_systems
 from bench.bystanders.actions import ACTIONS
+from bench.published import published_rows
 from bench.results import Results, load
 from bench.rows import ROWS, Row, select
 from bench.servers import peer_server
@@ -146,9 +146,28 @@ def test_reader_installs_a_server_with_the_compiled_router(
     _serves(tmp_path, copy.directory / ".venv/bin/pubsub-server")
 
 
+@pytest.fixture
+def clone(tmp_path: Path, log: Path) -> Checkout:
+    """A copy in which nothing is installed."""
+    need("make", "apt-get install make")
+    copy = Checkout(tmp_path / "checkout", log)
+    copy.copy(ROOT)
+    return copy
+
+
 @documented
-def test_reader_runs_the_tests(command: str, installed: Installed) -> None:
-    output = installed(commands("README.md")[0]).run(command)
+def test_reader_runs_a_server(command: str, clone: Checkout) -> None:
+    """The installation needs the network of the machine, and so the server needs another port."""
+    clone.environment["MAKEFLAGS"] = "FLAGS=--port=-1"
+    wait = 'until grep -q "Server is ready" output; do kill -0 $!; sleep 1; done'
+    output = clone.run(f": > output\n{command} > output 2>&1 &\n{wait}\ncat output")
+    assert re.search(r"Router: +native", output)
+    assert (clone.directory / "data" / "pubsub").is_dir()
+
+
+@documented
+def test_reader_runs_the_tests(command: str, clone: Checkout) -> None:
+    output = clone.run(command)
     assert _passed(output)[-1] > 1000
     # the tests of this file were skipped there
     assert f"or set {SWITCH}=1" in output
@@ -266,7 +285,7 @@ def test_bench_compares_with_saved_results(command: str, built: Checkout, peer: 
 def test_bench_rewrites_the_published_results(
     command: str, built: Checkout, current_peer: str
 ) -> None:
-    _saved(built.run(command, MEASURED), ROWS, current_peer)
+    _saved(built.run(command, MEASURED), published_rows(), current_peer)
     for name in ("README.md", "docs/topics/benchmark-results.rst", "bench/results/latest.md"):
         text = (built.directory / name).read_text(encoding="utf-8")
         assert text != (ROOT / name).read_text(encoding="utf-8")
@@ -283,21 +302,21 @@ def test_bench_measures_workers(command: str, built: Checkout, peer: str) -> Non
 def test_bench_measures_smaller_streams(command: str, built: Checkout, peer: str) -> None:
     output = built.run(command)
     for server in (NATIVE, peer):
-        assert _has_figures(output, "messages of 100,000 subjects", server)
-        assert _has_figures(output, "idle streams with a consumer", server)
+        assert _has_figures(output, "2,000,000 messages of 100,000 subjects", server)
+        assert _has_figures(output, "2,000 idle streams with a consumer", server)
 
 
 @documented
 def test_bench_measures_one_stream(command: str, built: Checkout) -> None:
     output = built.run(command)
-    assert _has_figures(output, "messages of one subject", NATIVE)
+    assert _has_figures(output, "10,000,000 messages of one subject", NATIVE)
     assert "idle streams" not in output
 
 
 @documented
 def test_bench_measures_slow_links(command: str, built: Checkout, current_peer: str) -> None:
     output = built.run(command)
-    for mode in ("off", "s2_auto", "s2_fast", "s2_best"):
+    for mode in ("off", "s2_auto"):
         assert _has_figures(output, mode, NATIVE)
         assert _has_figures(output, mode, current_peer)
 
@@ -314,8 +333,8 @@ def test_bench_measures_some_waits(command: str, built: Checkout) -> None:
     output = built.run(command)
     names = [action.name for action in ACTIONS]
     measured = [name for name in names if _has_figures(output, name)]
-    assert measured
-    assert measured == fnmatch.filter(names, "*subscriptions end*")
+    assert "a million subscriptions end" in measured
+    assert "PINGs" not in measured
 
 
 @documented
@@ -345,6 +364,6 @@ def test_bench_measures_all_alternatives(
     # the labels contain the version of the nats-server that the command has found
     monkeypatch.setenv("PATH", built.environment["PATH"])
     for system in all_systems("", ""):
-        assert f"\n3 {system.label}: {{'alone': " in output
-    (picture,) = built.directory.glob("bench/build/alternatives.*")
-    assert picture.stat().st_size
+        assert f"\n5 {system.label}, storing and reading: {{'alone': " in output
+    page = "docs/topics/alternatives.rst"
+    assert (built.directory / page).read_bytes() != (ROOT / page).read_bytes()

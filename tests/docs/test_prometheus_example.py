@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import re
 import subprocess
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -193,22 +191,11 @@ def test_each_alert_fires_for_a_server_in_trouble_only(healthy: bool, tmp_path: 
 
 
 def test_reference_has_every_metric() -> None:
-    pytest.importorskip("sphinx", reason="sphinx is not installed: pip install sphinx")
-    path = ROOT / "docs" / "_ext" / "metrics_docs.py"
-    text = "\n".join(_load(path).metrics_tables())
+    text = (ROOT / "docs" / "reference" / "metrics.rst").read_text(encoding="utf-8")
     for group in GROUPS:
-        assert f".. rubric:: {group.title}\n" in text
+        assert f"\n{group.title}\n---" in text
         for metric in group.metrics:
             assert (
                 f"   * - ``{metric.name}``\n     - {metric.kind}\n     - {metric.description}"
                 in text
             )
-
-
-def _load(path: Path) -> Any:
-    spec = importlib.util.spec_from_file_location(path.stem, path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module

@@ -7,7 +7,6 @@ tests/docs/commands.py:OWN_TEST assigns the commands to the tests.
 
 from __future__ import annotations
 
-import importlib.metadata
 import os
 import re
 import shlex
@@ -17,7 +16,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from packaging.requirements import Requirement
 
 from tests.docs.commands import documented
 from tests.docs.terminal import Terminal, need
@@ -26,38 +24,6 @@ from tests.patience import PATIENCE
 from tests.router.recording import native_backend
 
 READY = "Server is ready"
-
-
-def _need_extra(package: str, extra: str, command: str) -> None:
-    """Skip the test unless the packages that an extra requires are installed."""
-    for required in map(Requirement, importlib.metadata.requires(package) or []):
-        if required.marker and required.marker.evaluate({"extra": extra}):
-            try:
-                importlib.metadata.version(required.name)
-            except importlib.metadata.PackageNotFoundError:
-                pytest.skip(f"{required.name} is not installed: {command}")
-            for nested in required.extras:
-                _need_extra(required.name, nested, command)
-
-
-@pytest.mark.slow
-@documented
-def test_pip_accepts_an_extra(command: str, tmp_path: Path) -> None:
-    """pip resolves the extra among the installed packages, and has no source of other packages.
-
-    The project is not on PyPI, so a package of that name from an index would be a stranger's.
-    """
-    (extra,) = re.findall(r"txpubsub\[(\w+)\]", command)
-    if not Path(sys.executable).with_name("pip").exists():
-        pytest.skip("this environment has no pip: python -m ensurepip --default-pip")
-    _need_extra("txpubsub", extra, f"pip install -e '.[{extra}]'")
-    offline = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": "", "PIP_CONFIG_FILE": os.devnull}
-    with Terminal(tmp_path, **offline) as terminal:
-        terminal.run(f"{command} > output 2>&1 || {{ cat output; false; }}")
-    output = (tmp_path / "output").read_text(encoding="utf-8")
-    assert "Requirement already satisfied: txpubsub" in output
-    # an unknown extra is only a warning for pip
-    assert "does not provide the extra" not in output
 
 
 #: prints the page at an address; it tries again, since a server may still be starting

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import importlib.util
-import sys
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
+from docs.refresh import tables
 from pubsub.jetstream import errors
 from pubsub.jetstream.api.dispatcher import ROWS
 from pubsub.jetstream.consumers.config import ConsumerConfig
@@ -54,21 +52,7 @@ def test_no_page_with_a_program_is_forgotten() -> None:
     assert others == {Page(name).path.resolve() for name in PAGES}
 
 
-@pytest.fixture(scope="module")
-def tables() -> ModuleType:
-    """The module that makes the tables; it is no part of a package."""
-    pytest.importorskip("sphinx", reason="sphinx is not installed: pip install sphinx")
-    path = DOCS / "_ext" / "jetstream_docs.py"
-    spec = importlib.util.spec_from_file_location("jetstream_docs", path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    sys.modules["jetstream_docs"] = module
-    spec.loader.exec_module(module)
-    return module
-
-
-def test_every_field_has_a_meaning(tables: ModuleType) -> None:
+def test_every_field_has_a_meaning() -> None:
     for kind, lines in (
         (StreamConfig, tables.stream_fields()),
         (ConsumerConfig, tables.consumer_fields()),
@@ -81,21 +65,21 @@ def test_every_field_has_a_meaning(tables: ModuleType) -> None:
             assert len(row.splitlines()[2]) > len("     - "), row
 
 
-def test_defaults_are_those_of_a_request(tables: ModuleType) -> None:
+def test_defaults_are_those_of_a_request() -> None:
     text = "\n".join(tables.stream_fields())
     assert "   * - ``duplicate_window``\n     - ``120000000000``\n" in text
     text = "\n".join(tables.consumer_fields())
     assert "   * - ``ack_wait``\n     - ``30000000000``\n" in text
 
 
-def test_requests_and_errors_are_complete(tables: ModuleType) -> None:
+def test_requests_and_errors_are_complete() -> None:
     assert len(tables.api_subjects()) == 7 + 2 * len(ROWS) - 1
     problems = {each.number for each in vars(errors).values() if isinstance(each, Problem)}
     rows = [line for line in tables.api_errors() if line.startswith("   * - 1")]
     assert [int(row.split()[-1]) for row in rows] == sorted(problems)
 
 
-def test_reasons_for_refusals_are_listed(tables: ModuleType) -> None:
+def test_reasons_for_refusals_are_listed() -> None:
     assert "* ``max age can not be negative``" in tables.stream_refusals()
     assert "* ``consumer deliver subject has wildcards``" in tables.consumer_refusals()
     assert all("{}" not in line for line in tables.consumer_refusals())

@@ -1,0 +1,1 @@
+"""Writes examples and tables into the pages, so that a reader of the repository sees them."""

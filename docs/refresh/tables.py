@@ -1,0 +1,198 @@
+"""The tables of the manual that are made from the code."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from collections.abc import Iterable, Sequence
+
+from docs.refresh.classes import attributes, plain
+from pubsub import errors
+from pubsub.config.flags import PROGRAM
+from pubsub.config.help import usage
+from pubsub.config.table import TABLE
+from pubsub.jetstream import errors as api_problems
+from pubsub.jetstream.api.dispatcher import PREFIX, ROWS
+from pubsub.jetstream.consumers import rules as consumer_rules
+from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ConsumerConfig
+from pubsub.jetstream.errors import ApiError, Problem
+from pubsub.jetstream.fields import JsonFields
+from pubsub.jetstream.limits import ServerLimits
+from pubsub.jetstream.origins import rules as origin_rules
+from pubsub.jetstream.streams import rules as stream_rules
+from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.monitor.metrics.page import GROUPS
+from pubsub.steps import complete
+from pubsub.values.jetstream import NO_LIMITS
+from pubsub.wire import server_lines
+
+__all__ = [
+    "api_errors",
+    "api_subjects",
+    "client_errors",
+    "consumer_fields",
+    "consumer_refusals",
+    "flags",
+    "metrics",
+    "own_options",
+    "server_line",
+    "stream_changes",
+    "stream_fields",
+    "stream_refusals",
+    "unsupported_options",
+]
+
+
+def _table(widths: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
+    lines = [".. list-table::", "   :header-rows: 1", f"   :widths: {widths}", ""]
+    for row in (head, *rows):
+        first, *others = row
+        lines += [f"   * - {first}", *(f"     - {other}".rstrip() for other in others)]
+    return lines
+
+
+# options and flags
+
+
+def flags() -> list[str]:
+    """What ``pubsub-server --help`` prints."""
+    lines = usage(PROGRAM).strip("\n").splitlines()
+    return [".. code-block:: text", "", *(f"   {line}".rstrip() for line in lines)]
+
+
+def own_options() -> list[str]:
+    """The options that nats-server does not have."""
+    rows = [(f"``{row.path}``", f"{row.description}.") for row in TABLE if row.own]
+    return _table("35 65", ("Option", "Meaning"), rows)
+
+
+def _everywhere(path: str) -> str:
+    """What is in every ``tls`` block alike need not be named for each of them."""
+    parts = path.split(".")
+    if len(parts) > 1 and parts[-2] in ("tls", "resolver_tls"):
+        return f"``{parts[-1]}`` of any ``tls``"
+    return f"``{path}``"
+
+
+def unsupported_options() -> list[str]:
+    """One row for each feature that does not exist yet: the options that ask for it."""
+    options: dict[str, dict[str, None]] = {}
+    refused = {row.path for row in TABLE if row.unsupported}
+    for row in TABLE:
+        # inside of a refused block nothing needs to be named
+        if row.unsupported and row.parent not in refused:
+            options.setdefault(row.unsupported, {})[_everywhere(row.path)] = None
+    rows = [(name[0].upper() + name[1:], ", ".join(paths)) for name, paths in options.items()]
+    return _table("30 70", ("Feature", "Options"), rows)
+
+
+# protocols and monitoring
+
+
+def client_errors() -> list[str]:
+    """One row for each fault of a peer: what it is sent, why it is closed, what it means."""
+    found = (getattr(errors, name) for name in errors.__all__)
+    faults = {one for one in found if inspect.isclass(one) and issubclass(one, errors.ClientFault)}
+    faults.remove(errors.ClientFault)
+    rows = []
+    for fault in sorted(faults, key=lambda fault: (fault.closed_state is None, fault.__name__)):
+        wire = fault.wire or getattr(fault, "template", "").replace("%s", '"<subject>"')
+        when = plain(" ".join((inspect.getdoc(fault) or "").partition("\n\n")[0].split()))
+        closes = fault.closed_state.value if fault.closed_state else "stays open"
+        rows.append((f"``{wire}``" if wire else "nothing", when, closes, f"``{fault.__name__}``"))
+    return _table("30 30 20 20", ("Sent in ``-ERR``", "When", "Closes, with reason", "Class"), rows)
+
+
+def server_line(name: str) -> list[str]:
+    """One row for each field of a line between servers."""
+    line: type[server_lines.ServerLine] = getattr(server_lines, name)
+    rows = []
+    for _, wire in line.wire_fields():
+        notes = "" if wire.always else " Left out when it is empty."
+        if wire.key in line.UNREAD.split():
+            notes += " Not read by this server."
+        rows.append((f"``{wire.key}``", wire.kind.name, wire.since, f"{wire.meaning}{notes}"))
+    return _table("22 18 10 50", ("Field", "Value", "Since", "Meaning"), rows)
+
+
+def metrics() -> list[str]:
+    """A heading, the labels, and a row for each metric of each kind of object."""
+    lines: list[str] = []
+    for group in GROUPS:
+        labels = ", ".join(f"``{label}``" for label in group.labels) or "none"
+        limited = " The number of series is limited." if group.count is not None else ""
+        lines += [group.title, "-" * len(group.title), "", f"Labels: {labels}.{limited}", ""]
+        rows = [(f"``{each.name}``", each.kind, each.description) for each in group.metrics]
+        lines += [*_table("50 12 38", ("Name", "Type", "Meaning"), rows), ""]
+    return lines
+
+
+# JetStream
+
+
+def _fields(kind: type[JsonFields], filled: JsonFields) -> list[str]:
+    """Each field with its meaning, which is its comment, and what a request without it gets."""
+    comments = {name: text for name, _, text in attributes(kind)}
+    rows = []
+    for field in dataclasses.fields(kind):
+        wire = field.metadata["json"]
+        value = wire.write(getattr(filled, field.name)) if getattr(filled, field.name) else ""
+        rows.append((f"``{wire.name}``", f"``{value}``" if value else "", comments[field.name]))
+    return _table("22 18 60", ("Field", "Default", "Meaning"), rows)
+
+
+def _example_stream() -> StreamConfig:
+    """A stream with all defaults."""
+    return complete(stream_rules.check_stream(StreamConfig("EXAMPLE"), NO_LIMITS, ServerLimits()))
+
+
+def stream_fields() -> list[str]:
+    """The fields of a stream, with the defaults of one that only has a name."""
+    return _fields(StreamConfig, _example_stream())
+
+
+def consumer_fields() -> list[str]:
+    """The fields of a consumer, with the defaults of a durable one with acknowledgements."""
+    wanted = ConsumerConfig(ack_policy=ACK_EXPLICIT)
+    filled = consumer_rules.check_consumer(wanted, _example_stream(), NO_LIMITS, ServerLimits())
+    return _fields(ConsumerConfig, complete(filled))
+
+
+def _error_text(problem: Problem, *details: object) -> str:
+    return str(ApiError(problem, *details))
+
+
+def _list(texts: Iterable[str]) -> list[str]:
+    return [f"* ``{text}``" for text in dict.fromkeys(texts)]
+
+
+def stream_refusals() -> list[str]:
+    """What is refused in the configuration of a stream."""
+    rules = [(rule.problem, (rule.text,)) for rule in stream_rules.RULES]
+    return _list(_error_text(problem, *text) for problem, text in (*rules, *origin_rules.PROBLEMS))
+
+
+def stream_changes() -> list[str]:
+    """What an update of a stream cannot change."""
+    return _list(change.text for change in stream_rules.CHANGES)
+
+
+def consumer_refusals() -> list[str]:
+    """What is refused in the configuration of a consumer."""
+    return _list(_error_text(rule.problem, *rule.details) for rule in consumer_rules.RULES)
+
+
+def api_subjects() -> list[str]:
+    """The requests, and what they are about."""
+    rows = [(f"``{PREFIX}{row.subject}``", f"``{row.type}_response``") for row in ROWS]
+    return _table("60 40", ("Subject", "Type of the answer"), rows)
+
+
+def api_errors() -> list[str]:
+    """All errors, by number."""
+    problems = {each for each in vars(api_problems).values() if isinstance(each, Problem)}
+    rows = [
+        (str(each.number), str(each.code), each.text.replace("{}", "…").replace("*", "\\*"))
+        for each in sorted(problems)
+    ]
+    return _table("15 15 70", ("``err_code``", "``code``", "Text"), rows)
