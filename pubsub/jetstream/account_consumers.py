@@ -91,6 +91,7 @@ class AccountConsumers:
         progress: Progress,
     ) -> Consumer:
         config, ended = record.config, partial(self._ended, hosted)
+        progress.skipped = record.skipped
         consumer = hosted.add_consumer(name, config, record.created, kept, ended, cursor, progress)
         if consumer.sender.push is not None:
             self._account.interest.add(config.deliver_subject, consumer)
@@ -184,7 +185,8 @@ class AccountConsumers:
         stream = hosted.stream.context
         created = self._account.now()
         cursor = yield from Cursor.begin(config, stream)
-        record = ConsumerRecord(created, config, cursor.snapshot)
+        skipped = cursor.first - 1 if stream.store.first_seq < cursor.first else 0
+        record = ConsumerRecord(created, config, cursor.snapshot, skipped)
         kept: IConsumerStore
         if config.is_stored:
             encoded = b"".join((yield from go_json_pieces(record.to_json())))

@@ -31,7 +31,7 @@ from pubsub.jetstream.backups.contents import (
 )
 from pubsub.jetstream.backups.progress import read_pending, read_redelivered, store_progress
 from pubsub.jetstream.consumers.config import ConsumerConfig
-from pubsub.jetstream.consumers.record import SNAPSHOT, ConsumerRecord
+from pubsub.jetstream.consumers.record import MARKS, ConsumerRecord
 from pubsub.jetstream.consumers.rules import check_consumer
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import parse_moment
@@ -279,11 +279,11 @@ class StreamFiller:
         # only archives of nats-server before 2.15 have the time of the creation
         created = as_json_object(given).get("Created")
         moment = parse_moment(created) if isinstance(created, str) else self._now()
-        # in the older format, it is among the fields of the configuration
-        snapshot = fields.get(SNAPSHOT) or as_json_object(given).get(SNAPSHOT)
-        snapshot = snapshot if type(snapshot) is int and 0 <= snapshot <= MAX_SEQ else 0
+        # in the older format, they are among the fields of the configuration
+        seqs = (fields.get(mark) or as_json_object(given).get(mark) for mark in MARKS)
+        marks = [seq if type(seq) is int and 0 <= seq <= MAX_SEQ else 0 for seq in seqs]
         consumer = store.add_consumer(
-            name, go_json(ConsumerRecord(moment, config, snapshot).to_json())
+            name, go_json(ConsumerRecord(moment, config, *marks).to_json())
         )
         yield from store_progress(fields.get("state") or {}, pending, consumer, self._commit, again)
         if config.opt_start_seq > store.last_seq + 1 and not consumer.progress().delivered[0]:

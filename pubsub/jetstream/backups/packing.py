@@ -24,7 +24,6 @@ from pubsub.jetstream.backups.archive import (
 from pubsub.jetstream.backups.contents import SavedConsumer, SavedRecord
 from pubsub.jetstream.backups.progress import copy_progress, progress_to_json
 from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_record, pack_start
-from pubsub.jetstream.consumers.record import SNAPSHOT
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.origins.positions import is_origin_record
 from pubsub.jetstream.streams.search import each_message
@@ -145,9 +144,8 @@ def _describe(consumer: Consumer, last: int) -> Steps[list[bytes]]:
     """Encode the configuration and the state of a consumer."""
     state = yield from progress_to_json((yield from copy_progress(consumer.store, last)))
     config = yield from go_json_pieces(consumer.config.to_json())
-    snapshot = consumer.record.snapshot
-    end = b',"%b":%d}' % (SNAPSHOT.encode(), snapshot) if snapshot else b"}"
-    return [b'{"config":', *config, b',"state":', *state, end]
+    marks = [b',"%b":%d' % (name.encode(), seq) for name, seq in consumer.record.marks().items()]
+    return [b'{"config":', *config, b',"state":', *state, *marks, b"}"]
 
 
 def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:

@@ -120,10 +120,13 @@ class Progress:
     :ivar consumer_seq: the consumer sequence of the last delivery.
     :ivar floor: the consumer sequence and stream sequence of the floor.
     :ivar counts: the number of deliveries of each message that was delivered more than once.
+    :ivar skipped: up to this stream sequence, the consumer may have passed messages that match its
+        filters and were not acknowledged: at its start, at a reset, or with other filters.
     """
 
     def __init__(self, store: IConsumerStore, first_seq: int = 0) -> None:
         self._store = store
+        self.skipped = 0
         self.next_seq = 0
         self.consumer_seq = 0
         self.floor = (0, 0)

@@ -7,10 +7,10 @@ from typing import Any, NamedTuple
 from pubsub.gojson import decode_object
 from pubsub.jetstream.consumers.config import ConsumerConfig
 
-__all__ = ["SNAPSHOT", "ConsumerRecord"]
+__all__ = ["MARKS", "ConsumerRecord"]
 
-#: The name of :attr:`ConsumerRecord.snapshot` in stores and backups.
-SNAPSHOT = "last_per_subject_seq"
+#: The names of :attr:`ConsumerRecord.snapshot` and ``skipped`` in stores and backups.
+MARKS = ("last_per_subject_seq", "skipped_seq")
 
 
 class ConsumerRecord(NamedTuple):
@@ -22,6 +22,8 @@ class ConsumerRecord(NamedTuple):
     #: Up to this stream sequence, the consumer delivers only the last message of each subject.
     #: It is optional in a store: without it, the consumer also delivers the older ones.
     snapshot: int = 0
+    #: See :attr:`pubsub.jetstream.consumers.progress.Progress.skipped`. It is optional, too.
+    skipped: int = 0
 
     @classmethod
     def decode(cls, record: bytes) -> ConsumerRecord:
@@ -31,9 +33,13 @@ class ConsumerRecord(NamedTuple):
         """
         fields = decode_object(record)
         config = ConsumerConfig.from_json(fields["config"], unknown=lambda name: None)
-        return cls(fields["created"], config, fields.get(SNAPSHOT, 0))
+        return cls(fields["created"], config, *(fields.get(name, 0) for name in MARKS))
 
     def to_json(self) -> dict[str, Any]:
         """The fields that are stored."""
-        fields = {"created": self.created, "config": self.config.to_json()}
-        return {**fields, SNAPSHOT: self.snapshot} if self.snapshot else fields
+        return {"created": self.created, "config": self.config.to_json(), **self.marks()}
+
+    def marks(self) -> dict[str, int]:
+        """The optional fields that are set."""
+        seqs = self.snapshot, self.skipped
+        return {name: seq for name, seq in zip(MARKS, seqs, strict=True) if seq}

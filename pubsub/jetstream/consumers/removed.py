@@ -15,6 +15,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.steps import Collected
 
 if TYPE_CHECKING:
@@ -150,6 +151,9 @@ class RemovedMessages:
         """Remove delivered messages that need no acknowledgement any more, in steps."""
         store, progress = self._stream.store, self._progress
         seq = store.first_seq
+        if self._stream.config.retention == WORK_QUEUE:
+            # skipped messages wait for another consumer
+            seq = max(seq, progress.skipped + 1)
         while 0 < seq < progress.next_seq and not self._stream.closed:
             found, seq = store.search(self._selected(), seq, _TOGETHER)
             for each in found:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import decode_object
 from pubsub.jetstream.backups.progress import copy_progress
-from pubsub.jetstream.consumers.record import SNAPSHOT
+from pubsub.jetstream.consumers.record import MARKS
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.natsfiles.blocks import ERASED, LARGEST
@@ -197,8 +197,7 @@ def stream_files(
         place = f"obs/{name}/"
         settings = {"Name": name, **record["config"]}
         settings.pop("mem_storage", None)
-        if SNAPSHOT in record:
-            settings[SNAPSHOT] = record[SNAPSHOT]
+        settings.update({mark: record[mark] for mark in MARKS if mark in record})
         yield from _config_files(place, f"{stream.name}/{name}", record["created"], settings)
         yield StreamFile(f"{place}o.dat", (yield from _encode_state(kept, last, now)))
     blocks = _Blocks(stream.name)
