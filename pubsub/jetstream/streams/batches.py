@@ -19,6 +19,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams import headers as h
+from pubsub.jetstream.streams.checks import check_max_msg_size, check_sealed
 from pubsub.jetstream.streams.open_batches import LONGEST_ID, BatchTable, OpenBatch
 from pubsub.jetstream.streams.space import NewMessage, Space
 
@@ -134,14 +135,12 @@ class AtomicBatches(BatchTable[_Batch]):
         :raises ApiError: the message is refused, but its batch continues.
         """
         config, space = self._stream.config, Space(self._stream)
-        if config.sealed:
-            raise ApiError(errors.STREAM_SEALED)
+        check_sealed(config)
         if not space.can_be_freed:
             # otherwise only the whole batch shows whether it fits
             size = self._stream.store.size_of(subject, headers, payload)
             space.check([NewMessage(subject, size, {})])
-        if 0 <= config.max_msg_size < len(headers) + len(payload):
-            raise ApiError(errors.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
+        check_max_msg_size(headers, payload, config)
         if not config.allow_atomic:
             raise ApiError(errors.ATOMIC_PUBLISH_DISABLED)
         if len(given[h.BATCH_ID]) > LONGEST_ID:

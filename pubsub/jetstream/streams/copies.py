@@ -8,12 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_copies
-from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.counters import add_copied
-from pubsub.jetstream.streams.space import NewMessage
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -44,21 +41,14 @@ class Copies:
         :raises ApiError: the message exceeds a limit of the stream.
         """
         stream = self._stream
-        config = stream.config
-        if config.sealed:
-            raise ApiError(errors.STREAM_SEALED)
         subject = self._intake.transformed(subject)
         given: Mapping[bytes, bytes] = h.read_headers(headers) if headers else {}
         if any(name.startswith(_CARRIED_OUT) for name in given):
             headers = h.without_prefixes(headers, _CARRIED_OUT)
-        if config.allow_msg_counter:
+        if stream.config.allow_msg_counter:
             headers, payload = add_copied(stream.store, subject, headers, payload, given)
-        h.check_limits(headers, payload, config)
-        interest, allowed = self._retention.has_interest(subject), self._allowed(given)
-        if interest:
-            size = stream.store.size_of(subject, headers, payload)
-            self._intake.space.check([NewMessage(subject, size, allowed)])
-            self._retention.admit(subject, size, rollup=bool(given.get(h.ROLLUP)))
+        allowed = self._allowed(given)
+        interest = self._intake.checks.limits(subject, headers, payload, allowed)
         return self._intake.keep(subject, headers, payload, time, allowed, interest=interest)
 
     def compile(self, transforms: OriginTransforms) -> Any:

@@ -15,10 +15,10 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.batches import AtomicBatches, WaitingMessage, render_ack
+from pubsub.jetstream.streams.checks import Duplicate, Staging
 from pubsub.jetstream.streams.config import INTEREST
 from pubsub.jetstream.streams.fast_batches import SUFFIX, FastBatches, Known
 from pubsub.jetstream.streams.space import NewMessage
-from pubsub.jetstream.streams.staging import Staging
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -91,16 +91,6 @@ class Groups:
         head = b"%b%d" % (self._intake.ack, stream.store.last_seq)
         return render_ack(head, given[h.BATCH_ID], len(messages))
 
-    def _staging(self, now: int) -> Staging:
-        intake = self._intake
-        return Staging(
-            self._stream,
-            now,
-            lambda each: intake.known_ids().find(each, now),
-            intake.scheduler.has,
-            intake.last_sequences,
-        )
-
     # atomic batches
 
     def _store_all(self, messages: Sequence[WaitingMessage], now: int) -> None:
@@ -111,18 +101,16 @@ class Groups:
         stream, intake, append = self._stream, self._intake, self._stream.store.append
         if intake.compiled is not None and intake.compiled.store_together(messages, now):
             return
-        config, hooked = stream.config, stream.account.hook() is not None
-        staging, checked = self._staging(now), []
+        config, staging, checked = stream.config, Staging(stream, intake, self._retention), []
         for subject, headers, payload, given in messages:
             subject = intake.transformed(subject)
             if given.get(h.EXPECTED_LAST_MSG_ID):
                 name = h.EXPECTED_LAST_MSG_ID.decode()
                 raise ApiError(errors.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH, name)
-            if hooked:
-                headers, payload = intake.hooked(subject, headers, payload)
-                given = h.read_headers(headers)
-            headers, payload, given = staging.check(subject, headers, payload, given)
-            checked.append((subject, headers, payload, given))
+            try:
+                checked.append((subject, *staging.check(subject, headers, payload, given, now)))
+            except Duplicate:
+                raise ApiError(errors.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE) from None
         size_of, wanted = stream.store.size_of, self._retention.has_interest
         intake.space.check(
             [
@@ -163,19 +151,14 @@ class Groups:
         :raises ApiError: it is refused.
         :raises Known: a message with this id is already stored.
         """
-        intake, staging = self._intake, self._staging(now)
+        intake, staging = self._intake, Staging(self._stream, self._intake, self._retention)
         subject = intake.transformed(subject)
         if h.REQUEST_INFO in given:
             headers = h.without_headers(headers, [h.REQUEST_INFO])
-        headers, payload = intake.hooked(subject, headers, payload)
-        given = h.read_headers(headers) if headers else {}
         try:
-            headers, payload, given = staging.check(subject, headers, payload, given)
-        except ApiError as error:
-            if error.problem == errors.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE:
-                raise Known(intake.known_ids().find(given[h.MSG_ID], now)) from None
-            raise
-        intake.check_last_id(given)
+            headers, payload, given = staging.check(subject, headers, payload, given, now)
+        except Duplicate as known:
+            raise Known(known.seq) from None
         interest = self._retention.has_interest(subject)
         if interest:
             intake.space.check([NewMessage(subject, staging.size, given)])

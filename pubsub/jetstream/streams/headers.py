@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from pubsub.config.durations import parse_duration
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-
-if TYPE_CHECKING:
-    from pubsub.jetstream.streams.config import StreamConfig
 
 __all__ = [
     "BATCH_COMMIT",
@@ -35,9 +31,6 @@ __all__ = [
     "SCHEDULE_NEXT",
     "TTL",
     "add_headers",
-    "check_limits",
-    "check_rollup",
-    "check_size",
     "is_ttl",
     "read_headers",
     "read_number",
@@ -92,40 +85,6 @@ def read_headers(block: bytes) -> Mapping[bytes, bytes]:
             name, _, value = line.partition(b":")
             found.setdefault(name, value.strip())
     return found
-
-
-def check_size(subject: bytes, headers: bytes, payload: bytes) -> None:
-    """Check the size of a message that a stream will store.
-
-    :raises ApiError: the message or its headers are too large for every stream.
-    """
-    if len(subject) + len(headers) + len(payload) > LARGEST:
-        raise ApiError(errors.STREAM_STORE_FAILED, "message too large")
-    if len(headers) > MAX_HEADERS:
-        raise ApiError(errors.STREAM_HEADER_EXCEEDS_MAXIMUM)
-
-
-def check_limits(headers: bytes, payload: bytes, config: StreamConfig) -> None:
-    """Check the size of a message against the limits for its stream.
-
-    :raises ApiError: the message or its headers are too large.
-    """
-    if 0 <= config.max_msg_size < len(headers) + len(payload):
-        raise ApiError(errors.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
-    if len(headers) > MAX_HEADERS:
-        raise ApiError(errors.STREAM_HEADER_EXCEEDS_MAXIMUM)
-
-
-def check_rollup(value: bytes, config: StreamConfig) -> None:
-    """Check the header that replaces older messages.
-
-    :raises ApiError: the stream does not allow it, or the value is invalid.
-    """
-    if not config.allow_rollup_hdrs or config.deny_purge:
-        raise ApiError(errors.STREAM_ROLLUP_FAILED, "rollup not permitted")
-    if value.lower() not in (b"sub", b"all"):
-        text = value.decode(errors="replace")
-        raise ApiError(errors.STREAM_ROLLUP_FAILED, f'rollup value invalid: "{text}"')
 
 
 def read_number(value: bytes) -> int:

@@ -1,7 +1,7 @@
 """Receives published messages: checks their headers, stores them, and acknowledges them.
 
-All messages of a reactor turn are handled and committed together. The checks have the order of
-nats-server (``processJetStreamMsg``), since the first failed check determines the error.
+All messages of a reactor turn are handled and committed together. The conditions for storing one
+are in :mod:`~pubsub.jetstream.streams.checks`.
 """
 
 from __future__ import annotations
@@ -13,20 +13,18 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.logger import Logger
 
-from pubsub.errors import MessageNotStored
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_intake
-from pubsub.jetstream.errors import ApiError, Problem
+from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.answers import Answers
-from pubsub.jetstream.streams.counters import Total, add_increment, check_increment
+from pubsub.jetstream.streams.checks import Checks, Duplicate
 from pubsub.jetstream.streams.groups import Groups
 from pubsub.jetstream.streams.last_sequences import LastSequences
 from pubsub.jetstream.streams.republishing import Republisher
 from pubsub.jetstream.streams.scheduler import Scheduler
-from pubsub.jetstream.streams.schedules import check_schedule
-from pubsub.jetstream.streams.space import NewMessage, Space
+from pubsub.jetstream.streams.space import Space
 from pubsub.jetstream.streams.traces import StreamTraces
 from pubsub.router.transforms import SubjectTransform
 
@@ -42,25 +40,12 @@ if TYPE_CHECKING:
 
 __all__ = ["Intake"]
 
-#: The error for messages that a hook refuses. nats-server has no hooks, and so no code for it.
-_REFUSED = Problem(errors.BAD_REQUEST.number, 400, "{}")
 #: what the trace of a message of a batch contains if the message was only to be traced
 _ONLY_TRACED = "batch publish does not support trace-only messages"
 #: The number of messages whose ids are read at once.
 _FEW = 256
 #: the headers of messages that can need much work before they are stored
 _SLOW = re.compile(rb"\r\nNats-(?:Expected-Last-Subject-Sequence|Rollup|Batch-Commit)")
-
-
-class _Duplicate(Exception):
-    """A message with this id is already stored.
-
-    :ivar seq: the sequence of the stored message.
-    """
-
-    def __init__(self, seq: int) -> None:
-        super().__init__(seq)
-        self.seq = seq
 
 
 class _Held(NamedTuple):
@@ -94,10 +79,9 @@ class Intake:
         #: the start of the answer for a stored message; the sequence and a brace follow
         self.ack = b""
         self.traces = StreamTraces()
+        self.checks = Checks(stream, self, retention)
         self._groups = Groups(stream, self, retention)
         self.scheduler = Scheduler(stream, self.store_own)
-        #: the total of the last message, if the messages are counters
-        self._total = Total(0, {})
         self.configure()
         self.recall()
 
@@ -290,7 +274,7 @@ class Intake:
             return self._answer_traced(trace, subject, reply, headers, payload, now)
         try:
             return self._store(subject, reply, headers, payload, now)
-        except _Duplicate as known:
+        except Duplicate as known:
             return b'%b%d,"duplicate": true}' % (self.ack, known.seq)
         except ApiError as error:
             return self._refusal(error)
@@ -306,7 +290,7 @@ class Intake:
             return self._groups.store(subject, reply, headers, payload, now)
         seq = self.store(subject, headers, payload, now)
         if self._stream.config.allow_msg_counter:
-            return b'%b%d,"val":"%d"}' % (self.ack, seq, self._total.value)
+            return b'%b%d,"val":"%d"}' % (self.ack, seq, self.checks.total.value)
         return b"%b%d}" % (self.ack, seq)
 
     def _answer_traced(
@@ -328,10 +312,10 @@ class Intake:
         interest, answer, reason = self._retention.has_interest(shown), b"", ""
         try:
             if trace.only:
-                self._check(shown, headers, payload, now)
+                self.checks.published(shown, headers, payload, now)
             else:
                 answer = self._store(subject, reply, headers, payload, now)
-        except _Duplicate as known:
+        except Duplicate as known:
             answer, reason = b'%b%d,"duplicate": true}' % (self.ack, known.seq), str(known)
         except ApiError as error:
             answer, reason = self._refusal(error), str(error)
@@ -353,7 +337,7 @@ class Intake:
         :raises ApiError: the message is refused.
         """
         subject = self.transformed(subject)
-        headers, payload, given, interest = self._check(subject, headers, payload, now)
+        headers, payload, given, interest = self.checks.published(subject, headers, payload, now)
         return self.keep(subject, headers, payload, now, given, interest=interest)
 
     def keep(
@@ -414,121 +398,13 @@ class Intake:
 
         :raises ApiError: the message exceeds a limit.
         """
-        stream, subject = self._stream, self.transformed(subject)
-        config, interest = stream.config, self._retention.has_interest(subject)
-        h.check_limits(headers, payload, config)
-        given, now = h.read_headers(headers), stream.now()
-        if interest:
-            size = stream.store.size_of(subject, headers, payload)
-            self.space.check([NewMessage(subject, size, given)])
+        subject, given, now = self.transformed(subject), h.read_headers(headers), self._stream.now()
+        interest = self.checks.limits(subject, headers, payload, given)
         return self.keep(subject, headers, payload, now, given, interest=interest)
 
     def transformed(self, subject: bytes) -> bytes:
         """The subject under which a message is stored."""
         return (self.transform and self.transform.match(subject)) or subject
-
-    def _check(
-        self, subject: bytes, headers: bytes, payload: bytes, now: int
-    ) -> tuple[bytes, bytes, Mapping[bytes, bytes], bool]:
-        """Return the headers and payload to store, the instructions in the headers, and whether a
-        consumer needs the message.
-
-        :raises ApiError: the message is refused.
-        """
-        stream = self._stream
-        config, store = stream.config, stream.store
-        headers, payload = self.hooked(subject, headers, payload)
-        if len(subject) + len(headers) + len(payload) > h.LARGEST:
-            raise ApiError(errors.STREAM_STORE_FAILED, "message too large")
-        if config.sealed:
-            raise ApiError(errors.STREAM_SEALED)
-        if len(headers) > 2 * h.MAX_HEADERS:
-            # too many even without the one that is removed below
-            raise ApiError(errors.STREAM_HEADER_EXCEEDS_MAXIMUM)
-        given: Mapping[bytes, bytes] = h.read_headers(headers) if headers else {}
-        if h.REQUEST_INFO in given:
-            headers = h.without_headers(headers, [h.REQUEST_INFO])
-        h.check_limits(headers, payload, config)
-        if given:
-            check_increment(given, payload, config)
-            if self._test(given, subject, now) and h.ROLLUP not in given:
-                # a subject has only one schedule
-                headers = h.add_headers(headers, [(h.ROLLUP, b"sub")])
-                given = {**given, h.ROLLUP: b"sub"}
-                h.check_limits(headers, payload, config)
-            if given.get(h.TTL):
-                # an invalid one refuses the message before anything is stored
-                h.read_ttl(given[h.TTL])
-        if config.allow_msg_counter:
-            headers, payload, self._total = add_increment(store, subject, headers, given)
-            h.check_limits(headers, payload, config)
-        interest = self._retention.has_interest(subject)
-        if interest:
-            size = store.size_of(subject, headers, payload)
-            self.space.check([NewMessage(subject, size, given)])
-            self._retention.admit(subject, size, rollup=bool(given.get(h.ROLLUP)))
-        return headers, payload, given, interest
-
-    def hooked(self, subject: bytes, headers: bytes, payload: bytes) -> tuple[bytes, bytes]:
-        """Pass a message to the hook for streams, if there is one.
-
-        :raises ApiError: the hook refuses it.
-        """
-        account = self._stream.account
-        hook = account.hook()
-        if hook is None:
-            return headers, payload
-        name = self._stream.config.name
-        try:
-            changed = hook.storing(account.name, name, subject, headers, payload)
-        except MessageNotStored as refusal:
-            raise ApiError(_REFUSED, refusal) from None
-        return (headers, payload) if changed is None else changed
-
-    # headers with instructions
-
-    def _test(self, given: Mapping[bytes, bytes], subject: bytes, now: int) -> bool:
-        """Check the conditions in the headers of a message; return whether it is a schedule.
-
-        :raises ApiError: a condition is not met.
-        :raises _Duplicate: a message with this id is already stored.
-        """
-        config, store = self._stream.config, self._stream.store
-        expected = given.get(h.EXPECTED_STREAM, b"")
-        if expected and expected != config.name.encode():
-            raise ApiError(errors.STREAM_NOT_MATCH)
-        if not config.allow_msg_ttl and h.is_ttl(given.get(h.TTL, b"")):
-            raise ApiError(errors.MESSAGE_TTL_DISABLED)
-        if given.get(h.EXPECTED_LAST_SUBJECT_SEQ):
-            pattern = given.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT) or subject
-            last = self.last_sequences.find(pattern)
-            if last != h.read_number(given[h.EXPECTED_LAST_SUBJECT_SEQ]):
-                raise ApiError(errors.STREAM_WRONG_LAST_SEQUENCE, last)
-        elif given.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT):
-            raise ApiError(errors.STREAM_EXPECTED_LAST_SEQ_PER_SUBJECT_INVALID)
-        last_seq = given.get(h.EXPECTED_LAST_SEQ)
-        if last_seq and store.last_seq != h.read_number(last_seq):
-            raise ApiError(errors.STREAM_WRONG_LAST_SEQUENCE, store.last_seq)
-        scheduled = check_schedule(given, subject, self._stream, now, self.scheduler.has)
-        if given.get(h.SOURCE):
-            raise ApiError(errors.MESSAGE_SOURCE_HDR_NOT_ALLOWED)
-        if given.get(h.MSG_ID):
-            stored = self.known_ids().find(given[h.MSG_ID], now)
-            if stored:
-                raise _Duplicate(stored)
-        self.check_last_id(given)
-        if given.get(h.ROLLUP):
-            h.check_rollup(given[h.ROLLUP], config)
-        return scheduled
-
-    def check_last_id(self, given: Mapping[bytes, bytes]) -> None:
-        """Check the id that a message expects the last one to have.
-
-        :raises ApiError: it has another one.
-        """
-        expected = given.get(h.EXPECTED_LAST_MSG_ID)
-        if expected and expected != (last := self._ids.last()):
-            raise ApiError(errors.STREAM_WRONG_LAST_MSG_ID, last.decode(errors="replace"))
 
 
 def _contains(messages: Batch, text: bytes) -> bool:

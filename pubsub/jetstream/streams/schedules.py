@@ -121,8 +121,8 @@ def check_schedule(
     stream: StreamContext,
     now: int,
     is_schedule: Callable[[bytes], bool],
-) -> bool:
-    """Check the headers for schedules; return whether the message is a schedule.
+) -> None:
+    """Check the headers for schedules.
 
     :param given: the headers of the message.
     :param subject: the subject under which it will be stored.
@@ -144,14 +144,13 @@ def check_schedule(
     if not then:
         if scheduler:
             raise ApiError(errors.MESSAGE_SCHEDULES_SCHEDULER_INVALID)
-        return found
+        return
     if then != h.PURGE or scheduler == subject or not is_publishable(scheduler):
         raise ApiError(errors.MESSAGE_SCHEDULES_SCHEDULER_INVALID)
     if not allowed:
         raise ApiError(errors.MESSAGE_SCHEDULES_DISABLED)
     if not is_schedule(scheduler):
         raise ApiError(errors.MESSAGE_SCHEDULES_SCHEDULER_INVALID)
-    return found
 
 
 def _check_message(given: Mapping[bytes, bytes], subject: bytes, stream: StreamContext) -> None:

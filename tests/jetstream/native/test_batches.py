@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from pubsub.interfaces import RouterSettings
 from pubsub.jetstream.streams.batches import AtomicBatches
+from pubsub.jetstream.streams.checks import Staging
 from pubsub.jetstream.streams.fast_batches import FastBatches
-from pubsub.jetstream.streams.staging import Staging
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.native.test_agreement import Publish, play
 from tests.jetstream.world import World
