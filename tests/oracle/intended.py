@@ -32,10 +32,12 @@ def _had_interest(d: Difference, s: Situation) -> bool:
 
 
 def _may_add_nothing(d: Difference, s: Situation) -> object:
-    """nats-server refuses a stream that exists at ``max_streams``. At a storage limit, it refuses a
+    """At a limit, nats-server refuses a stream that exists, an update that reserves no more, a
     message that replaces others, and one of a batch before it knows whether it will be stored."""
     if "err_code" in str(d.ours):
         return False
+    if s.request == "STREAM.UPDATE" and code_of(d.theirs) in (10028, 10047):
+        return s.fields.get("max_bytes", 0) <= max(s.config["max_bytes"], 0)
     if code_of(d.theirs) == 10027:
         return s.config
     is_open = s.message.header("Nats-Batch-Id") and s.config.get("allow_rollup_hdrs")
@@ -73,6 +75,18 @@ def _restores_all_or_nothing(d: Difference, s: Situation) -> object:
     config = s.view.backups[s.step.account, s.name][0]["config"]
     too_many = "maximum consumers limit" in str(d.theirs) and config["max_consumers"] > 0
     return too_many or "exceeds maximum message size" in str(d.theirs)
+
+
+def _keeps_skipped_messages(d: Difference, s: Situation) -> object:
+    """At its start, nats-server removes all selected messages below the ack floor of a consumer."""
+    stream = s.view.owner_of(d.path, 2)
+    if not (s.restarts and is_higher(d)) or stream["config"]["retention"] != "workqueue":
+        return False
+    name = stream["config"]["name"]
+    resets = (m for step in s.view.steps for m in step.messages if f"RESET.{name}." in m.subject)
+    return any(message.fields.get("seq") for message in resets) or any(
+        s.has_new_filter(f"state.A.{name}.consumers.{consumer}") for consumer in stream["consumers"]
+    )
 
 
 # fmt: off
@@ -121,6 +135,8 @@ INTENDED = [
     Row(r"^state\.\w+\.\w+|body\.error",
         "a restore takes what the stream had, also above lowered limits, or leaves no stream",
         _restores_all_or_nothing, diverges=True),
+    Row(r"state\.messages", "a work queue keeps the messages that a consumer has skipped",
+        _keeps_skipped_messages, diverges=True),
     Row(r"body\.error", "the SQLite store does not compress",
         lambda d, s: s.view.setup.backend == "sqlite" and "support compression" in str(d.ours),
         diverges=True),
