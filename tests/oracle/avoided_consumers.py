@@ -214,3 +214,11 @@ def purge_across_a_filter(s: Situation) -> object:
 
 def _includes(wide: str, narrow: str) -> bool:
     return matches(wide, narrow) and (wide.endswith(">") or not narrow.endswith(">"))
+
+
+@RULES.add
+def update_to_a_durable_without_a_threshold(s: Situation) -> object:
+    """nats-server takes the default threshold of ephemeral consumers, and deletes it soon."""
+    old, new = s.consumer.get("config"), s.fields.get("config", {})
+    is_promoted = old and "durable_name" not in old and "durable_name" in new
+    return is_promoted and not new.get("inactive_threshold")
