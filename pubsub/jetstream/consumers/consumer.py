@@ -319,18 +319,20 @@ class Consumer:
         if seq:
             check_reset(self.config, seq, self._stream.store.seq_at)
         self.sender.wait_for_answer()
-        snapshot = self.sender.cursor.snapshot
+        record = self.record
         yield from self.sender.move(Cursor.begin(self.config, self._stream, start))
         if self._closed:
             return start
         if start > self._progress.floor[1] + 1 or self._progress.counts:
             # the consumer does not need the messages before its new start any more
             self._retention.release()
+            self._progress.skipped = start - 1
+        self._progress.skipped = min(self._progress.skipped, start - 1)
         self._progress.free(self._stream.account.slices)
         self._progress.start(start)
         self.sender.restart()
         self._last_acked = 0
-        if snapshot != self.sender.cursor.snapshot:
+        if record != self.record:
             self.store.update(go_json(self.record.to_json()))
         self._stream.commits.changed()
         return start
@@ -393,7 +395,8 @@ class Consumer:
     @property
     def record(self) -> ConsumerRecord:
         """What the store keeps besides the progress."""
-        return ConsumerRecord(self.created, self.config, self.sender.cursor.snapshot)
+        snapshot = self.sender.cursor.snapshot
+        return ConsumerRecord(self.created, self.config, snapshot, self._progress.skipped)
 
     def update(self, config: ConsumerConfig, *, is_stored: bool = False) -> Steps[None]:
         """Apply a new configuration, which is complete and valid.
@@ -411,6 +414,7 @@ class Consumer:
             if not sender.cursor.snapshot and sender.cursor.seq > self._progress.next_seq:
                 # after a restart, the new filters must not apply to what the old ones have passed
                 self._progress.skip_to(sender.cursor.seq)
+            self._progress.skipped = self._progress.next_seq - 1
         self.config = self._dead_letters.config = config
         self.sender.configure(config)
         self._inactivity.configure(config)

@@ -1,0 +1,58 @@
+"""A work queue keeps the messages that a consumer has passed without an acknowledgement."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from pubsub.jetstream.backups.packing import PACKERS
+from tests.jetstream.backups.test_state import restored
+from tests.jetstream.origins.worlds import add, wait
+from tests.jetstream.streams.test_restart import Server
+from tests.jetstream.world import World
+
+
+def _source_with_a_sequence(world: World) -> None:
+    add(world, sources=[{"name": "S", "opt_start_seq": 3}])
+
+
+def _mirror_with_a_time(world: World) -> None:
+    time = world.request("STREAM.MSG.GET.S", {"seq": 3})["message"]["time"]
+    add(world, mirror={"name": "S", "opt_start_time": time})
+
+
+def _reset(world: World) -> None:
+    world.consumer()
+    assert world.request("CONSUMER.RESET.S.c", {"seq": 3})["reset_seq"] == 3
+    world.send(world.pull()[0].reply)
+
+
+def _wider_filter(world: World) -> None:
+    world.consumer(filter_subject="S.b")
+    world.send(world.pull()[0].reply)
+    world.consumer(filter_subject="S.*")
+
+
+@pytest.mark.parametrize("then", ["time", "crash", "sqlite", *PACKERS])
+@pytest.mark.parametrize(
+    "skip", [_source_with_a_sequence, _mirror_with_a_time, _reset, _wider_filter]
+)
+def test_skipped_messages_stay(skip: Callable[[World], None], then: str, tmp_path: Path) -> None:
+    server = Server(tmp_path if then == "sqlite" else None, crashes=then == "crash")
+    world = server.world
+    world.stream(retention="workqueue")
+    for subject in ("S.a", "S.a", "S.b"):
+        world.publish(subject)
+        world.advance(1)
+    skip(world)
+    wait(world, 3)
+    if then in ("crash", "sqlite"):
+        world = server.restart()
+    elif then != "time":
+        world = restored(world, then)
+    wait(world, 12)
+    state = world.request("STREAM.INFO.S", {"subjects_filter": ">"})["state"]
+    assert (state.get("subjects"), state["consumer_count"]) == ({"S.a": 2}, 1)
+    world.close()
