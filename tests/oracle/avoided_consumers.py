@@ -222,3 +222,12 @@ def update_to_a_durable_without_a_threshold(s: Situation) -> object:
     old, new = s.consumer.get("config"), s.fields.get("config", {})
     is_promoted = old and "durable_name" not in old and "durable_name" in new
     return is_promoted and not new.get("inactive_threshold")
+
+
+@RULES.add
+def reset_of_ack_all_after_a_new_filter(s: Situation) -> object:
+    """nats-server counts all pending messages as to be delivered, even those of the old filter."""
+    if s.request != "CONSUMER.RESET" or not s.consumer.get("num_ack_pending"):
+        return False
+    path = f"state.{s.step.account}.{s.name}.consumers.{s.consumer_name}"
+    return s.consumer["config"]["ack_policy"] == "all" and s.has_new_filter(path)

@@ -16,6 +16,15 @@ def _counts_removed_messages(d: Difference, s: Situation) -> bool:
     return bool((s.purges or s.restarts) and d.ours == len([*left]))
 
 
+def _is_other_activity(d: Difference, s: Situation) -> bool:
+    """nats-server counts a removal as an acknowledgement, but not one that changes nothing. A
+    changed deadline counts as a delivery there, which shows if a restart has cleared the time."""
+    if ".ack_floor." in d.path:
+        return d.theirs is MISSING or s.view.has_removed(*stream_of(d, s))
+    is_copying = consumer_of(d, s)["config"]["ack_policy"] == "flow_control"
+    return is_copying or (d.ours is MISSING and s.has_restarted)
+
+
 def _is_wrong_termination(d: Difference, s: Situation) -> bool:
     """nats-server also announces some purged messages, and ``+TERM`` for one that is still to come.
     For a removed message, it does not count the first of several deliveries."""
@@ -96,7 +105,8 @@ INTENDED = [
         "the ack floor passes messages that were removed or given up",
         lambda d, s: is_higher(d) and (consumer_of(d, s)["config"]["max_deliver"] > 0
         or s.view.has_removed(*stream_of(d, s)))),
-    Row(r"last_active", "only deliveries and acknowledgements count, and all of them"),
+    Row(r"last_active", "only deliveries and acknowledgements count, and all of them",
+        _is_other_activity),
     Row(r"last_ts", "it is the time of the last stored message, even if that was removed since",
         lambda d, s: _had_interest(d, s) or (s.has_restarted and d.ours.startswith("<time"))),
     Row(r"state\.first_seq", "it stays 0 if a stream that never had a message is purged",
