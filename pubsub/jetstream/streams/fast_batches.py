@@ -20,6 +20,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.batches import render_ack
+from pubsub.jetstream.streams.checks import Duplicate, check_max_msg_size, check_sealed
 from pubsub.jetstream.streams.open_batches import LONGEST_ID, BatchTable, OpenBatch
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.streams.context import StreamContext
 
-__all__ = ["SUFFIX", "FastBatches", "FastReply", "Known", "read_reply"]
+__all__ = ["SUFFIX", "FastBatches", "FastReply", "read_reply"]
 
 SUFFIX = b".$FI"
 
@@ -40,17 +41,6 @@ _FLOW = 500
 _DEFAULT_FLOW, _MOST_FLOW = 10, 65_535
 
 _START, _APPEND, _COMMIT, _END, _PING = range(5)
-
-
-class Known(Exception):
-    """A message with this id is already stored.
-
-    :ivar seq: its sequence.
-    """
-
-    def __init__(self, seq: int) -> None:
-        super().__init__(seq)
-        self.seq = seq
 
 
 class FastReply(NamedTuple):
@@ -108,7 +98,7 @@ class FastBatches(BatchTable[_Batch]):
     """The open batches of one stream.
 
     :param store: stores a message, and returns its sequence: subject, headers, payload, the
-        instructions in the headers, time. It raises :class:`Known` for a repeated message, and
+        instructions in the headers, time. It raises ``Duplicate`` for a repeated message, and
         ``ApiError`` for one that is refused.
     :param send: sends an answer when all changes so far are durable: reply subject, payload.
     :param ack: returns the start of the answer for a stored message.
@@ -161,7 +151,7 @@ class FastBatches(BatchTable[_Batch]):
             self._tell(reply, "ack", seq=0, msgs=batch.every)
         try:
             batch.seq = self._store(subject, headers, payload, given, now)
-        except Known as known:
+        except Duplicate as known:
             self._skip(batch, info, reply, known)
         except ApiError as error:
             self._refuse(batch, info, reply, error)
@@ -177,10 +167,8 @@ class FastBatches(BatchTable[_Batch]):
         :raises ApiError: the message is refused.
         """
         config = self._stream.config
-        if config.sealed:
-            raise ApiError(errors.STREAM_SEALED)
-        if 0 <= config.max_msg_size < len(headers) + len(payload):
-            raise ApiError(errors.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
+        check_sealed(config)
+        check_max_msg_size(headers, payload, config)
         if not config.allow_batched:
             raise ApiError(errors.BATCH_PUBLISH_DISABLED)
         if info is None:
@@ -235,7 +223,7 @@ class FastBatches(BatchTable[_Batch]):
         self._tell(reply, "ack", seq=batch.acknowledged, msgs=batch.every)
         return True
 
-    def _skip(self, batch: _Batch, info: FastReply, reply: bytes, known: Known) -> None:
+    def _skip(self, batch: _Batch, info: FastReply, reply: bytes, known: Duplicate) -> None:
         """Handle a message that is already stored: it counts as a part of the batch."""
         self._acknowledge(batch, reply)
         if not info.commits:

@@ -17,7 +17,7 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.batches import AtomicBatches, WaitingMessage, render_ack
 from pubsub.jetstream.streams.checks import Duplicate, Staging
 from pubsub.jetstream.streams.config import INTEREST
-from pubsub.jetstream.streams.fast_batches import SUFFIX, FastBatches, Known
+from pubsub.jetstream.streams.fast_batches import SUFFIX, FastBatches
 from pubsub.jetstream.streams.space import NewMessage
 
 if TYPE_CHECKING:
@@ -149,16 +149,13 @@ class Groups:
         """Store a message of a fast batch; return its sequence.
 
         :raises ApiError: it is refused.
-        :raises Known: a message with this id is already stored.
+        :raises Duplicate: a message with this id is already stored.
         """
         intake, staging = self._intake, Staging(self._stream, self._intake, self._retention)
         subject = intake.transformed(subject)
         if h.REQUEST_INFO in given:
             headers = h.without_headers(headers, [h.REQUEST_INFO])
-        try:
-            headers, payload, given = staging.check(subject, headers, payload, given, now)
-        except Duplicate as known:
-            raise Known(known.seq) from None
+        headers, payload, given = staging.check(subject, headers, payload, given, now)
         interest = self._retention.has_interest(subject)
         if interest:
             intake.space.check([NewMessage(subject, staging.size, given)])
