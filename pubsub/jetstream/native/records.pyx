@@ -1,6 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Encodes and decodes the record of a message, like ``store/files/records.py``."""
 
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
@@ -81,8 +82,11 @@ cdef bint read_record(const char* data, size_t size, uint32_t salt, Record* reco
     return True
 
 
-def crc32(const unsigned char[::1] data, uint32_t before=0):
+def crc32(data, uint32_t before=0):
     """Compute the same as ``zlib.crc32``."""
-    if data.shape[0] == 0:
-        return before
-    return checksum(before, <const char*>&data[0], data.shape[0])
+    cdef Py_buffer view
+    PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
+    if view.len:
+        before = checksum(before, <const char*>view.buf, view.len)
+    PyBuffer_Release(&view)
+    return before

@@ -4,6 +4,7 @@
 import os
 
 cimport cython
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.ref cimport PyObject
 from libc.stdlib cimport free, malloc
 
@@ -227,20 +228,23 @@ cdef class NativeLink:
         return self.conn.blocked_since
 
     def feed(self, data):
-        cdef const unsigned char[::1] view = data
+        # not a typed memoryview, whose support takes the compiler several seconds
+        cdef Py_buffer view
         cdef Conn* conn = &self.conn
-        if conn.closed or view.shape[0] == 0:
+        if conn.closed or len(data) == 0:
             return
         if conn.parsing:
             kept = <object>conn.fed_while_parsing if conn.fed_while_parsing != NULL else b""
             assign_object(&conn.fed_while_parsing, kept + bytes(data))
             return
-        conn.stalled = False
-        begin_slice(conn.core)
-        conn.parsing = True
+        PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
         try:
-            parse_input(conn, <const char*>&view[0], view.shape[0])
+            conn.stalled = False
+            begin_slice(conn.core)
+            conn.parsing = True
+            parse_input(conn, <const char*>view.buf, view.len)
         finally:
+            PyBuffer_Release(&view)
             conn.parsing = False
         after_parsing(conn)
         throttle(conn)
