@@ -12,13 +12,16 @@ from __future__ import annotations
 
 import compileall
 import contextlib
+import functools
 import gc
 import multiprocessing
 import os
 import runpy
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from setuptools import Extension, find_packages, setup
@@ -40,16 +43,38 @@ COMPILED = (NATIVE, "pubsub/jetstream/native", "pubsub/wire/native")
 FAILURE = f"{NATIVE}/build-failure.txt"
 #: They use epoll and accept4. No other compiled module depends on them.
 LINUX_ONLY = (f"{NATIVE}/accepting.pyx", f"{NATIVE}/poller.pyx")
+#: The modules with work for each message or byte, by folder. Only they are optimized fully, which
+#: takes the compiler about twice as long.
+HOT = {
+    "router": """
+        batches deferred_free delivery gateway_delivery gateway_matching group_names grouping
+        large_dicts literal_index long_delivery long_matching matching output parser poller
+        server_delivery server_lines server_publish services sockets trie turns
+    """,
+    "jetstream": """
+        acks answers columns delivery headers index_tail intake log_tail progress reader records
+        removal replay runs stored subject_cache
+    """,
+    "wire": "frame_reader highwayhash s2_blocks",
+}
+#: Each leaves out C that no caller needs: function objects with attributes, pickling, the source
+#: as comments.
+DIRECTIVES = {"binding": False, "auto_pickle": False, "emit_code_comments": False}
+#: Each process takes most of a second to load Cython, which more of them would not make up for.
+MOST_TRANSLATORS = 8
 
 
-def compiler_options() -> list[str]:
-    """Options besides those with which Python itself was built."""
+def compiler_options(source: Path) -> list[str]:
+    """Options that follow those with which Python was built, or CFLAGS in their place."""
     if os.name != "posix":
         return []
     # Some tables contain numbers among pointers, or pointers in place of text. Without this option,
     # the optimizer may assume that there are none, and omit the access.
     options = ["-fno-strict-aliasing"]
-    if "CFLAGS" not in os.environ:
+    chosen = {flag[:2] for flag in os.environ.get("CFLAGS", "").split()}
+    if "-O" not in chosen:
+        options += ["-O2" if source.stem in HOT[source.parts[1]].split() else "-O1", "-DNDEBUG"]
+    if "-g" not in chosen:
         # Backtraces need functions and lines. Describing variables takes a third of the time.
         options.append("-g1")
     return options
@@ -72,7 +97,7 @@ def extensions() -> list[Extension]:
             [source.as_posix()],
             include_dirs=[*COMPILED],
             depends=sorted(declarations),
-            extra_compile_args=compiler_options(),
+            extra_compile_args=compiler_options(source),
             optional=WANTED == "maybe",
         )
         for folder in COMPILED
@@ -91,6 +116,11 @@ def compile_bytecode() -> None:
         compileall.compile_dir(HERE / package, quiet=1)
 
 
+def source_of(module: Path) -> Path:
+    """The .pyx file of a compiled module in the checkout."""
+    return module.with_name(f"{module.name.partition('.')[0]}.pyx")
+
+
 def remove_leftovers(built: Path) -> None:
     """Remove files of an earlier build whose source has been moved or deleted since.
 
@@ -99,7 +129,7 @@ def remove_leftovers(built: Path) -> None:
     for path in built.rglob("*"):
         source = HERE / path.relative_to(built)
         if path.suffix == ".so":
-            source = source.with_name(f"{path.name.partition('.')[0]}.pyx")
+            source = source_of(source)
         if path.is_file() and not source.exists():
             path.unlink()
 
@@ -117,7 +147,7 @@ class BuildModules(build_py):
                 (HERE / FAILURE).unlink(missing_ok=True)
 
 
-def tell(text: str) -> None:
+def tell(text: str, end: str = "\n") -> None:
     """Print a message that the user should read.
 
     pip shows the output of a build only if it fails or with ``-v``: hence the terminal.
@@ -125,7 +155,24 @@ def tell(text: str) -> None:
     print(text, file=sys.stderr)
     if not sys.stderr.isatty():
         with contextlib.suppress(OSError), open("/dev/tty", "w") as terminal:
-            terminal.write(f"\n{text}\n")
+            terminal.write(f"\n{text}{end}")
+
+
+class Progress:
+    """Tells how many modules have passed a step of the build, at each tenth of them."""
+
+    def __init__(self, step: str, total: int) -> None:
+        self._step = step
+        self._total = total
+        self._done = 0
+        self._lock = threading.Lock()
+
+    def advance(self) -> None:
+        with self._lock:
+            self._done += 1
+            if self._done * 10 // self._total > (self._done - 1) * 10 // self._total:
+                # pip continues the line with its own sign of progress
+                tell(f"pubsub: {self._step} {self._done} of {self._total} modules", end=" ")
 
 
 def explain(error: Exception) -> str:
@@ -152,6 +199,29 @@ def fewer_collections() -> Iterator[None]:
         gc.set_threshold(*before)
 
 
+def translate(modules: list[Extension], jobs: int) -> None:
+    """Run Cython, and make its C the source of each module."""
+    from Cython.Build import cythonize
+
+    translate_one = functools.partial(
+        cythonize,
+        build_dir="build/cython",
+        compiler_directives=DIRECTIVES,
+        c_line_in_traceback=False,
+        quiet=True,
+    )
+    progress = Progress("translated", len(modules))
+    with fewer_collections(), contextlib.ExitStack() as stack:
+        each = map
+        # A process that is not forked would run this file again, and macOS cannot fork safely.
+        if sys.platform == "linux" and min(jobs, len(modules)) > 1:
+            fork = multiprocessing.get_context("fork")
+            each = stack.enter_context(ProcessPoolExecutor(min(jobs, MOST_TRANSLATORS), fork)).map
+        for module, (translated,) in zip(modules, each(translate_one, modules), strict=True):
+            module.sources = translated.sources
+            progress.advance()
+
+
 class BuildExtensions(build_ext):
     """Runs Cython only when something is compiled, and keeps its C out of the tree.
 
@@ -165,35 +235,54 @@ class BuildExtensions(build_ext):
 
     def finalize_options(self) -> None:
         super().finalize_options()
-        self.parallel = self.parallel or os.cpu_count()
+        self.parallel = self.parallel or os.cpu_count() or 1
 
     def run(self) -> None:
-        if self.editable_mode:
-            # Those of an earlier `pip install -e` are in their place. Cython and distutils would
-            # compile them again: pip has just unpacked the declarations that Cython brings along.
-            self.extensions = [
-                extension
-                for extension in self.extensions
-                if newer_group(
-                    [*extension.sources, *extension.depends], self.get_ext_filename(extension.name)
-                )
-            ]
-        if self.extensions:
-            from Cython.Build import cythonize
-
-            # A process that is not forked would run this file again.
-            processes = self.parallel if multiprocessing.get_start_method() == "fork" else 0
-            with fewer_collections():
-                translated = cythonize(
-                    self.extensions, build_dir="build/cython", nthreads=processes
-                )
-            sources = {extension.name: extension.sources for extension in translated}
-            for extension in self.extensions:
-                extension.sources = sources[extension.name]
+        if self.inplace and not self.force:
+            self.keep_current_modules()
         super().run()
         self.report()
         if self.inplace:
             compile_bytecode()
+
+    def keep_current_modules(self) -> None:
+        """Leave out the modules that are current in the checkout, and delete all others there.
+
+        Cython and distutils would compile all again after pip has unpacked the declarations that
+        Cython brings along. An outdated module must not outlive a build that fails, since it may
+        disagree with the others about a structure.
+        """
+        paths = {each.name: Path(self.get_ext_fullpath(each.name)) for each in self.extensions}
+        self.extensions = [
+            module
+            for module in self.extensions
+            if newer_group([*module.sources, *module.depends], paths[module.name])
+        ]
+        for module in self.extensions:
+            paths[module.name].unlink(missing_ok=True)
+        for folder in COMPILED:
+            for path in Path(folder).glob("*.so"):
+                if not source_of(path).exists():
+                    path.unlink()
+
+    def build_extensions(self) -> None:
+        if self.compiler_works():
+            translate(self.extensions, self.parallel)
+            self.progress = Progress("compiled", len(self.extensions))
+            super().build_extensions()
+
+    def compiler_works(self) -> bool:
+        """Try the compiler and Python's header files, before Cython works in vain."""
+        probe = Path(self.build_temp, "probe.c")
+        probe.parent.mkdir(parents=True, exist_ok=True)
+        probe.write_text("#include <Python.h>\n", encoding="ascii")
+        try:
+            self.compiler.compile([str(probe)], output_dir=self.build_temp)
+        except Exception as error:  # its class depends on the version of setuptools
+            if WANTED == "yes":
+                raise SystemExit(f"PUBSUB_EXTENSIONS is yes, but {explain(error)}") from error
+            self.failures.append(explain(error))
+        return not self.failures
 
     def build_extension(self, ext: Extension) -> None:
         """Compile a module; if that fails, keep the reason."""
@@ -202,6 +291,7 @@ class BuildExtensions(build_ext):
         except Exception as error:
             self.failures.append(explain(error))
             raise
+        self.progress.advance()
 
     def report(self) -> None:
         """Tell whoever installs the package what could not be compiled, and leave it a note."""
@@ -214,8 +304,8 @@ class BuildExtensions(build_ext):
             tell(
                 "pubsub: the compiled router could not be built; the server works without it, but "
                 f"handles fewer messages per second.\n  Reason: {reason}\n"
-                "  To build it, install a C compiler and Python's header files, then install "
-                "pubsub again."
+                "  To build it, install a C compiler and Python's header files (on Debian and "
+                "Ubuntu: apt-get install gcc python3-dev), then install pubsub again."
             )
 
 
@@ -243,6 +333,8 @@ OPENTELEMETRY = ["opentelemetry-sdk>=1.40", "opentelemetry-exporter-otlp-proto-h
 # an archive of streams in S3
 S3 = ["botocore>=1.36"]
 ALL = [*ARGON2, *OPENTELEMETRY, *POSTGRESQL, *S3]
+# `make` runs this file in the environment of the server; pyproject.toml has the same
+COMPILE = ["setuptools>=78.1.1", "Cython>=3.1"]
 TEST = [
     *ALL,
     # a local server with the API of S3; flask is what its extra "server" needs for that
@@ -267,8 +359,7 @@ TEST = [
     # the pages of the manual
     "docutils",
     # the packaging tests build distributions
-    "setuptools>=78.1.1",
-    "Cython>=3.1",
+    *COMPILE,
     "wheel",
 ]
 DOCS = ["sphinx>=7", "furo"]
@@ -332,6 +423,7 @@ setup(
         # Each installation has these features; requirements that name them stay valid.
         "metrics": [],
         "websocket": [],
+        "compile": COMPILE,
         "test": TEST,
         "bench": BENCH,
         "docs": DOCS,

@@ -42,7 +42,7 @@ TREE = (
 )
 
 
-def _copy_tree(target: Path) -> Path:
+def copy_tree(target: Path) -> Path:
     """Copy the sources as in a fresh clone, since an old SOURCES.txt would hide files that
     MANIFEST.in lacks."""
     target.mkdir()
@@ -84,7 +84,7 @@ def _sources(*suffixes: str) -> set[str]:
 @pytest.fixture(scope="module")
 def sdist(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
     """The names in an sdist, without its top directory."""
-    tree = _copy_tree(tmp_path_factory.mktemp("sdist") / "tree")
+    tree = copy_tree(tmp_path_factory.mktemp("sdist") / "tree")
     with tarfile.open(_build("sdist", tree, "maybe")) as archive:
         return {name.partition("/")[2] for name in archive.getnames()}
 
@@ -92,7 +92,7 @@ def sdist(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, set[str]]:
     """The file name of a pure wheel, and the names in it."""
-    path = _build("wheel", _copy_tree(tmp_path_factory.mktemp("wheel") / "tree"), "no")
+    path = _build("wheel", copy_tree(tmp_path_factory.mktemp("wheel") / "tree"), "no")
     with zipfile.ZipFile(path) as archive:
         return path.name, set(archive.namelist())
 
@@ -123,7 +123,7 @@ def test_wheel_installs_only_our_names(wheel: tuple[str, set[str]]) -> None:
 
 def _tiny(tmp_path: Path) -> Path:
     """Return a copy of this project with one small extension module in place of its own."""
-    tree = _copy_tree(tmp_path / "tree")
+    tree = copy_tree(tmp_path / "tree")
     native = tree / "pubsub" / "router" / "native"
     for path in (tree / "pubsub").rglob("*.p[yx][xd]"):
         path.unlink()
@@ -211,12 +211,25 @@ def test_editable_install_compiles_only_changed_modules(tmp_path: Path) -> None:
     assert module.stat().st_mtime_ns == built
     source = tree / "pubsub" / "router" / "native" / "tiny.pyx"
     source.write_text("cdef class Tiny:\n    cpdef int get(self): return self.x\n")
-    with pytest.raises(AssertionError, match="tiny"):
+    with pytest.raises(AssertionError, match="false failed with exit status 1"):
         _build("editable", tree, "yes", **NO_COMPILER)
+    assert not module.exists(), "an outdated module may disagree with the others"
+
+
+@pytest.mark.slow
+def test_build_shows_its_progress_and_removes_modules_without_source(tmp_path: Path) -> None:
+    tree = _tiny(tmp_path)
+    native = tree / "pubsub" / "router" / "native"
+    (native / "second.pyx").write_text("x = 1\n")
+    (native / "gone.cpython-311-x86_64-linux-gnu.so").touch()
+    assert re.findall(r"^pubsub: (.*) modules$", _output("editable", tree, "yes"), re.M) == [
+        f"{step} {done} of 2" for step in ("translated", "compiled") for done in (1, 2)
+    ]
+    assert {path.name.partition(".")[0] for path in native.glob("*.so")} == {"tiny", "second"}
 
 
 def test_without_a_compiler_extensions_yes_fails_the_build(tmp_path: Path) -> None:
-    with pytest.raises(AssertionError, match="tiny"):
+    with pytest.raises(AssertionError, match="is yes, but false failed with exit status 1"):
         _build("wheel", _tiny(tmp_path), "yes", **NO_COMPILER)
 
 
@@ -239,7 +252,7 @@ def test_wheel_has_no_files_of_an_earlier_build(tmp_path: Path) -> None:
 
 def test_other_values_of_pubsub_extensions_are_refused(tmp_path: Path) -> None:
     with pytest.raises(AssertionError, match="may be yes, no or maybe"):
-        _build("sdist", _copy_tree(tmp_path / "tree"), "please")
+        _build("sdist", copy_tree(tmp_path / "tree"), "please")
 
 
 def _compiled_here() -> list[str]:
@@ -322,11 +335,19 @@ def test_twistd_finds_the_server_in_any_directory(tmp_path: Path) -> None:
     assert re.search(r"^\s+pubsub\s+A NATS server", result.stdout, re.MULTILINE)
 
 
-def test_ci_runs_the_commands_of_the_readme() -> None:
-    shown = re.findall(r"^```sh\n(.*?)\n```$", (ROOT / "README.md").read_text(), re.M | re.S)
-    install, _, test, *_ = shown
-    lines = (ROOT / ".ci" / "run").read_text().splitlines()
-    assert lines.index(install) + 1 == lines.index(test)
+def test_ci_runs_the_test_command_of_the_readme() -> None:
+    for name in ("README.md", ".ci/run"):
+        assert re.search(r"^make test\b", (ROOT / name).read_text(), re.M), name
+
+
+@pytest.mark.parametrize("name", ["tox.ini", ".pre-commit-config.yaml"])
+def test_tools_have_the_upper_bounds_of_the_package(name: str) -> None:
+    ours, theirs = (
+        set(re.findall(r"(\w+)(?:\[\w+\])?>=[\d.]+,<([\d.]+)", (ROOT / each).read_text()))
+        for each in ("setup.py", name)
+    )
+    assert {package for package, _ in ours} == {"twisted", "pyOpenSSL"}
+    assert theirs == ours
 
 
 def _lower_bounds(name: str) -> set[tuple[str, str]]:
@@ -353,20 +374,31 @@ def test_tools_require_no_older_versions_than_the_package(name: str) -> None:
     assert others - set(ours.items()) == set()
 
 
-def test_modules_for_linux_are_left_out_on_other_systems() -> None:
+def _options(system: str, **env: str) -> dict[str, list[str]]:
+    """The modules that setup.py compiles on a system, with the options for the compiler."""
     program = (
         "import runpy, setuptools, sys\n"
-        "setuptools.setup = lambda **given: print(*(e.name for e in given['ext_modules']))\n"
-        "import multiprocessing, setuptools.command.build_ext, setuptools.command.build_py\n"
+        "setuptools.setup = lambda ext_modules, **_: "
+        "print({each.name: each.extra_compile_args for each in ext_modules})\n"
+        "import concurrent.futures.process\n"
+        "import setuptools.command.build_ext, setuptools.command.build_py\n"
         "sys.platform = sys.argv[1]; runpy.run_path('setup.py')"
     )
-    environment = {**os.environ, "PUBSUB_EXTENSIONS": "yes"}
-    linux, darwin = (
-        {
-            *subprocess.check_output(
-                [sys.executable, "-c", program, system], cwd=ROOT, env=environment, text=True
-            ).split()
-        }
-        for system in ("linux", "darwin")
-    )
+    environment = {**os.environ, "PUBSUB_EXTENSIONS": "yes", "CFLAGS": "", **env}
+    command = [sys.executable, "-c", program, system]
+    return ast.literal_eval(subprocess.check_output(command, cwd=ROOT, env=environment, text=True))
+
+
+def test_modules_are_optimized_unless_cflags_has_a_level() -> None:
+    """CFLAGS replaces the options of Python: alone, -g0 would give no optimization at all."""
+    options = _options("linux", CFLAGS="-g0")
+    assert "-O2" in options["pubsub.router.native.parser"]
+    assert "-O1" in options["pubsub.router.native.descriptions"]
+    assert "-g1" not in options["pubsub.router.native.parser"]
+    chosen = _options("linux", CFLAGS="-O3")
+    assert not [flag for flags in chosen.values() for flag in flags if flag.startswith("-O")]
+
+
+def test_modules_for_linux_are_left_out_on_other_systems() -> None:
+    linux, darwin = _options("linux").keys(), _options("darwin").keys()
     assert linux - darwin == {"pubsub.router.native.accepting", "pubsub.router.native.poller"}
