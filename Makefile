@@ -1,0 +1,43 @@
+# make run      a server with JetStream on port 4222, with its streams in ./data; FLAGS='-m 8222'
+# make test     all tests but the slow ones; TESTS=tests/wire
+# make install  only what both begin with: the environment .venv, and the compiled modules
+#
+# EXTRAS=dev adds extras, PYTHON=python3.13 selects the Python of a new environment, and
+# PUBSUB_EXTENSIONS=no skips compiling. docs/howto/install.rst has more.
+
+PYTHON = python3
+EXTRAS =
+FLAGS =
+TESTS =
+
+PIP = .venv/bin/python -m pip --disable-pip-version-check
+# Each file .venv/with-EXTRA records an installation. The extra "compile" is what setup.py needs.
+INSTALLED = $(addprefix .venv/with-,compile $(EXTRAS))
+
+.PHONY: run test install compile
+# Two runs of pip must not share an environment.
+.NOTPARALLEL:
+
+run: compile
+	exec .venv/bin/pubsub-server --jetstream --store_dir data $(FLAGS)
+
+test: install
+	.venv/bin/python -m pytest -n auto $(TESTS)
+
+install: .venv/with-test compile
+
+# Not by pip, which hides the progress. setup.py knows which modules are current.
+compile: $(INSTALLED)
+	@.venv/bin/python setup.py --quiet build_ext --inplace
+
+.venv/with-%: setup.py pyproject.toml pubsub/_version.py .venv/bin/pip
+	@echo "pubsub: installing the libraries into .venv ($*)"
+	@PUBSUB_EXTENSIONS=no $(PIP) install --quiet --editable '.[$*]'
+	@touch $@
+
+.venv/bin/pip:
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 10))' || { \
+	    echo "pubsub needs Python 3.10 or newer: install it, or name it with PYTHON=..." >&2; exit 1; }
+	@$(PYTHON) -m venv .venv || { \
+	    echo "$(PYTHON) cannot create .venv; on Debian and Ubuntu: apt-get install python3-venv" >&2; \
+	    exit 1; }

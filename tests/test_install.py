@@ -1,0 +1,168 @@
+"""The ways to install that the manual describes give a working server, outside the checkout.
+
+Nothing is compiled or downloaded: a new environment borrows the libraries of this one.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import sysconfig
+import venv
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+from websockets.sync.client import connect
+
+import twisted
+from pubsub.testing.child import ChildServer
+from tests.docs.terminal import need
+from tests.patience import PATIENCE, wait_for
+from tests.test_packaging import ROOT, copy_tree
+
+OFFLINE = {
+    "PIP_NO_INDEX": "1",
+    # pip reads this as "isolation: 0"
+    "PIP_NO_BUILD_ISOLATION": "0",
+    "PIP_DISABLE_PIP_VERSION_CHECK": "1",
+    "PIP_NO_CACHE_DIR": "1",
+    "PIP_NO_COMPILE": "0",
+    "PUBSUB_EXTENSIONS": "no",
+}
+
+
+@pytest.fixture(autouse=True)
+def _outside_the_checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("PYTHONPATH", "MAKEFLAGS", "MAKELEVEL"):
+        monkeypatch.delenv(name, raising=False)
+    for name, value in OFFLINE.items():
+        monkeypatch.setenv(name, value)
+
+
+def run(*command: str | Path, status: int = 0) -> str:
+    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    assert done.returncode == status, done.stdout[-4000:]
+    return done.stdout
+
+
+def environment(path: Path) -> Path:
+    """Create an environment with all packages of this one but ours; return its programs."""
+    pytest.importorskip("pip", reason="this environment has no pip: python -m ensurepip")
+    venv.create(path, symlinks=True)
+    packages = Path(sysconfig.get_path("purelib", vars={"base": str(path)}))
+    ours = shutil.ignore_patterns("*pubsub*", "*.pth", "dropin.cache")
+    borrowed = Path(twisted.__file__).parents[1]
+    names = os.listdir(borrowed)
+    for name in {*names} - ours("", names) - {"twisted", "__pycache__"}:
+        (packages / name).symlink_to(borrowed / name)
+    # pip writes our plugins into this package
+    shutil.copytree(
+        borrowed / "twisted", packages / "twisted", ignore=ours, copy_function=os.symlink
+    )
+    assert "No module named 'pubsub'" in run(path / "bin/python", "-c", "import pubsub", status=1)
+    return path / "bin"
+
+
+def store_a_message(port: int) -> None:
+    with socket.create_connection(("127.0.0.1", port), PATIENCE) as client:
+        client.sendall(b'CONNECT {"verbose":false}\r\nSUB r 1\r\n')
+        client.sendall(b'PUB $JS.API.STREAM.CREATE.S r 12\r\n{"name":"S"}\r\n')
+        with client.makefile("rb") as lines:
+            assert any(b"did_create" in line for line in lines)
+            client.sendall(b"PUB S r 5\r\nhello\r\n")
+            assert any(b'"seq":1' in line for line in lines)
+
+
+def test_installed_from_a_repository_it_stores_a_message(tmp_path: Path) -> None:
+    need("git", "apt-get install git")
+    source = copy_tree(tmp_path / "source")
+    git = ["git", "-C", source, "-c", "user.name=a", "-c", "user.email=a@example.com"]
+    for arguments in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "all"]):
+        run(*git, *arguments)
+    programs = environment(tmp_path / "venv")
+    # older versions of pip refuse a URL without a host
+    url = source.as_uri().replace("file://", "file://localhost")
+    run(programs / "python", "-m", "pip", "install", f"txpubsub[all] @ git+{url}")
+    shutil.rmtree(source)
+    with ChildServer(tmp_path, command=[str(programs / "pubsub-server")], jetstream=True) as server:
+        store_a_message(server.port)
+    assert "A NATS server" in run(programs / "python", "-m", "twisted", "--help")
+
+
+def test_installed_from_a_wheel_it_does_what_the_image_is_used_for(
+    tmp_path: Path, free_port
+) -> None:
+    """It stores, has WebSocket and /metrics, and obeys the command of the official Helm chart."""
+    source = copy_tree(tmp_path / "source")
+    programs = environment(tmp_path / "venv")
+    pip = [programs / "python", "-m", "pip"]
+    run(*pip, "wheel", "--no-deps", "--wheel-dir", "dist", source)
+    shutil.rmtree(source)
+    (wheel,) = Path("dist").iterdir()
+    # these extras are empty, and pip warns of unknown ones
+    assert "does not provide" not in run(*pip, "install", f"{wheel}[metrics,websocket]")
+    alias = programs / "nats-server"
+    alias.symlink_to("pubsub-server")
+    pid_file = tmp_path / "nats.pid"
+    port = free_port()
+    config = (
+        f'pid_file: "{tmp_path}/nats.pid"\nwebsocket {{listen: 127.0.0.1:{port}, no_tls: true}}'
+    )
+    with ChildServer(tmp_path, config, ["-m", "-1"], [str(alias)], jetstream=True) as server:
+        store_a_message(server.port)
+        with urlopen(f"{server.http_url}/metrics", timeout=PATIENCE) as page:
+            assert b"jetstream_stream_total_messages" in page.read()
+        with connect(f"ws://127.0.0.1:{port}", proxy=None) as client:
+            assert client.recv(PATIENCE, decode=False).startswith(b"INFO ")
+        run(alias, f"-sl=ldm={pid_file}")
+        wait_for(lambda: "Server Exiting.." in server.log)
+        assert "Entering lame duck mode" in server.log
+        server.kill()
+
+
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    need("make", "apt-get install make")
+    source = copy_tree(tmp_path / "clone")
+    shutil.copy(ROOT / "Makefile", source)
+    return source
+
+
+def test_make_run_installs_once_and_serves_streams(clone: Path, free_port) -> None:
+    # in place of the step that creates the environment
+    (environment(clone / ".venv") / "pip").touch()
+    port = free_port()
+    command = ["make", "-C", clone, "run", f"FLAGS=-a 127.0.0.1 -p {port}"]
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as make:
+        try:
+            log = ""
+            while "Server is ready" not in log:
+                log += (line := make.stdout.readline())
+                assert line, log
+            store_a_message(port)
+        finally:
+            make.terminate()
+            make.communicate(timeout=PATIENCE)
+    assert "installing the libraries" in log
+    assert any((clone / "data").iterdir())
+    assert "pip" not in run("make", "-C", clone, "--dry-run", "run").replace(str(clone), "")
+    (clone / "setup.py").touch()
+    assert " -m pip " in run("make", "-C", clone, "--dry-run", "run")
+
+
+def test_make_says_that_python_is_missing(clone: Path) -> None:
+    output = run("make", "-C", clone, "run", "PYTHON=no-such-python", status=2)
+    assert "pubsub needs Python 3.10 or newer" in output
+
+
+def test_make_says_that_venv_is_missing(clone: Path) -> None:
+    (clone / "venv.py").write_text("raise SystemExit('ensurepip is not available')")
+    output = run("make", "-C", clone, "test", f"PYTHON={sys.executable}", status=2)
+    assert "apt-get install python3-venv" in output
