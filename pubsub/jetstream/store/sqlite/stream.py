@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.sqlite.reading import FoundStream
     from pubsub.jetstream.store.sqlite.rows import Row, Statement
     from pubsub.jetstream.store.sqlite.transactions import Transactions
-    from pubsub.store_interfaces import ISubjectFilter
 
 __all__ = ["SqliteStream"]
 
@@ -379,35 +378,10 @@ class SqliteStream(IndexedStream):
             self._streak = 0
         return self._reader.execute(_SELECT, (self._key, rows.stored(seq))).fetchall()
 
-    def _undamaged(self, find: Callable[[], int]) -> StoredMessage | None:
-        """Load the first message that ``find`` returns and that is undamaged."""
-        while found := find():
-            try:
-                return self.load(found)
-            except StoreFailed:
-                if found not in self._damage.lost:
-                    raise
-        return None
-
-    def next_message(self, selected: ISubjectFilter | None, seq: int) -> StoredMessage | None:
-        """The first undamaged message at or after a sequence that a filter selects."""
-        return self._undamaged(lambda: self._index.next_seq(selected, seq))
-
-    def last_message(
-        self, selected: ISubjectFilter | None, seq: int | None = None
-    ) -> StoredMessage | None:
-        """The last undamaged message that a filter selects."""
-        last = self.last_seq if seq is None else seq
-        return self._undamaged(lambda: self._index.last_matching(selected, last))
-
     def time_of(self, seq: int) -> int:
         """The time when a message was stored."""
         found = self._index.find(seq)
         return 0 if found is None else found[1]
-
-    def seq_at(self, time: int) -> int:
-        """The first message stored at or after a time."""
-        return self._index.seq_at(time, self.time_of)
 
     # consumers
 
