@@ -22,6 +22,10 @@ NOT_RUN: dict[str, dict[Part, str]] = {
         1: "needs docker and its registry; no test builds the image",
         2: "needs Kubernetes; tests/docs/test_deploy_examples.py reads the manifest",
     },
+    "docs/howto/install.rst": dict.fromkeys(
+        range(3),
+        "has the reader's URL; tests/test_install.py installs from a repository and a wheel",
+    ),
 }
 
 _LIST = "test_benchmark_lists_its_parts"

@@ -73,7 +73,8 @@ def installed(place: Path, log: Path) -> Installed:
             complete.unlink(missing_ok=True)
             shutil.rmtree(copy.directory, ignore_errors=True)
             copy.copy(ROOT)
-            assert "Successfully installed" in copy.run(command)
+            copy.run(command)
+            assert (copy.directory / ".venv/bin/pubsub-server").exists()
             complete.touch()
         return copy
 
