@@ -262,9 +262,18 @@ class Consumer:
     def _done(self, seq: int, consumer_seq: int) -> None:
         """Mark a message as acknowledged, and with some ack policies all earlier ones."""
         if self.config.ack_policy == ACK_EXPLICIT:
-            self._finish(self._removed.finished([seq], self._progress.acknowledge_all([seq])))
+            self._done_each([seq])
         elif self.config.ack_policy != ACK_NONE:
             self._finish(self._progress.acknowledge_to(seq, consumer_seq))
+
+    def _done_each(self, seqs: list[int]) -> None:
+        """Mark messages as acknowledged, with the ack policy ``explicit``."""
+        done = self._progress.acknowledge_all(seqs)
+        if len(done) < len(seqs) and self._retention.follows_consumers:
+            # The others still exist if a reset has passed them, or their removal has failed. They
+            # must not exist any more when the client gets its confirmation.
+            done = [seq for seq in seqs if seq < self._progress.next_seq]
+        self._finish(done)
 
     def _finish(self, seqs: Sequence[int]) -> None:
         """Let the stream remove acknowledged messages."""
@@ -290,7 +299,7 @@ class Consumer:
 
         :param confirmations: the answers to clients that requested a confirmation.
         """
-        self._finish(self._removed.finished(seqs, self._progress.acknowledge_all(seqs)))
+        self._done_each(seqs)
         self._inactivity.used()
         if confirmations:
             self._stream.commits.changed()

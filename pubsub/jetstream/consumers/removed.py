@@ -130,15 +130,6 @@ class RemovedMessages:
             progress.remember(back)
         self._plan()
 
-    def finished(self, acknowledged: Sequence[int], done: Sequence[int]) -> Sequence[int]:
-        """The messages that the stream does not need any more for this consumer.
-
-        :param acknowledged: messages that a client has acknowledged now.
-        :param done: those of them that were pending. The others exist only if their removal failed,
-            and must not exist any more when the client gets its confirmation.
-        """
-        return done if self._timer is None else acknowledged
-
     def _plan(self) -> None:
         if self._timer is None and self._retention.follows_consumers:
             self._timer = self._stream.clock.callLater(_RETRY, self._begin)

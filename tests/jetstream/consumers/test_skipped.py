@@ -56,3 +56,24 @@ def test_skipped_messages_stay(skip: Callable[[World], None], then: str, tmp_pat
     state = world.request("STREAM.INFO.S", {"subjects_filter": ">"})["state"]
     assert (state.get("subjects"), state["consumer_count"]) == ({"S.a": 2}, 1)
     world.close()
+
+
+def test_an_acknowledgement_removes_a_message_that_a_reset_has_passed(world: World) -> None:
+    world.stream(retention="workqueue")
+    for _ in range(3):
+        world.publish("S.a")
+    world.consumer()
+    first, _ = world.pull({"batch": 2})
+    world.request("CONSUMER.RESET.S.c", {"seq": 3})
+    assert len(world.send(first.reply, b"+ACK")) == 1
+    state = world.request("STREAM.INFO.S")["state"]
+    assert (state["first_seq"], state["messages"]) == (2, 2)
+
+
+def test_an_acknowledgement_does_not_remove_a_message_that_is_still_to_come(world: World) -> None:
+    world.stream(retention="workqueue")
+    for _ in range(2):
+        world.publish("S.a")
+    world.consumer(deliver_subject="d", flow_control=True, idle_heartbeat=10**9)
+    world.send("$JS.ACK.S.c.1.2.2.1.0", b"+ACK")
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 2
