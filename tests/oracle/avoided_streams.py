@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.oracle.situation import Rules, Situation, matches
-from tests.oracle.view import origins
+from tests.oracle.view import filters, origins
 
 RULES = Rules()
 
@@ -97,7 +97,8 @@ def backup_with_a_floor_below_the_stream(s: Situation) -> object:
 @RULES.add
 def last_messages_up_to_a_future_sequence(s: Situation) -> object:
     """The file store of nats-server finds none."""
-    return s.fields.get("up_to_seq", 0) > s.stream["state"].get("last_seq", 0)
+    beyond = s.fields.get("up_to_seq", 0) > s.stream["state"].get("last_seq", 0)
+    return beyond and "multi_last" in s.fields and s.config.get("storage") == "file"
 
 
 @RULES.add
@@ -114,7 +115,8 @@ def new_retention_without_acknowledgements(s: Situation) -> object:
 def invalid_ttl_without_interest(s: Situation) -> object:
     """nats-server acknowledges the message if no consumer needs it."""
     invalid = any(message.header("Nats-TTL") in ("0", "1ms", "x") for message in s.step.messages)
-    return invalid and s.config.get("retention") == "interest"
+    wants_all = any(">" in filters(each["config"]) for each in s.stream["consumers"].values())
+    return invalid and s.config.get("retention") == "interest" and not wants_all
 
 
 @RULES.add
@@ -137,11 +139,10 @@ def interest_with_unselected_messages(s: Situation) -> object:
     removes the others by chance: at a restart, or when a consumer is deleted."""
     if s.request != "STREAM.UPDATE" or s.config.get("retention") == "interest":
         return False
-    configs = [each["config"] for each in s.stream["consumers"].values()]
-    filters = [f for c in configs for f in c.get("filter_subjects", [c.get("filter_subject", ">")])]
+    wanted = [one for each in s.stream["consumers"].values() for one in filters(each["config"])]
     subjects = s.stream["state"].get("subjects", ())
-    unselected = any(not any(matches(each, subject) for each in filters) for subject in subjects)
-    return s.fields.get("retention") == "interest" and configs and unselected
+    unselected = any(not any(matches(each, subject) for each in wanted) for subject in subjects)
+    return s.fields.get("retention") == "interest" and wanted and unselected
 
 
 @RULES.add
