@@ -69,7 +69,8 @@ class StreamOrigins:
         if config.mirror is not None:
             wanted[""] = config.mirror
         gone = [index for index in self._origins if index not in wanted]
-        yield from self._remove([self._origins.pop(index) for index in gone])
+        removed = [self._origins.pop(index) for index in gone]
+        yield from self._remove(removed)
         store = self._stream.store
         positions: dict[str, StoredPosition] = {}
         for index in wanted:
@@ -92,6 +93,12 @@ class StreamOrigins:
             else:
                 self._add(index, source, "MIRROR", (), position)
             yield
+        if removed:
+            # A source with new filters goes on with the same consumer. Without it, an origin with
+            # interest would remove the messages that are not copied yet.
+            kept = yield from _deletions(self._origins.values())
+            unused = yield from _deletions(removed)
+            yield from self._delete_consumers(unused.keys() - kept.keys())
 
     def _add(
         self,
@@ -139,10 +146,6 @@ class StreamOrigins:
             each.position.remove()
             self._stream.context.commits.changed()
             yield
-        if removed:
-            kept = yield from _deletions(self._origins.values())
-            gone = yield from _deletions(removed)
-            yield from self._delete_consumers(gone.keys() - kept.keys())
 
     def _delete_consumers(self, requests: Iterable[OriginRequest]) -> Steps[None]:
         """Delete consumers of removed origins, in steps. Only work queues and streams with interest

@@ -81,3 +81,15 @@ def test_new_start_applies_to_a_source_that_has_not_found_its_origin(world: Worl
     fill(world, 3)
     wait(world, 15)
     assert [message.payload for message in messages(world)] == [b"2"]
+
+
+def test_source_with_a_new_filter_loses_no_message_of_an_origin_with_interest(world: World) -> None:
+    world.stream("O", retention="interest")
+    add(world, sources=[{"name": "O"}])
+    wait(world, 1)
+    update(world, "M", sources=[{"name": "O", "filter_subject": "O.a"}])
+    fill(world, 2)
+    wait(world, 3)
+    assert [message.payload for message in messages(world)] == [b"0", b"1"]
+    update(world, "M", sources=[])
+    assert world.request("STREAM.INFO.O")["state"]["consumer_count"] == 0
