@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from pubsub.jetstream.origins.transforms import OriginTransforms
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.intake import Intake
-    from pubsub.jetstream.streams.retention import Retention
 
 __all__ = ["Copies"]
 
@@ -29,10 +28,9 @@ _CARRIED_OUT = (b"Nats-Expected-", b"Nats-Batch-")
 class Copies:
     """Stores the copied messages of one stream."""
 
-    def __init__(self, stream: StreamContext, intake: Intake, retention: Retention) -> None:
+    def __init__(self, stream: StreamContext, intake: Intake) -> None:
         self._stream = stream
         self._intake = intake
-        self._retention = retention
 
     def store(self, subject: bytes, headers: bytes, payload: bytes, time: int) -> int:
         """Store a message; return its sequence.

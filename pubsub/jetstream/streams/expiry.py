@@ -106,7 +106,7 @@ class Expiry:
 
     def plan(self) -> None:
         """Set the timer for the next message that expires."""
-        if self._timer is not None:
+        if self._timer is not None or not (self._ends or self._stream.config.max_age):
             return
         ends = self._next_end()
         if ends:

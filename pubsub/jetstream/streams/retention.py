@@ -91,8 +91,10 @@ class Retention:
 
         :param subject: the subject of that message.
         """
-        most = self._stream.config.max_msgs_per_subject
-        self.trim_run([subject] if most > 0 else ())
+        if self._stream.config.max_msgs_per_subject > 0:
+            self.trim_run([subject])
+        elif self._is_full():
+            self.trim_run(())
 
     def trim_run(self, subjects: Collection[bytes]) -> None:
         """Remove messages that exceed the limits, after several messages were stored. If these are

@@ -75,7 +75,7 @@ class Stream:
         self._expiry = Expiry(self.context, self._mark)
         self._intake = Intake(self.context, self.retention, self._expiry)
         #: stores the messages of mirrors and sources
-        self.copies = Copies(self.context, self._intake, self.retention)
+        self.copies = Copies(self.context, self._intake)
         #: returns the state of the mirror or the sources, as the info contains it
         self.describe_origins: Callable[[], Mapping[str, Any]] = dict
 
