@@ -70,12 +70,6 @@ def restart_with_a_durable_copy(s: Situation) -> object:
 
 
 @RULES.add
-def last_id_in_a_fast_batch(s: Situation) -> object:
-    """nats-server reports a mismatch as a failure of its store."""
-    return s.message.reply and s.message.header("Nats-Expected-Last-Msg-Id")
-
-
-@RULES.add
 def two_ways_for_a_message(s: Situation) -> object:
     """If two sources of a stream get the same message, or it is its own, the order is random."""
     names = [origin["name"] for origin in origins(s.fields)]
