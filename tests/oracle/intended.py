@@ -40,9 +40,21 @@ def _had_interest(d: Difference, s: Situation) -> bool:
     return any((each.get("name"), each.get("retention")) == (name, "interest") for each in configs)
 
 
+def _exceeds_the_account(s: Situation) -> bool:
+    """Whether the messages of the step may pass the storage limit, unless they replace others."""
+    storage = s.config["storage"]
+    limit = (s.grant or {}).get("mem_storage" if storage == "memory" else "disk_storage", -1)
+    streams = s.view.streams(s.step.account).values()
+    used = sum(each["state"]["bytes"] for each in streams if each["config"]["storage"] == storage)
+    return bool(0 <= limit < used + sum(len(repr(message)) for message in s.step.messages))
+
+
 def _may_add_nothing(d: Difference, s: Situation) -> object:
     """At a limit, nats-server refuses a stream that exists, an update that reserves no more, a
     message that replaces others, and one of a batch before it knows whether it will be stored."""
+    if d.path.startswith("state"):
+        is_silent = s.config.get("no_ack") or any(m.reply is None for m in s.step.messages)
+        return is_silent and s.may_free and is_higher(d) and _exceeds_the_account(s)
     if "err_code" in str(d.ours):
         return False
     if s.request == "STREAM.UPDATE" and code_of(d.theirs) in (10028, 10047):
@@ -70,7 +82,7 @@ def _remembers_removed_messages(d: Difference, s: Situation) -> object:
     """nats-server reads both from the messages that remain."""
     if "JS_SRC_" in d.path:
         return s.request == "restore" and d.path.endswith("opt_start_seq") and is_higher(d)
-    if s.request == "restore" and d.path.endswith("last_seq"):
+    if s.restarts and d.path.endswith("last_seq"):
         return d.ours < d.theirs and "sources" in s.view.owner_of(d.path, 2)
     has_id = "Msg-Id" in str(s.step.messages) and s.config
     return s.has_restarted and has_id and s.view.has_removed(s.step.account, s.name)
@@ -132,8 +144,8 @@ INTENDED = [
         lambda d, s: s.request == "grant"
         and (d.ours is MISSING if "events" in d.path else "409 Leadership" in str(d.ours))),
     # behaviour
-    Row(r"answers[-\d]+(\.\d+(\.body(\.error)?)?)?", "limits count only what a request adds",
-        _may_add_nothing, diverges=True),
+    Row(r"answers[-\d]+(\.\d+(\.body(\.error)?)?)?|^state\..*state\.last_seq",
+        "limits count only what a request adds", _may_add_nothing, diverges=True),
     Row(r"state\.messages", "max_msgs_per_subject applies first, to a whole batch or update",
         _trims_subjects_first, diverges=True),
     Row(r"body\.(duplicate|error|error\.description)|state\.last_seq|JS_SRC_\w+\.config\.opt_.*",
