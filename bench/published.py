@@ -17,12 +17,12 @@ from bench.summary import ratio, row_named
 
 __all__ = ["SECTIONS", "conditions_of", "is_complete", "publish", "published_rows", "tables"]
 
-#: The tables of the manual, by the name in their marks. Together they take about 25 minutes. Every
-#: kind of work in which this server is slower has a row.
+#: The tables of the manual, by the name in their marks. Together they take about 25 minutes. Rows
+#: in which this server is slower stay when the list is shortened.
 SECTIONS = {
     "messages": (
         *("publish-128", "flow-1-1-128", "flow-1-4-128", "flow-4-4-128", "flow-1-1-4096"),
-        *("flow-1-1-65536", "queue-1-4", "wildcard", "tls-1-1"),
+        *("queue-1-4", "wildcard", "tls-1-1"),
     ),
     "requests": ("requests-1", "requests-16"),
     "websocket": ("websocket-1-1", "websocket-requests"),
@@ -34,7 +34,7 @@ SECTIONS = {
     "workers": ("workers-1-1", "workers-reconnect"),
     "streams": (
         *("store-4096", "store-always", "store-1", "store-1-always", "store-64-single"),
-        *("store-1024", "store-ids", "store-full", "store-bucket", "postgresql-4096"),
+        *("store-1024", "store-full", "store-bucket", "postgresql-4096"),
         *("postgresql-1", "consume-in-order", "consume-acked", "consume-queue"),
     ),
     "connections": (
