@@ -118,9 +118,12 @@ class Checks:
         _check_size(subject, headers, payload)
         interest = self._retention.has_interest(subject)
         if interest:
-            size = stream.store.size_of(subject, headers, payload)
-            self._intake.space.check([NewMessage(subject, size, given)])
-            self._retention.admit(subject, size, rollup=bool(given.get(h.ROLLUP)))
+            size, space = stream.store.size_of(subject, headers, payload), self._intake.space
+            # both would return at once, but the calls take much of the time of a plain message
+            if stream.store.size + size > space.ceiling():
+                space.check([NewMessage(subject, size, given)])
+            if stream.config.discard == NEW:
+                self._retention.admit(subject, size, rollup=bool(given.get(h.ROLLUP)))
         return interest
 
     def _hook(
