@@ -13,11 +13,10 @@ from typing import Any, cast
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
-from twisted.protocols.tls import TLSMemoryBIOFactory, TLSMemoryBIOProtocol
 
 from pubsub.values.links import TURN
 
-__all__ = ["HandshakePace", "PacedTlsFactory"]
+__all__ = ["HandshakePace"]
 
 
 class HandshakePace:
@@ -70,35 +69,3 @@ class HandshakePace:
         if self._waiting or self._left <= 0:
             self._left = 0.0
             self._clock.callLater(0, self._next_turn)
-
-    def slow_down(self, layer: TLSMemoryBIOProtocol) -> None:
-        """Let a TLS layer of Twisted receive the messages of its handshake from this object."""
-        receive = layer.dataReceived
-
-        def received(data: bytes) -> None:
-            if layer._handshakeDone:
-                # from now on, the method of the class is called
-                del layer.dataReceived
-                receive(data)  # type: ignore[no-untyped-call]
-            else:
-                self.receive(layer.transport, receive, data)
-
-        layer.dataReceived = received  # type: ignore[method-assign]
-
-
-class PacedTlsFactory(TLSMemoryBIOFactory):
-    """Twisted's factory of server-side TLS layers, with a limited pace.
-
-    :param arguments: those of ``TLSMemoryBIOFactory``.
-    """
-
-    def __init__(self, pace: HandshakePace, *arguments: Any) -> None:
-        super().__init__(*arguments)
-        self._pace = pace
-
-    def buildProtocol(self, addr: Any) -> Any:
-        """Create the TLS layer of a connection, and the protocol above it."""
-        layer: Any = super().buildProtocol(addr)
-        if layer is not None:
-            self._pace.slow_down(layer)
-        return layer

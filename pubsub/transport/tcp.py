@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IListeningPort, IProtocol, IProtocolFactory
 
     from pubsub.interfaces import ILink
-    from pubsub.transport.tls_layer import TlsLayer
 
 __all__ = ["ListeningPort", "AcceptedConnection", "listen_tcp", "round_trip", "watch"]
 
@@ -173,8 +172,9 @@ class NativeConnection(tcp.Connection):
         Twisted's ``write`` leaves it to the next turn of the reactor, which takes two more system
         calls.
         """
-        if getattr(self, "TLS", False):
-            self.write(data)
+        if self.TLS:
+            if self.connected:
+                self.protocol.write(data)
         elif data and not self._writeDisconnected:
             self.send(data)
 
@@ -220,6 +220,13 @@ class NativeConnection(tcp.Connection):
         rest = link.unbind()
         link.flush()
         return rest
+
+    def close_tcp(self) -> None:
+        """Close the connection after all output is written, regardless of TLS."""
+        if self._notifying:
+            self.disconnecting = 1
+        else:
+            abstract.FileDescriptor.loseConnection(self)
 
     def connectionLost(self, reason: Any) -> None:
         """Release the descriptor before its number is reused."""
@@ -375,13 +382,6 @@ class AcceptedConnection(NativeConnection, tcp.Server):
         self._tempDataBuffer = list(self._tempDataBuffer)
         super().startTLS(*args, **kwargs)
 
-    def begin_tls(self, layer: TlsLayer) -> None:
-        """Insert a TLS layer between this transport and its protocol."""
-        rest = self.release_link()
-        self.protocol, self.TLS = layer, True  # type: ignore[assignment]
-        if rest:
-            layer.dataReceived(rest)
-
     def _write_later(self, data: bytes) -> None:
         """Let the reactor send bytes, with a list for them."""
         if not self._tempDataBuffer:
@@ -418,13 +418,6 @@ class AcceptedConnection(NativeConnection, tcp.Server):
             super().loseConnection()  # type: ignore[no-untyped-call]
         else:
             self.close_tcp()
-
-    def close_tcp(self) -> None:
-        """Close the connection after all output is written."""
-        if self._notifying:
-            self.disconnecting = 1
-        else:
-            abstract.FileDescriptor.loseConnection(self)
 
     def connectionLost(self, reason: Any) -> None:
         """Like Twisted's method, but works without a socket object."""

@@ -27,9 +27,7 @@ from twisted.internet.interfaces import (
     IOpenSSLServerConnectionCreator,
     IProtocolFactory,
     IReactorTime,
-    ITLSTransport,
 )
-from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
@@ -45,10 +43,9 @@ from pubsub.transport.certificates import (
     validity_warning,
 )
 from pubsub.transport.ciphers import insecure, select, select_curves
-from pubsub.transport.handshake_pace import HandshakePace, PacedTlsFactory
-from pubsub.transport.tcp import AcceptedConnection
+from pubsub.transport.handshake_pace import HandshakePace
 from pubsub.transport.tls_details import tls_details
-from pubsub.transport.tls_layer import TlsLayer, standard_context
+from pubsub.transport.tls_protocol import TlsFactory
 from pubsub.transport.verification import (
     CertificateRefused,
     chain_refusal,
@@ -145,8 +142,6 @@ class _Contexts:
         self._options = options
         self._pairs = pairs
         self.default = self._make(pairs)
-        #: the context for :class:`TlsLayer`, ``None`` if that does not support the options
-        self.standard = standard_context(options, pairs)
         self._named = [self._make(self._alike(pair)) for pair in pairs] if len(pairs) > 1 else []
 
     def _alike(self, pair: LoadedCertificate) -> list[LoadedCertificate]:
@@ -188,13 +183,12 @@ class _Contexts:
         return context
 
     def staple(self, response_for: Callable[[x509.Certificate], bytes]) -> None:
-        """Send OCSP responses to clients, which only OpenSSL's contexts support."""
+        """Send OCSP responses to clients."""
 
         def respond(connection: SSL.Connection, data: object) -> bytes:
             certificate = connection.get_certificate(as_cryptography=True)
             return response_for(certificate) if certificate is not None else b""
 
-        self.standard = None
         for context in (self.default, *self._named):
             context.set_ocsp_server_callback(respond)
 
@@ -212,8 +206,7 @@ class ServerTls:
     """The TLS of one listener.
 
     :param options: the options in ``tls { … }``; files are read at once.
-    :param clock: for Twisted's TLS layer, which combines small writes at the end of a turn;
-        ``None`` for the reactor.
+    :param clock: for the pace of handshakes; ``None`` for the reactor.
     :param wall: returns epoch seconds, to check whether a certificate has expired.
     :param required: a certificate is required; otherwise it may be missing, in which case no
         handshake succeeds.
@@ -231,6 +224,7 @@ class ServerTls:
     ) -> None:
         self._pace = HandshakePace(clock)
         self._clock = clock
+        self._factory = TlsFactory(self, self._pace, None, clock)
         self._wall = wall
         self._required = required
         #: checks the certificates of clients; required with the option ``ocsp_peer``
@@ -296,7 +290,7 @@ class ServerTls:
         :param anonymous: do not request client certificates, regardless of ``verify``.
         """
         creator = _Anonymous(self) if anonymous else self
-        return PacedTlsFactory(self._pace, creator, False, factory, self._clock)
+        return TlsFactory(creator, self._pace, factory, self._clock)
 
     def serverConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """Create the server side of a new connection (IOpenSSLServerConnectionCreator)."""
@@ -318,18 +312,12 @@ class ServerTls:
             self._begin_tls(transport, protocol, b"")
 
     def _begin_tls(self, transport: Any, protocol: Any, pending: bytes) -> None:
-        standard = self._contexts.standard
-        if standard is not None and isinstance(transport, AcceptedConnection):
-            layer = TlsLayer(standard, transport, protocol, self._pace)
-            transport.begin_tls(layer)
-            if pending:
-                layer.receive(pending)
-            return
-        _insert_layer(self, transport, protocol, self._clock)
-        self.check_revocation(transport.protocol)
+        layer, rest = self._factory.insert(transport, protocol)
+        self.check_revocation(layer)
         if pending:
-            transport.protocol.dataReceived(pending)
-        self._pace.slow_down(transport.protocol)
+            layer.receive(rest + pending)
+        elif rest:
+            layer.dataReceived(rest)
 
     def check_revocation(self, layer: Any) -> None:
         """Apply ``ocsp_peer``, if it is set, to a new connection. The protocols of a factory from
@@ -433,9 +421,11 @@ class ClientTls:
         """
         if stapled is not None:
             self._request_staple(stapled)
-        _insert_layer(self, transport, protocol)
+        layer, rest = TlsFactory(self, None).insert(transport, protocol)
         if self._ocsp:
-            _insert_check(transport.protocol, check_peer)
+            _insert_check(layer, check_peer)
+        if rest:
+            layer.receive(rest)
 
     def _request_staple(self, stapled: Callable[[bytes], object]) -> None:
         def received(connection: SSL.Connection, response: bytes, data: object) -> bool:
@@ -458,21 +448,6 @@ class ClientTls:
             names = " or ".join(self._names)
             text = f"tls: failed to verify certificate: x509: certificate is not for {names}"
             connection.get_app_data().failVerification(Failure(CertificateRefused(text)))
-
-
-def _insert_layer(
-    creator: ServerTls | ClientTls, transport: Any, protocol: Any, clock: IReactorTime | None = None
-) -> None:
-    """Insert Twisted's TLS layer between a transport and its protocol."""
-    if ITLSTransport.providedBy(transport):
-        transport.startTLS(creator)
-        return
-    is_client = isinstance(creator, ClientTls)
-    factory = TLSMemoryBIOFactory(creator, is_client, None, clock)  # type: ignore[arg-type]
-    layer = factory.protocol(factory, protocol, False)
-    protocol.transport = layer
-    transport.protocol = layer
-    layer.makeConnection(transport)
 
 
 def _insert_check(layer: Any, check: PeerCheck | None) -> None:

@@ -12,7 +12,6 @@ from OpenSSL import SSL
 
 from pubsub.connection.handshake import PeerCertificate, TlsDetails
 from pubsub.transport.ciphers import go_cipher_name
-from pubsub.transport.tls_layer import TlsLayer
 
 __all__ = ["describe_certificate", "distinguished_name", "tls_details"]
 
@@ -38,10 +37,9 @@ _UTF8_TAG, _PRINTABLE_TAG = 0x0C, 0x13
 
 def tls_details(transport: Any) -> TlsDetails:
     """Return the TLS details of ``transport``; empty ones without TLS."""
-    layer = getattr(transport, "protocol", None)
-    if isinstance(layer, TlsLayer):
-        return layer.details()
-    handle = transport.getHandle() if hasattr(transport, "getHandle") else None
+    # a TLS layer is either the protocol of a TCP transport, or itself the transport of a protocol
+    layer = transport.protocol if getattr(transport, "TLS", False) else transport
+    handle = layer.getHandle() if hasattr(layer, "getHandle") else None
     if not isinstance(handle, SSL.Connection):
         return TlsDetails()
     return TlsDetails(

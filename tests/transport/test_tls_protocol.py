@@ -1,4 +1,4 @@
-"""TLS with Python's ``ssl``, which must behave like Twisted's TLS."""
+"""TLS on real sockets, against clients with Python's ``ssl``."""
 
 from __future__ import annotations
 
@@ -6,28 +6,27 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from typing import Any
 
 import pytest
 import pytest_twisted
 from twisted.internet import reactor as installed
 from twisted.internet.defer import Deferred
+from twisted.internet.error import ConnectionDone
 from twisted.internet.interfaces import IHandshakeListener
 from twisted.internet.protocol import Factory, Protocol, connectionDone
+from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.config.options import CertificatePair, TlsOptions
 from pubsub.connection.handshake_settings import TlsDetails, loss_text
-from pubsub.transport.certificates import load_pairs
 from pubsub.transport.tcp import listen_tcp
 from pubsub.transport.tls import ServerTls
-from pubsub.transport.tls_layer import standard_context
 from tests.certs import Authority
 from tests.patience import PATIENCE, until
-from tests.transport.tls_peer import client_context
+from tests.transport.tls_peer import Conversation, client_context
 
 reactor: Any = installed
 
@@ -43,6 +42,7 @@ class Side(Protocol):
         self.received = b""
         self.details = TlsDetails()
         self.paused = False
+        self.orderly = False
         #: fires with the reason for the end of the connection, as in the log
         self.lost: Deferred[str] = Deferred()
 
@@ -71,16 +71,15 @@ class Side(Protocol):
         """Do nothing: the connection is lost."""
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
+        self.orderly = reason.check(ConnectionDone) is not None
         self.lost.callback(loss_text(reason))
 
 
 class Served:
     """A listener whose connections are TLS from the first byte."""
 
-    def __init__(self, options: TlsOptions, standard: bool) -> None:
+    def __init__(self, options: TlsOptions) -> None:
         self.tls = ServerTls(options)
-        if not standard:
-            self.tls._contexts.standard = None
         self.sides: list[Side] = []
         factory = Factory()
         factory.noisy = False
@@ -107,9 +106,9 @@ def ca(tmp_path_factory: pytest.TempPathFactory) -> Authority:
     return Authority(tmp_path_factory.mktemp("ca"))
 
 
-@pytest.fixture(params=["ssl", "Twisted"])
-def served(request: pytest.FixtureRequest, ca: Authority) -> Iterator[Served]:
-    made = Served(ca.issue("server").options(), request.param == "ssl")
+@pytest.fixture
+def served(ca: Authority) -> Iterator[Served]:
+    made = Served(ca.issue("server").options())
     yield made
     pytest_twisted.blockon(made.port.stopListening())
     for side in made.sides:
@@ -173,6 +172,8 @@ async def test_conversation_closed_by_the_client(
     (side,) = served.sides
     assert await side.lost == "EOF"
     assert side.received == b"last words"
+    # otherwise /connz would show "Read Error" in place of "Client Closed"
+    assert side.orderly
 
 
 @pytest_twisted.ensureDeferred
@@ -231,31 +232,134 @@ async def test_producer_is_paused_while_the_client_does_not_read(
     assert await answer == 20_000_009
 
 
-def test_options_beyond_ssl_are_left_to_twisted(ca: Authority) -> None:
-    options = ca.issue("server").options()
-    pairs = load_pairs(options)
-    assert isinstance(standard_context(options, pairs), ssl.SSLContext)
-    for changes in (
-        {"verify": True},
-        {"verify_optional": True},
-        {"cipher_suites": ("TLS_AES_128_GCM_SHA256",)},
-        {"curve_preferences": ("X25519",)},
-    ):
-        assert standard_context(replace(options, **changes), pairs) is None
-    assert standard_context(options, pairs * 2) is None
-    assert standard_context(options, []) is None
-    gone = [replace(pairs[0], key_file="/nowhere")]
-    assert standard_context(options, gone) is None
+@pytest_twisted.ensureDeferred
+@pytest.mark.parametrize("handshake", [True, False])
+async def test_server_closes_without_waiting_for_the_client(
+    served: Served, ca: Authority, handshake: bool
+) -> None:
+    """Nor does it wait for a producer, or reset the connection."""
+    closed = threading.Event()
+
+    def client(plain: socket.socket) -> bytes:
+        if not handshake:
+            assert closed.wait(PATIENCE)
+            return plain.recv(100)
+        with client_context(ca.cert_file).wrap_socket(
+            plain, server_hostname="localhost", suppress_ragged_eofs=False
+        ) as secure:
+            assert closed.wait(PATIENCE)
+            return read_all(secure)
+
+    answer = served.run_client(client)
+    await until(lambda: any(side.details.version or not handshake for side in served.sides))
+    (side,) = served.sides
+    side.transport.registerProducer(side, True)
+    side.transport.loseConnection()
+    assert await side.lost == "EOF"
+    closed.set()
+    assert await answer == (b"oh, hello" if handshake else b"")
 
 
-def test_min_version_is_applied(ca: Authority) -> None:
-    options = replace(ca.issue("server").options(), min_version="1.3")
-    context = standard_context(options, load_pairs(options))
-    assert context is not None
-    assert context.minimum_version is ssl.TLSVersion.TLSv1_3
+@pytest_twisted.ensureDeferred
+@pytest.mark.parametrize("version", ["1.2", "1.3"])
+async def test_client_resumes_its_session(served: Served, ca: Authority, version: str) -> None:
+    context = client_context(ca.cert_file, version=version)
+    sessions: list[ssl.SSLSession | None] = [None]
+
+    def client(plain: socket.socket) -> bool | None:
+        with context.wrap_socket(plain, server_hostname="localhost", session=sessions[-1]) as tls:
+            assert read_exactly(tls, 9) == b"oh, hello"
+            sessions.append(tls.session)
+            return tls.session_reused
+
+    assert [await served.run_client(client) for _ in range(2)] == [False, True]
 
 
-def test_single_entry_of_certs_is_supported(ca: Authority) -> None:
+def conversation(ca: Authority, options: TlsOptions | None = None) -> Conversation:
+    """Return a client and a server without sockets, before their handshake."""
+    clock = Clock()
+    tls = ServerTls(options or ca.issue("server").options(), clock)
+    return Conversation(tls, clock, client_context(ca.cert_file))
+
+
+def test_single_entry_of_certs_is_used(ca: Authority) -> None:
     issued = ca.issue("server")
     options = TlsOptions(certs=(CertificatePair(issued.cert_file, issued.key_file),))
-    assert standard_context(options, load_pairs(options)) is not None
+    assert conversation(ca, options).handshake().client.getpeercert(True) == issued.der
+
+
+def test_long_certificate_is_sent_whole(ca: Authority) -> None:
+    names = ["localhost", *(f"{'n' * 50}.{number}.example" for number in range(1400))]
+    issued = ca.issue("long", names=names)
+    assert len(issued.der) > 90_000
+    assert conversation(ca, issued.options()).handshake().server.handshakes == 1
+
+
+def test_records_of_one_read_are_received_together(ca: Authority) -> None:
+    both = conversation(ca).handshake()
+    received: list[bytes] = []
+    both.server.dataReceived = received.append  # type: ignore[method-assign,assignment]
+    both.client.write(b"one, ")
+    both.send(b"two")
+    assert received == [b"one, two"]
+
+
+def test_output_is_sent_without_waiting_for_a_turn(ca: Authority) -> None:
+    both = conversation(ca).handshake()
+    both.server.transport.write_now(b"secret")
+    assert both.transport.value()
+    assert b"secret" not in both.transport.value()
+    assert both.receive() == b"secret"
+
+
+def test_input_before_close_notify_is_received(ca: Authority) -> None:
+    both = conversation(ca).handshake()
+    both.client.write(b"last words")
+    with pytest.raises(ssl.SSLWantReadError):
+        both.client.unwrap()
+    both.exchange()
+    assert (both.server.received, both.server.lost) == (b"last words", "EOF")
+
+
+def test_changed_record_ends_the_connection_after_the_earlier_ones(ca: Authority) -> None:
+    both = conversation(ca).handshake()
+    both.client.write(b"good")
+    both.client.write(b"changed")
+    data = both._out.read()
+    both.transport.protocol.dataReceived(data[:-1] + bytes([data[-1] ^ 1]))
+    assert both.server.received == b"good"
+    assert "bad record mac" in (both.server.lost or "").lower()
+    assert both.receive() == b""
+    assert isinstance(both.error, ssl.SSLError)
+
+
+@pytest.mark.parametrize("first_byte", [True, False], ids=["wrap", "start_tls"])
+def test_handshakes_are_paced(ca: Authority, first_byte: bool) -> None:
+    """Each takes longer than the server spends on handshakes in one turn."""
+
+    class SlowClock(Clock):
+        def seconds(self) -> float:
+            self.rightNow += 0.01 if busy else 0
+            return self.rightNow
+
+    def begin() -> Conversation:
+        both = Conversation(tls, clock, client_context(ca.cert_file))
+        if first_byte:
+            factory = tls.wrap(Factory.forProtocol(lambda: both.server))
+            both.transport.protocol = factory.buildProtocol(None)
+            both.transport.protocol.makeConnection(both.transport)
+        else:
+            tls.start_tls(both.transport, both.server)
+        with pytest.raises(ssl.SSLWantReadError):
+            both.client.do_handshake()
+        both.transport.protocol.dataReceived(both._out.read())
+        return both
+
+    busy, clock = True, SlowClock()
+    tls = ServerTls(ca.issue("server").options(), clock)
+    first, second = begin(), begin()
+    assert first.transport.value()
+    assert (second.transport.value(), second.transport.producerState) == (b"", "paused")
+    busy = False
+    clock.advance(0)
+    assert second.transport.value()

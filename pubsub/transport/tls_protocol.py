@@ -1,0 +1,219 @@
+"""Twisted's TLS layer, adapted to a server whose protocols combine their output themselves.
+
+It differs from the layer of ``startTLS`` in these points:
+
+* Output is encrypted and sent at once. Twisted would hold it for one turn of the reactor to combine
+  small writes, and for another one until the socket is reported as writable.
+* The protocol receives all records of one read together, so that it routes and flushes once.
+* A :class:`~pubsub.transport.handshake_pace.HandshakePace` decides when a handshake proceeds.
+* Closing waits for nobody, and a peer may close without ``close_notify``, as with nats-server.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from OpenSSL.SSL import Error, WantReadError, ZeroReturnError
+from twisted.internet import tcp
+from twisted.internet.abstract import FileDescriptor
+from twisted.internet.interfaces import ITransport
+from twisted.internet.protocol import connectionDone
+from twisted.protocols.tls import TLSMemoryBIOFactory, TLSMemoryBIOProtocol
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from pubsub.transport.tcp import NativeConnection
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IProtocolFactory, IReactorTime
+
+    from pubsub.transport.handshake_pace import HandshakePace
+
+__all__ = ["TlsFactory", "TlsProtocol"]
+
+#: the most clear text in one record
+_RECORD = 16 * 1024
+#: Bytes of clear text that are encrypted before they are sent: a little more than the messages of
+#: one read. OpenSSL's buffer never shrinks, so this also limits the memory of an idle connection.
+_CLEAR = 80 * 1024
+#: room for these bytes with the overhead of their records
+_ENCRYPTED = _CLEAR + 4096
+
+
+class TlsProtocol(TLSMemoryBIOProtocol):
+    """One side of a TLS connection."""
+
+    factory: TlsFactory
+    transport: Any
+
+    def dataReceived(self, data: bytes) -> None:
+        """Process encrypted bytes: those of the handshake perhaps in a later turn."""
+        if self._handshakeDone:
+            self._decrypt(data)
+        elif self.factory.pace is None:
+            self.receive(data)
+        else:
+            self.factory.pace.receive(self.transport, self.receive, data)
+
+    def receive(self, data: bytes) -> None:
+        """Process a message of the handshake, and what follows it, at once."""
+        super().dataReceived(data)  # type: ignore[no-untyped-call]
+
+    def _decrypt(self, data: bytes) -> None:
+        """Pass the clear text of all complete records to the protocol, also before an error."""
+        if self.disconnecting or self._lostTLSConnection:
+            return
+        tls, records, ended = self._tlsConnection, [], None
+        tls.bio_write(data)
+        try:
+            while True:
+                records.append(tls.recv(_RECORD))
+        except WantReadError:
+            pass
+        except Error:
+            ended = Failure()
+        if records:
+            self.wrappedProtocol.dataReceived(b"".join(records))
+        else:
+            # OpenSSL may have refused a renegotiation
+            self._flushSendBIO()
+        if ended is None:
+            return
+        if ended.check(ZeroReturnError):
+            self.loseConnection()
+        else:
+            self._tlsShutdownFinished(ended)  # type: ignore[no-untyped-call]
+
+    def write(self, data: bytes) -> None:
+        """Encrypt and send data, as soon as the handshake is complete."""
+        if self.disconnecting or self._lostTLSConnection:
+            return
+        if not self._handshakeDone:
+            self._appSendBuffer.append(bytes(data))
+            return
+        if self._appSendBuffer:
+            # Twisted calls handshakeCompleted before it sends what was written until then.
+            data, self._appSendBuffer = b"".join([*self._appSendBuffer, data]), []
+        tls = self._tlsConnection
+        try:
+            for start in range(0, len(data), _CLEAR):
+                tls.sendall(data[start : start + _CLEAR])
+                self._flushSendBIO()
+        except Error:
+            self._tlsShutdownFinished(Failure())  # type: ignore[no-untyped-call]
+
+    # Without this, the method of the transport below would be found, which does not encrypt.
+    write_now = write
+
+    def _flushSendBIO(self) -> None:
+        """Send all that OpenSSL has produced. Twisted sends 32 KiB, which is less than a long chain
+        of certificates."""
+        while self._tlsConnection is not None:
+            try:
+                data = self._tlsConnection.bio_read(_ENCRYPTED)
+            except WantReadError:
+                return
+            self.transport.write(data)
+            if len(data) < _ENCRYPTED:
+                return
+
+    def registerProducer(self, producer: Any, streaming: bool) -> None:
+        """Register the producer with the transport, whose buffer has all output."""
+        self.transport.registerProducer(producer, streaming)
+
+    def unregisterProducer(self) -> None:
+        """Remove the producer."""
+        self.transport.unregisterProducer()
+
+    def loseConnection(self) -> None:
+        """End TLS, and close the transport when all output is sent.
+
+        Twisted would wait for the peer's ``close_notify``, which a peer that has stopped reading
+        never sends. During the handshake, it would reset the connection, which may drop an alert.
+        """
+        if self.disconnecting or not self.connected:
+            return
+        if self._handshakeDone:
+            # sends what was written during the handshake
+            self.write(b"")
+            super().loseConnection()  # type: ignore[no-untyped-call]
+        self.disconnecting = True
+        self.transport.loseConnection()
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """Pass on the reason of the transport, unless TLS has failed.
+
+        Twisted would report an end without ``close_notify`` as an error. Many clients close like
+        that, and all our protocols have their own framing, so nothing can be cut off unnoticed.
+        """
+        self._lostTLSConnection = True
+        super().connectionLost(reason)  # type: ignore[no-untyped-call]
+
+
+class TlsFactory(TLSMemoryBIOFactory):
+    """Creates the TLS layers of a listener, or the one of an outgoing connection.
+
+    :param creator: creates OpenSSL's connections.
+    :param pace: of the handshakes, for the server's side; ``None`` for the client's side.
+    :param wrapped: for a listener whose connections are TLS from their first byte.
+    """
+
+    protocol = TlsProtocol
+
+    def __init__(
+        self,
+        creator: Any,
+        pace: HandshakePace | None,
+        wrapped: IProtocolFactory | None = None,
+        clock: IReactorTime | None = None,
+    ) -> None:
+        super().__init__(creator, pace is None, wrapped, clock)  # type: ignore[arg-type]
+        self.pace = pace
+
+    def insert(self, transport: Any, protocol: Any) -> tuple[TlsProtocol, bytes]:
+        """Insert a layer between a connected transport and its protocol.
+
+        :returns: the layer, and input that the router has read already, which belongs to it.
+        """
+        rest = transport.release_link() if isinstance(transport, NativeConnection) else b""
+        if isinstance(transport, tcp.Connection):
+            # As after startTLS, which cannot be given another class: the protocol keeps its
+            # transport, which passes its calls to the layer.
+            layer = transport.protocol = TlsProtocol(self, transport.protocol, False)
+            transport.TLS = True
+            transport = _Encrypted(transport)
+        else:
+            layer = transport.protocol = protocol.transport = TlsProtocol(self, protocol, False)
+        layer.makeConnection(transport)  # type: ignore[no-untyped-call]
+        return layer, rest
+
+
+@implementer(ITransport)
+class _Encrypted:
+    """A TCP connection as its TLS layer uses it: without the detour through that layer."""
+
+    __slots__ = ("_connection",)
+
+    def __init__(self, connection: tcp.Connection) -> None:
+        self._connection = connection
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._connection, name)
+
+    def write(self, data: bytes) -> None:
+        if isinstance(self._connection, NativeConnection):
+            self._connection.send(data)
+        else:
+            FileDescriptor.write(self._connection, data)
+
+    def loseConnection(self) -> None:
+        if isinstance(self._connection, NativeConnection):
+            self._connection.close_tcp()
+        else:
+            FileDescriptor.loseConnection(self._connection)
+
+    def registerProducer(self, producer: Any, streaming: bool) -> None:
+        FileDescriptor.registerProducer(self._connection, producer, streaming)
+
+    def unregisterProducer(self) -> None:
+        FileDescriptor.unregisterProducer(self._connection)
