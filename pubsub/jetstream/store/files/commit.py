@@ -307,7 +307,10 @@ class GroupCommit:
 
     def _refuse(self) -> None:
         """Fail the commits that could not be written, of streams without an earlier commit."""
-        for stream in [stream for stream in self._refused if stream not in self._group]:
+        for stream in [*self._refused]:
+            if stream in self._group or self._waiting.get(stream):
+                # after a failure, the stream takes all that is left for durable
+                continue
             waiting = self._refused.pop(stream)
             failure = stream.revert()
             for done in waiting:
@@ -335,6 +338,9 @@ class GroupCommit:
         if self._settling is None:
             self._settling = self.clock.callLater(SETTLED, self._settle, self._quiet)
             self._quiet = {}
+        for stream, failure in failures.items():
+            # before any callback, which could commit this stream: its next sync would succeed
+            stream.sync_failed(failure)
         for stream in failures:
             group[stream] += self._waiting.pop(stream, []) + self._refused.pop(stream, [])
         if not self._interval or any(self._waiting.values()):
@@ -346,14 +352,11 @@ class GroupCommit:
         for done in ending:
             done.callback(None)
         for stream, waiting in group.items():
-            failure = failures.get(stream)
-            if failure is not None:
-                stream.sync_failed(failure)
             for done in waiting:
-                if failure is None:
-                    done.callback(None)
+                if stream in failures:
+                    done.errback(failures[stream])
                 else:
-                    done.errback(failure)
+                    done.callback(None)
         self._refuse()
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import errno
 
 import pytest
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 
 from pubsub.histogram import BOUNDS
 from pubsub.jetstream.store.files.commit import sync_files
 from pubsub.jetstream.store.files.log import SyncWork
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import IStreamStore, StoreFailed
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files
 
@@ -102,3 +104,41 @@ def test_refused_commit_ends_after_those_before() -> None:
         files.clock.advance(0)
     assert ended == [None, StoreFailed]
     assert stream.messages == 1
+
+
+def test_commit_in_the_callback_of_another_stream_knows_of_a_failed_sync() -> None:
+    files = Files()
+    sound, failing = files.create("A"), files.create("B")
+    assert [files.settle(each.commit()) for each in (sound, failing)] == [None, None]
+
+    def fail_once(name: str, path: str) -> None:
+        if name == "sync" and "/B." in path:
+            files.disk.on_call = lambda name, path: None
+            raise OSError(errno.EIO, "Input/output error")
+
+    def store_in(stream: IStreamStore) -> Deferred[None]:
+        stream.append(1, b"a", b"", b"")
+        return stream.commit()
+
+    files.disk.on_call = fail_once
+    second = store_in(sound).addCallback(lambda _: store_in(failing))
+    assert files.settle(store_in(failing)).check(StoreFailed)
+    assert isinstance(files.settle(second), Failure)
+    assert not failing.messages
+
+
+def test_failed_write_is_reported_only_after_the_earlier_commit_is_durable() -> None:
+    """After a failure, a stream shows its consumers all messages that are left."""
+    files = Files()
+    other, stream = files.create("A"), files.create("B")
+    assert [files.settle(each.commit()) for each in (other, stream)] == [None, None]
+    ended: list[str] = []
+
+    def commit_twice(_: None) -> None:
+        for name, files.disk.free in (("written", 2**40), ("refused", 0)):
+            stream.append(1, b"a", b"", b"")
+            stream.commit().addBoth(lambda _, name=name: ended.append(name))
+
+    other.append(1, b"a", b"", b"")
+    files.settle(other.commit().addCallback(commit_twice))
+    assert (ended, stream.messages) == (["written", "refused"], 1)
