@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import gatherResults
+from twisted.internet.defer import Deferred, gatherResults
 from zope.interface import implementer
 
 from pubsub.gojson import decode_object
@@ -43,7 +43,6 @@ from pubsub.values.digests import short_hash
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.connection.rate_limited_log import RateLimitedLog
@@ -435,6 +434,7 @@ class JetStreamAccount:
         """Update the configuration of a stream, in steps.
 
         :raises ApiError: there is no such stream, or the update is not allowed.
+        :raises StoreFailed: it could not be stored, and has no effect.
         """
         limits = self.limits, self.server_limits
         yield from self.catalog.refresh()
@@ -460,7 +460,8 @@ class JetStreamAccount:
         try:
             yield
             yield from self._admit(before, config)
-        except ApiError:
+            yield from self._store_update(hosted.stream, config, record)
+        except (ApiError, StoreFailed):
             yield from self._subjects.release(name, new)
             raise
         hosted.stream.configure(config, record)
@@ -470,6 +471,23 @@ class JetStreamAccount:
         yield from hosted.stream.conform(before)
         self._advise("UPDATED", "modify", config.name)
         return hosted
+
+    def _store_update(self, stream: Stream, config: StreamConfig, record: bytes) -> Steps[None]:
+        """Make an admitted configuration durable before it applies: what it does to messages and
+        sources cannot be reverted with the commit. After a failure, admit the present one again."""
+        done: Deferred[None] = Deferred()
+        stream.store.update(record)
+        stream.context.commits.changed()
+        stream.context.commits.after(partial(done.callback, None), done.errback)
+        try:
+            yield from awaited(done)
+        except (ApiError, StoreFailed):
+            release(self._usages, config)
+            count_reserved(self._usages, stream.config)
+            # if this fails, the next server with the shard corrects the catalog
+            with suppress(ApiError):
+                yield from self.catalog.add(stream.config)
+            raise
 
     def delete_stream(self, name: str) -> Steps[Deferred[None]]:
         """Delete a stream in steps; the Deferred fires when its messages are deleted, too.
