@@ -254,7 +254,6 @@ class _Reader:
             in_state &= states < 2 and record.kind in records.STATE
             contents.apply(record, place_at(segment.number, at), size - records.UNCOUNTED)
             at += size
-            contents.entry += 1
         needs_end = header is not None and header.version == records.JOINED and at >= 0
         if needs_end and not self._damaged_end and not (record and records.ends_joined(record)):
             self._report(Fault.SEGMENT_CUT, segment.path, place_at(segment.number, at))

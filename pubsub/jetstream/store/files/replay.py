@@ -1,4 +1,10 @@
-"""Builds the state of a stream from the entries of its log."""
+"""Builds the state of a stream from the entries of its log.
+
+A stream decides, and logs the *effects*: which message has which sequence, which ones are removed,
+where each consumer stands. So :meth:`Contents.apply` needs no clock, no limits and no disk, and the
+entries of the commits so far give the state that the stream had after the last of them. Anything
+that has to survive a restart must be such an entry; ``test_replay.py`` compares both states.
+"""
 
 from __future__ import annotations
 
@@ -61,10 +67,13 @@ class Contents:
         self.state_place = 0
 
     def apply(self, record: Record, place: int, size: int) -> None:
-        """Apply an entry.
+        """Apply the next entry.
+
+        The caller has checked its number, and that a group is complete: otherwise there is damage.
 
         :param size: the bytes that a message adds to the stream.
         """
+        self.entry += 1
         kind, seq = record.kind, record.seq
         if kind == records.MESSAGE:
             self._pass(seq - 1)
@@ -82,16 +91,13 @@ class Contents:
         elif kind == records.STREAM:
             self._apply_stream(record)
             self.state_place = place
-        elif kind == records.GROUP:
-            # the reader has checked that the log contains the whole group
-            return
         elif kind == records.SYNCED:
             if record.payload:
                 self._pass(records.unpack_number(record.payload))
             self.synced = place_at(seq, record.time)
             if place == self.synced:
                 self.marked = place + size + records.UNCOUNTED
-        else:
+        elif kind != records.GROUP:
             self.consumers.apply(record)
 
     def remove(self, record: Record, remove: Callable[[int], object]) -> None:
@@ -109,6 +115,8 @@ class Contents:
 
     def apply_messages(self, data: bytes, at: int, place: int, salt: int) -> int:
         """Apply a run of consecutive messages; return the offset of the first other entry.
+
+        This is only a shortcut: :meth:`apply` has the same effect for each of them.
 
         :param place: the place of the first byte of ``data``.
         """
