@@ -46,8 +46,11 @@ class MessageIndex:
     """
 
     def __init__(self, first_seq: int = 1) -> None:
+        #: the sequence of the oldest message; ``last_seq + 1`` if there is none
         self.first_seq = first_seq
+        #: the last sequence that was used; it goes back only when changes are reverted
         self.last_seq = first_seq - 1
+        #: the number of messages, all between these two sequences, and the sum of their sizes
         self.messages = 0
         self.size = 0
         self._blocks: dict[int, Block] = {}

@@ -30,6 +30,7 @@ class RevocableIndex(MessageIndex):
 
     def __init__(self, first_seq: int = 1) -> None:
         super().__init__(first_seq)
+        #: The last permanent position. It never goes back: a kept sequence is not used again.
         self._kept = Mark(0, self.last_seq)
         self._removed: list[Removed | RemovedPart | _Cleared] = []
         #: whether there can be a ``_Cleared`` among them
@@ -71,6 +72,12 @@ class RevocableIndex(MessageIndex):
     def keep(self, mark: Mark | None = None) -> None:
         """Make the changes up to a position permanent, by default all."""
         mark = mark or self.mark()
+        assert self._kept.last_seq <= mark.last_seq <= self.last_seq
+        if self.messages:
+            assert self.messages <= self.last_seq - self.first_seq + 1
+        else:
+            assert self.first_seq == self.last_seq + 1
+            assert not self.size
         if self._removed:
             count = mark.removals - self._kept.removals
             for each in self._removed[:count] if self._cleared else ():

@@ -90,6 +90,11 @@ class Commits:
         """Whether all changes are durable."""
         return not self._changed and not self._under_way
 
+    @property
+    def ended(self) -> int:
+        """The number of commits that have succeeded or failed."""
+        return self.begun - len(self._under_way)
+
     def hold(self) -> None:
         """Schedule nothing until :meth:`flush`, which has to follow in this turn."""
         self._held = True

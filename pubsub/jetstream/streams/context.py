@@ -67,7 +67,8 @@ class StreamContext:
         self.selection = 0
         self.notices = Notices(account.slices)
         self.work = StreamWork(account.slices)
-        #: the last durable sequence: consumers may deliver messages up to here
+        #: The last durable sequence: consumers may deliver messages up to here. It rises only when
+        #: the commit of these messages and all earlier commits have ended.
         self.visible = store.last_seq
         self.closed = self._announcing = False
         #: whether :meth:`_announce_purge` is waiting to begin
@@ -125,6 +126,7 @@ class StreamContext:
         self.commits.after(lambda: self._show(last, begun))
 
     def _show(self, seq: int, begun: int) -> None:
+        assert self.commits.ended > begun or self.closed
         # a later commit may have failed while this call waited, and has set what is visible
         if not self.commits.failure_since(begun):
             self.visible = seq

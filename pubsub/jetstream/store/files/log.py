@@ -130,8 +130,10 @@ class StreamLog:
     :param directory: the directory of the segments.
     :param stream_id: 8 bytes that identify the stream.
     :ivar salt: the initial value for the checksums of the entries.
-    :ivar entry: the number of the next entry.
-    :ivar synced: the place up to which the log is on disk.
+    :ivar entry: the number of the next entry. Numbers follow each other without a gap, also from
+        one segment to the next: recovery takes a gap for damage.
+    :ivar synced: the place up to which the log is on disk. It never goes back, and a commit
+        succeeds only when it has passed the commit's entries, unless there is a sync interval.
     :ivar checkpoint: the number of the last segment with a complete checkpoint; 0 if unknown.
     :ivar least_number: the lowest number for a new segment; those before may have been in use.
     :ivar segment_synced: called when the name of a new segment is on disk.
@@ -143,13 +145,16 @@ class StreamLog:
         self.stream_id = stream_id
         self.salt = crc32(stream_id)
         self.segments: dict[int, Segment] = {}
-        self.entry = self._written_entry = 0
+        self.entry = 0
+        #: the number of the first entry in the buffer, which has all from there up to ``entry``
+        self._written_entry = 0
         self.synced = self._marked = self._written_mark = self.checkpoint = 0
         self.least_number = 1
         self.segment_synced: Callable[[], object] = lambda: None
         self._named = False
         #: the segment whose last entry from before the start may not be on disk, until a sync
         self._inherited = ""
+        #: whole entries, which belong at the end of the active segment; a new one's header first
         self._buffer = bytearray()
         self._unsynced: dict[str, int | None] = {}
         self._writes: list[Write] = []
@@ -168,6 +173,8 @@ class StreamLog:
 
     def begin_segment(self) -> None:
         """Start a new segment; the next write creates its file."""
+        assert not self._buffer
+        assert self.entry == self._written_entry
         number = max((each.last_number for each in self.segments.values()), default=0) + 1
         number = max(number, self.least_number)
         path = f"{self.directory}/{segment_name(number)}"
@@ -277,6 +284,8 @@ class StreamLog:
             return False
         active = self.active
         new = not active.size
+        first = active.first_entry if new else records.unpack_record(self._buffer)[5]
+        assert not (first - self._written_entry) & records.ENTRY_BITS
         descriptor = self.files.descriptor(active.path, create=new)
         if new:
             self._new_names.append(self.directory)
@@ -427,6 +436,7 @@ class StreamLog:
                 self.files.release(path)
         self._syncing = {}
         if succeeded:
+            assert self.synced <= self._sync_end
             self.synced = self._sync_end
             if self._named:
                 self.segment_synced()

@@ -138,5 +138,6 @@ def test_joined_segment_ends_where_the_next_one_begins(log: StreamLog) -> None:
     joined = log.add_joined([first, second], "/store/00000001.new", 100)
     assert isinstance(joined, Segment)
     assert joined.key not in (1, 2, 3)
+    log.write()
     assert log.begin_segment() is None
     assert log.active.number == 5

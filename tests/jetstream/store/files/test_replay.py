@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from pubsub.jetstream.extensions import COMPILED
@@ -338,10 +338,9 @@ _HISTORIES = st.lists(st.tuples(_STEPS, among(None, 0, 1, 3)), min_size=25, max_
     derandomize=not THOROUGH,
     # shrinking a history takes longer than a test may
     phases=[Phase.reuse, Phase.generate],
-    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )
 @given(_CONFIGS, _CONSUMERS, _HISTORIES, st.booleans(), st.booleans())
-def test_entries_give_the_state_after_any_history(
+def any_history(
     config: dict[str, Any],
     consumer: dict[str, Any],
     history: list[tuple[Step, int | None]],
@@ -358,6 +357,11 @@ def test_entries_give_the_state_after_any_history(
                 live.turn()
                 live.check()
             live.check()
+
+
+def test_entries_give_the_state_after_any_history() -> None:
+    # pytest-twisted cannot run a test of Hypothesis once for each backend
+    any_history()
 
 
 @pytest.mark.parametrize("backend", ["python"], indirect=True)
