@@ -199,7 +199,8 @@ def _path(options: argparse.Namespace) -> Path | None:
 def _keep(results: Results, options: argparse.Namespace, path: Path) -> None:
     """Write JSON, pictures and Markdown."""
     save(results, path, _derived(results))
-    pictures = [] if options.no_plots else plots.draw(results, path.parent, path.stem)
+    drawn = published.complete_part(results) if options.publish else results
+    pictures = [] if options.no_plots else plots.draw(drawn, path.parent, path.stem)
     text = report.full_report(results, [picture.name for picture in pictures])
     path.with_suffix(".md").write_text(text)
 

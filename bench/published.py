@@ -15,7 +15,15 @@ from bench.runner import participants
 from bench.servers import named_version
 from bench.summary import ratio, row_named
 
-__all__ = ["SECTIONS", "conditions_of", "is_complete", "publish", "published_rows", "tables"]
+__all__ = [
+    "SECTIONS",
+    "complete_part",
+    "conditions_of",
+    "is_complete",
+    "publish",
+    "published_rows",
+    "tables",
+]
 
 #: The tables of the manual, by the name in their marks. Together they take about 25 minutes. Rows
 #: in which this server is slower stay when the list is shortened.
@@ -90,6 +98,12 @@ def is_complete(results: Results, row: Row) -> bool:
     )
 
 
+def complete_part(results: Results) -> Results:
+    """Return the results of only those published rows that are complete."""
+    names = [row.name for row in published_rows() if is_complete(results, row)]
+    return replace(results, runs={name: results.runs[name] for name in names})
+
+
 def conditions_of(results: Results) -> Conditions:
     """Return the conditions for the text under each table.
 
@@ -153,9 +167,8 @@ def publish(results: Results) -> list[str]:
     :raises ValueError: the results are not fit for the manual, or a page lacks its marks.
     """
     conditions = conditions_of(results)
-    rows = published_rows()
-    names = {row.name for row in rows if is_complete(results, row)}
+    names = complete_part(results).runs
     if names:
         publishing.write(publishing.RESULTS_PAGE, dict(tables(results, names)), conditions)
         publishing.write("README.md", {"benchmarks": _readme_table(results, names)}, conditions)
-    return [row.name for row in rows if row.name not in names]
+    return [row.name for row in published_rows() if row.name not in names]
