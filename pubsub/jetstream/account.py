@@ -47,8 +47,6 @@ if TYPE_CHECKING:
 
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.interfaces import IInternalClient, ILinkHandler, IRouter, IStreamHook
-    from pubsub.jetstream.consumers.config import ConsumerConfig
-    from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.interfaces import IAdvisories, IStreamCatalog
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
@@ -522,26 +520,6 @@ class JetStreamAccount:
     def _advise(self, subject: str, action: str, stream: str) -> None:
         fields = {"stream": stream, "action": action}
         self.advisories.publish("stream_action", f"STREAM.{subject}.{stream}", fields)
-
-    # consumers
-
-    def create_consumer(
-        self,
-        hosted: HostedStream,
-        requested: ConsumerConfig,
-        *,
-        action: str = "",
-        pedantic: bool = False,
-    ) -> Steps[Consumer]:
-        """Create a consumer, or update the existing one: :meth:`AccountConsumers.create`."""
-        self.check_tier()
-        return self.consumers.create(hosted, requested, action=action, pedantic=pedantic)
-
-    def delete_consumer(
-        self, hosted: HostedStream, name: str, *, with_stream: bool = False
-    ) -> None:
-        """Delete a consumer: :meth:`AccountConsumers.delete`."""
-        self.consumers.delete(hosted, name, with_stream=with_stream)
 
     # shutdown
 

@@ -105,7 +105,7 @@ def _make(
             opt_start_seq=before.opt_start_seq,
             opt_start_time=before.opt_start_time,
         )
-    consumer = yield from request.account.create_consumer(
+    consumer = yield from request.account.consumers.create(
         hosted, _with_level(config), action=body.action, pedantic=body.pedantic
     )
     if is_continued:
@@ -225,7 +225,7 @@ def _info(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 
 def _delete(request: ApiRequest) -> Answer:
-    request.account.delete_consumer(request.stream(), request.names[1])
+    request.account.consumers.delete(request.stream(), request.names[1])
     return {"success": True}
 
 
