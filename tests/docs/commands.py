@@ -65,7 +65,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         ),
         "python -m bench --publish": "test_bench_rewrites_the_published_results",
         1: _SHORT,
-        "python -m bench.streams --scale 5 --publish": "test_bench_measures_smaller_streams",
+        "python -m bench.streams --scale 10 --publish": "test_bench_measures_smaller_streams",
         'python -m bench.streams --rows "*one subject" --rounds 1': (
             "test_bench_measures_one_stream"
         ),

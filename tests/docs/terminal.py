@@ -36,6 +36,9 @@ _ALONE = [
     *["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"],
     *["sh", "-c", '"$@"; exit', "sh"],
 ]
+#: The first is about the tests that run here, not those that the commands run. The others would
+#: send the ``nats`` tool to the reader's own server.
+_NOT_PASSED = ("PUBSUB_EXPECT", "NATS_URL", "NATS_CONTEXT")
 #: the directory in which ``go install`` creates programs
 _GO = Path.home() / "go" / "bin"
 
@@ -53,8 +56,7 @@ class Terminal:
             _need_pid_namespace()
         self.directory = directory
         own = Path(sys.executable).parent
-        # of the tests that run here, not of those that the commands run
-        others = {name: value for name, value in os.environ.items() if name != "PUBSUB_EXPECT"}
+        others = {name: value for name, value in os.environ.items() if name not in _NOT_PASSED}
         path = os.pathsep.join([str(own), os.environ["PATH"], str(_GO)])
         self._shell = subprocess.Popen(
             [*(_ALONE if alone else []), sys.executable, "-c", _ISOLATED, "sh", "-e"],

@@ -303,8 +303,8 @@ def test_bench_measures_workers(command: str, built: Checkout, peer: str) -> Non
 def test_bench_measures_smaller_streams(command: str, built: Checkout, peer: str) -> None:
     output = built.run(command)
     for server in (NATIVE, peer):
-        assert _has_figures(output, "2,000,000 messages of 100,000 subjects", server)
-        assert _has_figures(output, "2,000 idle streams with a consumer", server)
+        assert _has_figures(output, "1,000,000 messages of 100,000 subjects", server)
+        assert _has_figures(output, "1,000 idle streams with a consumer", server)
 
 
 @documented
