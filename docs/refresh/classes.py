@@ -52,7 +52,8 @@ def attributes(value: Any) -> Iterator[tuple[str, str, str]]:
         if not isinstance(node, ast.Assign | ast.AnnAssign):
             continue
         name = ast.unparse(node.targets[0] if isinstance(node, ast.Assign) else node.target)
-        declared = ast.unparse(node)
+        # Python 3.10 adds this space
+        declared = ast.unparse(node).replace("lambda :", "lambda:")
         above = node.lineno - 1
         while lines[above - 1].lstrip().startswith("#:"):
             above -= 1
