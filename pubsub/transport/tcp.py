@@ -174,7 +174,7 @@ class NativeConnection(tcp.Connection):
         """
         if self.TLS:
             if self.connected:
-                self.protocol.write(data)
+                self.protocol.write(data)  # type: ignore[attr-defined]
         elif data and not self._writeDisconnected:
             self.send(data)
 

@@ -176,14 +176,17 @@ class TlsFactory(TLSMemoryBIOFactory):
         :returns: the layer, and input that the router has read already, which belongs to it.
         """
         rest = transport.release_link() if isinstance(transport, NativeConnection) else b""
-        if isinstance(transport, tcp.Connection):
+        is_tcp = isinstance(transport, tcp.Connection)
+        above = transport.protocol if is_tcp else protocol
+        layer = TlsProtocol(self, above, False)  # type: ignore[no-untyped-call]
+        transport.protocol = layer
+        if is_tcp:
             # As after startTLS, which cannot be given another class: the protocol keeps its
             # transport, which passes its calls to the layer.
-            layer = transport.protocol = TlsProtocol(self, transport.protocol, False)
             transport.TLS = True
             transport = _Encrypted(transport)
         else:
-            layer = transport.protocol = protocol.transport = TlsProtocol(self, protocol, False)
+            protocol.transport = layer
         layer.makeConnection(transport)  # type: ignore[no-untyped-call]
         return layer, rest
 
