@@ -4,18 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol
 
-from pubsub.connection.interfaces import TabledConnection
-
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-    from pubsub.client.context import ClientContext
-    from pubsub.connection.handshake import Preamble
     from pubsub.connection.info import ConnectionInfo
-    from pubsub.errors import ClientFault, ClosedState
-    from pubsub.interfaces import IAuthenticator, Identity, Permissions, SubscriptionInfo
+    from pubsub.errors import ClosedState
+    from pubsub.interfaces import IAuthenticator, SubscriptionInfo
 
-__all__ = ["AuthenticatedConnection", "LoggedConnection", "OpenClient", "ClosedConnection"]
+__all__ = ["AuthenticatedConnection", "LoggedConnection", "ClosedConnection"]
 
 
 class LoggedConnection(Protocol):
@@ -52,41 +48,6 @@ class AuthenticatedConnection(LoggedConnection, Protocol):
 
     def close_after_error(self) -> None:
         """Close the connection after an error in this server."""
-
-
-class OpenClient(AuthenticatedConnection, TabledConnection, Protocol):
-    """An open client, as reloads, requests of the system account and monitoring use it."""
-
-    context: ClientContext
-    identity: Identity
-    #: the client belongs to a user that the configuration or a program has defined
-    listed: bool
-    #: the client has sent CONNECT, or does not need to
-    connect_seen: bool
-    #: the handshake, ``None`` when it is complete
-    preamble: Preamble | None
-
-    def fault(self, fault: ClientFault) -> None:
-        """Send an error to the client, and close the connection if the error requires it."""
-
-    def check_tls(self) -> bool:
-        """Close the connection if the current TLS options refuse the client; return whether it
-        stays open."""
-
-    def reapply_identity(self, identity: Identity) -> None:
-        """Apply the permissions and limits of an identity of the same account."""
-
-    def apply_options(self) -> None:
-        """Apply the limits from the options, the account and the identity."""
-
-    def permissions(self) -> Permissions | None:
-        """The permissions of the client, ``None`` for all."""
-
-    def send_async_info(self, *, ldm: bool = False) -> bool:
-        """Send INFO if the client supports it at any time; return whether it does."""
-
-    def describe(self) -> ConnectionInfo:
-        """Return all data that /connz can show."""
 
 
 class ClosedConnection(Protocol):

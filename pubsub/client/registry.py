@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from pubsub.client.interfaces import OpenClient
 from pubsub.connection.table import ConnectionTable
 from pubsub.errors import AuthorizationViolation
 
 if TYPE_CHECKING:
     from pubsub.client.interfaces import ClosedConnection
+    from pubsub.client.protocol import ClientProtocol  # noqa: F401  the base class names it
     from pubsub.connection.info import ConnectionInfo
     from pubsub.connection.interfaces import ServerContext
     from pubsub.errors import ClientFault, ClosedState
@@ -52,7 +52,7 @@ class ConnectionTotals:
     reasons: dict[ClosedState, int] = field(default_factory=dict)
 
 
-class Registry(ConnectionTable[OpenClient]):
+class Registry(ConnectionTable["ClientProtocol"]):
     """The clients of one server, and the ids of its connections of every kind.
 
     :param max_closed: maximum number of stored closed connections.

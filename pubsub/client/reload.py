@@ -30,7 +30,7 @@ from pubsub.wire.info import InfoRenderer
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
-    from pubsub.client.interfaces import OpenClient
+    from pubsub.client.protocol import ClientProtocol
     from pubsub.config.options import Options
     from pubsub.interfaces import Identity
     from pubsub.values.accounts import UserOptions
@@ -136,14 +136,14 @@ def _close_by_proxy(context: ClientContext) -> None:
             client.fault(ProxyNotTrusted())
 
 
-def _check_tls(client: OpenClient) -> None:
+def _check_tls(client: ClientProtocol) -> None:
     """Close a client that the current TLS options would refuse. A client in its handshake is
     checked at the end of the handshake."""
     if client.closed_state is None and client.preamble is None:
         client.check_tls()
 
 
-def _check(client: OpenClient) -> None:
+def _check(client: ClientProtocol) -> None:
     """Authenticate a client again, and close it if it is refused."""
     if client.closed_state is not None or client.link is None or client.authenticating is not None:
         # The client is in its handshake or its authentication: the new rules apply to both, see
@@ -163,7 +163,7 @@ def _check(client: OpenClient) -> None:
     authenticate(client, partial(_checked, client))
 
 
-def _await_connect(client: OpenClient, required: bool) -> None:
+def _await_connect(client: ClientProtocol, required: bool) -> None:
     """Update a client without an identity: the requirement to send CONNECT first can have
     changed."""
     link = client.link
@@ -175,7 +175,7 @@ def _await_connect(client: OpenClient, required: bool) -> None:
         link.awaiting_connect = required
 
 
-def _checked(client: OpenClient, identity: Identity | None, fault: ClientFault | None) -> None:
+def _checked(client: ClientProtocol, identity: Identity | None, fault: ClientFault | None) -> None:
     link = client.link
     if identity is None:
         client.fault(fault or AuthorizationViolation())
@@ -191,7 +191,7 @@ def _checked(client: OpenClient, identity: Identity | None, fault: ClientFault |
         link.awaiting_connect = False
 
 
-def _apply_options(client: OpenClient, options: Options) -> None:
+def _apply_options(client: ClientProtocol, options: Options) -> None:
     """Apply the limits and the trace of the new options."""
     link = client.link
     if link is not None and client.closed_state is None:

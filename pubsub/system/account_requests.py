@@ -28,7 +28,7 @@ from pubsub.wire.headers import get_header
 from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:
-    from pubsub.client.interfaces import OpenClient
+    from pubsub.client.protocol import ClientProtocol
     from pubsub.interfaces import InternalMessage
     from pubsub.system.account_figures import AccountFigures
     from pubsub.system.events import SystemEvents
@@ -254,21 +254,21 @@ class AccountRequests:
             shown["account_name"] = self._figures.name_tag(account)
         return {**shown, **omit_empty(user_name=_text(info, "name_tag"))}
 
-    def _requester(self, info: Mapping[str, Any]) -> OpenClient | None:
+    def _requester(self, info: Mapping[str, Any]) -> ClientProtocol | None:
         """Return the client of this process that sent the request."""
         clients = self._requests.context.registry.open
         return find_requester(clients, info.get("id", 0), _text(info, "acc"))
 
 
 def find_requester(
-    clients: Mapping[int, OpenClient], cid: object, account: str
-) -> OpenClient | None:
+    clients: Mapping[int, ClientProtocol], cid: object, account: str
+) -> ClientProtocol | None:
     """Return the client with this id, if it is in this account."""
     client = clients.get(cid) if isinstance(cid, int) else None
     return client if client is not None and client.identity.account == account else None
 
 
-def user_details(client: OpenClient, now: float) -> dict[str, Any]:
+def user_details(client: ClientProtocol, now: float) -> dict[str, Any]:
     """Return the permissions of a client, and when they expire.
 
     :param now: epoch seconds.

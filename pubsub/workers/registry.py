@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 from pubsub.client.registry import Registry
 
 if TYPE_CHECKING:
-    from pubsub.client.interfaces import ClosedConnection, OpenClient
+    from pubsub.client.interfaces import ClosedConnection
+    from pubsub.client.protocol import ClientProtocol
     from pubsub.connection.interfaces import ServerContext
     from pubsub.workers.shared import SharedNumbers
 
@@ -40,7 +41,7 @@ class WorkerRegistry(Registry):
         """Whether all workers together have reached ``max_connections``."""
         return limit < 0 or 0 < limit <= sum(self._shared.clients)
 
-    def add(self, connection: OpenClient) -> None:
+    def add(self, connection: ClientProtocol) -> None:
         """Add an open client."""
         super().add(connection)
         self._shared.clients[self._index] = len(self.open)
