@@ -92,11 +92,6 @@ CALLED_FROM_OUTSIDE = {
     "pytest_addoption": "pytest",
     "pytest_configure": "pytest",
     "monitoring_port": "programs with a server inside",
-    # docs/howto/security/live.rst describes the class
-    "find_user": "programs with a server inside",
-    "set_account": "programs with a server inside",
-    "UserRefused": "authenticators of other packages; deprecated",
-    "drop_account": "programs with a server inside",
 }
 
 #: Words that public names must not contain. The nouns and verbs of NATS say more: announce, send,
