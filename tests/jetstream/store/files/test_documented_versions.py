@@ -1,0 +1,23 @@
+"""The table of a store's files in the architecture has the versions that the server writes."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from pubsub.jetstream.store.files import hints, journal, keys, manifest, marker, records, references
+
+PAGE = Path(__file__).parents[4] / "docs" / "topics" / "architecture.rst"
+
+
+def test_each_file_has_its_newest_version() -> None:
+    rows = re.findall(r"- ``(\w+)\.py``\n +- (\d+)\n", PAGE.read_text(encoding="utf-8"))
+    assert {module: int(version) for module, version in rows} == {
+        "marker": marker.VERSION,
+        "manifest": manifest.VERSION,
+        "keys": keys._VERSION,
+        "journal": journal.VERSION,
+        "records": records.NEWEST,
+        "references": references.VERSION,
+        "hints": int(hints.MAGIC.split()[2]),
+    }
