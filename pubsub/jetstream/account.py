@@ -462,7 +462,7 @@ class JetStreamAccount:
         except (ApiError, StoreFailed):
             yield from self._subjects.release(name, new)
             raise
-        hosted.stream.configure(config, record)
+        hosted.stream.configure(config)
         self._apply_compression(config, hosted.stream.store)
         yield from awaited(self.slices.begin(self._subjects.release(name, gone)))
         yield from hosted.listen()

@@ -221,17 +221,13 @@ class Stream:
 
     # updates and shutdown
 
-    def configure(self, config: StreamConfig, record: bytes) -> None:
-        """Apply a new configuration, which is complete and valid. Call :meth:`conform` after it.
-
-        :param record: the encoded configuration.
-        """
+    def configure(self, config: StreamConfig) -> None:
+        """Apply a new configuration, which is valid and stored. Call :meth:`conform` after it."""
         if config.duplicate_window > self.config.duplicate_window:
             # expired ids are removed late, and a longer window must not bring them back
             recent = self.context.ids.recent
             recent.expired = max(recent.expired, self.context.now() - recent.window)
         self.context.config = config
-        self.store.update(record)
         self.context.commits.changed()
         self._intake.configure()
 
