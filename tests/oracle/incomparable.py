@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row, consumer_of, selected
 from tests.oracle.situation import Situation
@@ -34,7 +36,11 @@ INCOMPARABLE = [
         "the number of observing requests, and the size of an archive, vary"),
     Row(r"answers.*\.body\.(?!error|type|reset_seq).*",
         "the answer to a change of a consumer comes before or after the deliveries that follow",
-        lambda d, s: s.consumer and s.request.endswith(("CREATE", "RESET"))),
+        lambda d, s: s.consumer and s.request.endswith(("CREATE", "RESET"))
+        and not re.search(r"\.body\.(config\.|created)", d.path)),
+    Row(r"answers.*\.body\.(config|created)\b.*",
+        "nats-server answers the first update after a restart with the consumer as it was then",
+        lambda d, s: s.consumer and s.request.endswith("CREATE") and s.has_restarted),
     Row(r"answers.*\.body\.(state|mirror|sources)\b.*",
         "the answer to a change of a stream comes before or after its timers and copies act",
         lambda d, s: s.request in ("STREAM.CREATE", "STREAM.UPDATE", "restore")),

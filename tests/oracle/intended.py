@@ -30,7 +30,9 @@ def _is_wrong_termination(d: Difference, s: Situation) -> bool:
     For a removed message, it does not count the first of several deliveries."""
     if s.request == "ACK":
         return d.ours is MISSING and s.acknowledged > s.consumer["delivered"]["stream_seq"]
-    return s.purges or (d.path.endswith(".deliveries") and d.ours == d.theirs + 1)
+    return (s.purges and d.theirs is not MISSING) or (
+        d.path.endswith(".deliveries") and d.ours == d.theirs + 1
+    )
 
 
 def _had_interest(d: Difference, s: Situation) -> bool:
@@ -164,7 +166,8 @@ INTENDED = [
         diverges=True),
     Row(r"(mirror|sources\.\d+)\.error", "a copy that cannot store a message says so",
         lambda d, s: "is not stored" in str(d.ours), diverges=True),
-    Row(r"num_pending|^state\..*\.num_ack_pending", "a consumer never counts a removed message",
+    Row(r"num_pending|^state\..*\.num_ack_pending",
+        "the counts stay exact when messages are removed, and after a restart",
         _counts_removed_messages, diverges=True),
     Row(r"num_pending", "last_per_subject selects once, and counts only what it has selected",
         lambda d, s: consumer_of(d, s)["config"]["deliver_policy"] == "last_per_subject"

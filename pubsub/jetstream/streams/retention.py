@@ -229,11 +229,11 @@ class Retention:
         if has_wildcard(subject) or (known is not None and known.messages > _SINGLE):
             self.rollups.begin(subject, seq)
         elif known is not None:
-            while self._keep_last(subject, 1):
-                pass
-            if known.last != seq:
-                # no consumer needed the new message
-                stream.remove(known.last)
+            # As in a purge, there are no advisories. If no consumer needed the new message, it was
+            # not stored, and none is left.
+            while (known := stream.store.subject_state(subject)) and known.first < seq:
+                stream.remove(known.first, BY_INTEREST)
+            stream.commits.changed()
 
     def _keep_last(self, subject: bytes, count: int) -> bool:
         """Remove messages until ``count`` ones of a subject are left; return whether there are more
