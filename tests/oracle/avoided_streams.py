@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.oracle.situation import Rules, Situation, matches
-from tests.oracle.view import filters, origins
+from tests.oracle.view import Info, filters, origins
 
 RULES = Rules()
 
@@ -27,14 +27,21 @@ def restart_beyond_limits(s: Situation) -> object:
     """At its start, nats-server leaves out streams and consumers that a lowered limit forbids."""
     if s.request == "grant" and s.grant is None:
         return s.step.argument
-    if s.request not in ("restart", "crash"):
-        return False
-    latest = {step.account: step for step in s.view.steps if step.action == "grant"}
-    return any(
-        int(stream["created"][6:-1]) < step.number
-        for account, step in latest.items()
-        if step.argument
+    return s.request in ("restart", "crash") and any(
+        _is_forbidden(stream, grant or {})
+        for account, grant in s.view.site.grants.items()
         for stream in s.view.streams(account).values()
+    )
+
+
+def _is_forbidden(stream: Info, grant: Info) -> bool:
+    """Whether a stream breaks one of the limits that nats-server checks at its start."""
+    size = stream["config"]["max_bytes"]
+    pending = (each["config"].get("max_ack_pending", 0) for each in stream["consumers"].values())
+    return bool(
+        (size <= 0 and grant.get("max_bytes_required"))
+        or size > grant.get("disk_max_stream_bytes", size)
+        or any(each > grant.get("max_ack_pending", each) for each in pending)
     )
 
 
