@@ -167,3 +167,14 @@ def age_of_a_copy_that_never_expires(s: Situation) -> object:
         return False
     ttls = (message.header("Nats-TTL") or "" for step in s.view.steps for message in step.messages)
     return "never" in map(str.lower, ttls)
+
+
+@RULES.add
+def copy_from_beyond_the_end_with_interest(s: Situation) -> object:
+    """nats-server keeps the messages before the start for the copy, which never gets them."""
+    for origin in origins(s.fields):
+        stream = s.view.streams("A" if "external" in origin else s.step.account).get(origin["name"])
+        beyond = stream and origin.get("opt_start_seq", 0) > stream["state"]["last_seq"] + 1
+        if stream and beyond and stream["config"]["retention"] == "interest":
+            return True
+    return False
