@@ -1,0 +1,146 @@
+"""A reader of the repository sees whole and current pages, with links that work.
+
+GitHub renders reStructuredText with plain docutils, which includes no files and knows no role or
+directive of Sphinx.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import re
+from pathlib import Path
+
+import pytest
+from docutils import nodes
+from docutils.core import publish_doctree
+
+from docs.refresh.pages import DOCS, PAGES, ROOT, fill, refreshed
+from tests.docs.howtos import reachable
+from tests.releases.surface import MODULES
+
+_SETTINGS = {
+    "file_insertion_enabled": False,
+    "raw_enabled": False,
+    "syntax_highlight": "none",
+    "doctitle_xform": False,
+    "halt_level": 5,
+    "warning_stream": False,
+}
+ALL = [*PAGES, ROOT / "NEWS.rst"]
+
+
+def _name(page: Path) -> str:
+    return page.relative_to(ROOT).as_posix()
+
+
+@functools.cache
+def _parse(text: str) -> nodes.document:
+    return publish_doctree(text, settings_overrides=_SETTINGS)
+
+
+def _tree(page: Path) -> nodes.document:
+    return _parse(page.read_text(encoding="utf-8"))
+
+
+def _problems(tree: nodes.document) -> list[str]:
+    messages = (*tree.parse_messages, *tree.transform_messages)
+    return [message.astext() for message in messages if message["level"] > 1]
+
+
+def _anchors(page: Path) -> set[str]:
+    """The anchors of the headings for which GitHub and Sphinx choose the same one."""
+    found = set()
+    for section in _tree(page).findall(nodes.section):
+        on_github = re.sub(r"[^\w -]", "", section[0].astext().lower()).replace(" ", "-")
+        found |= {on_github}.intersection(section["ids"])
+    return found
+
+
+def _is_broken(page: Path, link: str) -> bool:
+    if re.match(r"\w+:", link):
+        return False
+    path, _, anchor = link.partition("#")
+    target = (page.parent / path).resolve() if path else page
+    if path.startswith("/") or not target.exists():
+        return True
+    # the built manual has only its pages
+    if page in PAGES and target not in PAGES:
+        return True
+    return bool(anchor) and target.suffix == ".rst" and anchor not in _anchors(target)
+
+
+@pytest.mark.parametrize("page", ALL, ids=_name)
+def test_page_is_whole_without_sphinx(page: Path) -> None:
+    assert _problems(_tree(page)) == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        ".. literalinclude:: hello.py",
+        ".. include:: README.md",
+        ".. csv-table::\n   :file: table.csv",
+        ".. toctree::\n\n   page",
+        ".. code-block:: sh\n   :caption: Start\n\n   true",
+        "See :doc:`page`.",
+        "See `No such section`_.",
+    ],
+)
+def test_markup_that_a_reader_would_lose_is_found(text: str) -> None:
+    assert _problems(_parse(text))
+
+
+@pytest.mark.parametrize("page", ALL, ids=_name)
+def test_links_of_a_page_work(page: Path) -> None:
+    links = [each.get("refuri", "") for each in _tree(page).findall(nodes.reference)]
+    assert [link for link in links if link and _is_broken(page, link)] == []
+
+
+@pytest.mark.parametrize("name", ["README.md", "CONTRIBUTING.md"])
+def test_links_in_markdown_work(name: str) -> None:
+    links = re.findall(r"\]\((\S+?)\)", (ROOT / name).read_text(encoding="utf-8"))
+    assert links
+    assert [link for link in links if _is_broken(ROOT / name, link)] == []
+
+
+def test_broken_links_are_found() -> None:
+    page = DOCS / "howto" / "tls.rst"
+    assert not _is_broken(page, "../topics/durability.rst#a-full-disk")
+    assert not _is_broken(page, "#pin-certificates")
+    for link in ("durability.rst", "../topics/durability.rst#no", "#no", "../../README.md"):
+        assert _is_broken(page, link), link
+
+
+def test_index_lists_every_page() -> None:
+    assert reachable() == {*PAGES} - {DOCS / "index.rst"}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=_name)
+def test_examples_and_tables_are_current(page: Path) -> None:
+    assert page.read_text(encoding="utf-8") == refreshed(page), "run python -m docs.refresh"
+
+
+def test_stale_parts_are_replaced_and_other_text_stays() -> None:
+    head = '1. Step\n\n   .. copy of pubsub/_version.py from "VERSION =" before "#:"\n'
+    head += "   .. code-block:: python\n\n"
+    tail = "\n   More\n\n.. generated: stream_changes\n\n"
+    text = fill(f"{head}      old\n\n      older\n{tail}stale\n\n.. end of generated\n\nEnd\n")
+    assert re.fullmatch(
+        rf'{re.escape(head)}      VERSION = "\S+"\n{re.escape(tail)}(\* ``.+``\n)+'
+        r"\n\.\. end of generated\n\nEnd\n",
+        text,
+    )
+
+
+@pytest.mark.parametrize("text", [".. copy of setup.py\n\nText\n", ".. generated: flags\n"])
+def test_comment_that_would_never_be_refreshed_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="malformed"):
+        fill(text)
+
+
+def test_modules_that_are_called_public_are_those_that_releases_keep() -> None:
+    table = next(_tree(DOCS / "reference" / "interfaces.rst").findall(nodes.tbody))
+    named = [each.astext() for each in table.findall(nodes.literal)]
+    assert sorted(named) == sorted(MODULES)
+    assert all(importlib.import_module(f"pubsub.{name}").__all__ for name in named)
