@@ -12,7 +12,7 @@ TESTS =
 
 PIP = .venv/bin/python -m pip --disable-pip-version-check
 # Each file .venv/with-EXTRA records an installation. The extra "compile" is what setup.py needs.
-INSTALLED = $(addprefix .venv/with-,compile $(EXTRAS))
+INSTALLED = $(addprefix .venv/with-,$(EXTRAS) compile)
 
 .PHONY: run test install compile
 # Two runs of pip must not share an environment.
@@ -32,8 +32,8 @@ compile: $(INSTALLED)
 
 .venv/with-%: setup.py pyproject.toml pubsub/_version.py .venv/bin/pip
 	@echo "pubsub: installing the libraries into .venv ($*)"
-	@PUBSUB_EXTENSIONS=no $(PIP) install --quiet --editable '.[$*]'
-	@touch $@
+	@PUBSUB_EXTENSIONS=no $(PIP) install --quiet --editable '.[compile,$*]'
+	@touch $@ .venv/with-compile
 
 .venv/bin/pip:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 10))' || { \
