@@ -43,25 +43,39 @@ COMPILED = (NATIVE, "pubsub/jetstream/native", "pubsub/wire/native")
 FAILURE = f"{NATIVE}/build-failure.txt"
 #: They use epoll and accept4. No other compiled module depends on them.
 LINUX_ONLY = (f"{NATIVE}/accepting.pyx", f"{NATIVE}/poller.pyx")
-#: The modules with work for each message or byte, by folder. Only they are optimized fully, which
-#: takes the compiler about twice as long.
-HOT = {
-    "router": """
-        batches deferred_free delivery gateway_delivery gateway_matching group_names grouping
-        large_dicts literal_index long_delivery long_matching matching output parser poller
-        server_delivery server_lines server_publish services sockets trie turns
-    """,
-    "jetstream": """
-        acks answers columns delivery headers index_tail intake log_tail progress reader records
-        removal replay runs stored subject_cache
-    """,
-    "wire": "frame_reader highwayhash s2_blocks",
+#: The level of optimization, with the modules of each folder that get it. All others get -O1, which
+#: takes the compiler about half as long as -O3.
+LEVELS = {
+    # loops over bytes or subscribers; with -O2, core delivery takes 6 % more instructions
+    "-O3": {
+        "router": "delivery gateway_delivery matching parser server_delivery server_lines",
+        "jetstream": "progress records",
+        "wire": "frame_reader highwayhash s2_blocks",
+    },
+    # other work for each message
+    "-O2": {
+        "router": """
+            batches deferred_free gateway_matching group_names grouping large_dicts literal_index
+            long_delivery long_matching output poller server_publish services sockets trie turns
+        """,
+        "jetstream": """
+            acks answers columns delivery headers index_tail intake log_tail reader removal replay
+            runs stored subject_cache
+        """,
+    },
 }
 #: Each leaves out C that no caller needs: function objects with attributes, pickling, the source
 #: as comments.
 DIRECTIVES = {"binding": False, "auto_pickle": False, "emit_code_comments": False}
 #: Each process takes most of a second to load Cython, which more of them would not make up for.
 MOST_TRANSLATORS = 8
+
+
+def level_of(source: Path) -> str:
+    for level, folders in LEVELS.items():
+        if source.stem in folders.get(source.parts[1], "").split():
+            return level
+    return "-O1"
 
 
 def compiler_options(source: Path) -> list[str]:
@@ -73,7 +87,7 @@ def compiler_options(source: Path) -> list[str]:
     options = ["-fno-strict-aliasing"]
     chosen = {flag[:2] for flag in os.environ.get("CFLAGS", "").split()}
     if "-O" not in chosen:
-        options += ["-O2" if source.stem in HOT[source.parts[1]].split() else "-O1", "-DNDEBUG"]
+        options += [level_of(source), "-DNDEBUG"]
     if "-g" not in chosen:
         # Backtraces need functions and lines. Describing variables takes a third of the time.
         options.append("-g1")

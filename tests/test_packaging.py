@@ -392,11 +392,22 @@ def _options(system: str, **env: str) -> dict[str, list[str]]:
 def test_modules_are_optimized_unless_cflags_has_a_level() -> None:
     """CFLAGS replaces the options of Python: alone, -g0 would give no optimization at all."""
     options = _options("linux", CFLAGS="-g0")
-    assert "-O2" in options["pubsub.router.native.parser"]
+    assert "-O3" in options["pubsub.router.native.parser"]
     assert "-O1" in options["pubsub.router.native.descriptions"]
     assert "-g1" not in options["pubsub.router.native.parser"]
-    chosen = _options("linux", CFLAGS="-O3")
+    chosen = _options("linux", CFLAGS="-O2")
     assert not [flag for flags in chosen.values() for flag in flags if flag.startswith("-O")]
+
+
+def test_each_module_with_a_level_of_optimization_exists() -> None:
+    """A module that is renamed would silently get the lowest level."""
+    text = re.search(r"^LEVELS = (.*?^})", (ROOT / "setup.py").read_text(), re.M | re.S)[1]
+    assert {
+        f"pubsub/{folder}/native/{name}.pyx"
+        for folders in ast.literal_eval(text).values()
+        for folder, names in folders.items()
+        for name in names.split()
+    } <= _sources(".pyx")
 
 
 def test_modules_for_linux_are_left_out_on_other_systems() -> None:
