@@ -159,7 +159,7 @@ def clone(tmp_path: Path, log: Path) -> Checkout:
 @documented
 def test_reader_runs_a_server(command: str, clone: Checkout) -> None:
     """The installation needs the network of the machine, and so the server needs another port."""
-    clone.environment["MAKEFLAGS"] = "FLAGS=--port=-1"
+    clone.environment["MAKEFLAGS"] = r"FLAGS=--addr=127.0.0.1\ --port=-1"
     wait = 'until grep -q "Server is ready" output; do kill -0 $!; sleep 1; done'
     output = clone.run(f": > output\n{command} > output 2>&1 &\n{wait}\ncat output")
     assert re.search(r"Router: +native", output)
