@@ -186,6 +186,8 @@ class AccountConsumers:
         created = self._account.now()
         cursor = yield from Cursor.begin(config, stream)
         skipped = cursor.first - 1 if stream.store.first_seq < cursor.first else 0
+        if stream.config.retention == WORK_QUEUE:
+            skipped = max(skipped, cursor.snapshot)
         record = ConsumerRecord(created, config, cursor.snapshot, skipped)
         kept: IConsumerStore
         if config.is_stored:

@@ -77,3 +77,16 @@ def test_an_acknowledgement_does_not_remove_a_message_that_is_still_to_come(worl
     world.consumer(deliver_subject="d", flow_control=True, idle_heartbeat=10**9)
     world.send("$JS.ACK.S.c.1.2.2.1.0", b"+ACK")
     assert world.request("STREAM.INFO.S")["state"]["messages"] == 2
+
+
+def test_older_messages_of_a_subject_stay_if_a_reader_takes_the_last_ones(world: World) -> None:
+    world.stream(retention="workqueue")
+    for subject in ("S.b", "S.a", "S.b", "S.b"):
+        world.publish(subject)
+    got = world.listen("out")
+    config = {"deliver_policy": "last_per_subject", "filter_subject": "S.*", "direct": True}
+    config |= {"deliver_subject": "out", "ack_policy": "none"}
+    world.request("CONSUMER.CREATE.S", {"stream_name": "S", "config": config})
+    wait(world, 12)
+    assert len(got) == 2
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 2
