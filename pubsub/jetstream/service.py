@@ -23,7 +23,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.account import JetStreamAccount
 from pubsub.jetstream.advisories import Advisories
 from pubsub.jetstream.api.account_purge import AccountPurge
-from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals
+from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
 from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
@@ -444,12 +444,17 @@ class JetStream:
 
     def _refuse(self, name: str) -> None:
         """Answer the requests of an account without JetStream with an error."""
-        accounts = self._server.accounts
+        server, accounts = self._server, self._server.accounts
+        client = server.internal_client(name)
+        advisories = Advisories(client, self.domain, self._now, name)
         self._refusals[name] = Refusals(
-            self._server.internal_client(name),
+            client,
             # a server behind a leaf node may have the account's streams
             lambda: bool(accounts.leafnodes(name)) or not self._answers_for_all(),
             partial(self._is_addressed, name),
+            lambda request, answer: audit(
+                advisories, name, server.server_name, server.router.requester(), request, answer
+            ),
         )
 
     def subscription_changed(

@@ -27,9 +27,10 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.interfaces import IAdvisories
+    from pubsub.router_interfaces import ILinkHandler
     from pubsub.steps import Steps
 
-__all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals"]
+__all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals", "audit"]
 
 PREFIX = "$JS.API."
 #: all requests that this server answers
@@ -74,20 +75,43 @@ def _refusal(row: Row, error: ApiError) -> bytes:
     return go_json({"type": row.full_type, "error": error.to_json(), **row.always})
 
 
+def audit(
+    advisories: IAdvisories,
+    account: str,
+    server: str,
+    requester: ILinkHandler | None,
+    request: InternalMessage,
+    answer: bytes,
+) -> None:
+    """Publish the advisory about a request and its answer."""
+    if advisories.is_wanted("API"):
+        fields = {
+            "server": server,
+            "client": describe_client(requester, request.headers, account, server),
+            "subject": request.subject.decode(errors="replace"),
+            **omit_empty(request=request.payload[:_AUDITED].decode(errors="replace")),
+            "response": answer.decode(),
+        }
+        advisories.publish("api_audit", "API", fields)
+
+
 class Refusals:
     """Refuses the API requests of an account without JetStream.
 
     :param is_silent: whether requests get no answer from here, as another server may answer them.
     :param is_addressed: whether the current request, with this subject, is for this JetStream.
+    :param refused: called with each request and its answer.
     """
 
     def __init__(
         self,
         client: IInternalClient,
         is_silent: Callable[[], bool],
-        is_addressed: Callable[[bytes], bool] = bool,
+        is_addressed: Callable[[bytes], bool],
+        refused: Callable[[InternalMessage, bytes], object],
     ) -> None:
         self._client = client
+        self._refused = refused
         self._is_silent = is_silent
         self._is_addressed = is_addressed
         for subject in API_SUBJECTS:
@@ -100,8 +124,9 @@ class Refusals:
             return
         if not self._is_addressed(message.subject):
             return
-        error = ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
-        self._client.publish(message.reply, _refusal(found[0], error))
+        answer = _refusal(found[0], ApiError(errors.NOT_ENABLED_FOR_ACCOUNT))
+        self._client.publish(message.reply, answer)
+        self._refused(message, answer)
 
     def close(self) -> None:
         """Unsubscribe, as the account has JetStream now."""
@@ -263,24 +288,9 @@ class Dispatcher:
         report_operation("JetStream request", seconds, subject=subject)
         if message.reply:
             self._account.client.publish(message.reply, answer, headers=headers)
-        if not (audited and self._advisories.is_wanted("API")):
-            return
-        self._advisories.publish(
-            "api_audit",
-            "API",
-            {
-                "server": self._account.server_name,
-                "client": describe_client(
-                    request.requester,
-                    message.headers,
-                    self._account.name,
-                    self._account.server_name,
-                ),
-                "subject": subject,
-                **omit_empty(request=message.payload[:_AUDITED].decode(errors="replace")),
-                "response": answer.decode(),
-            },
-        )
+        if audited:
+            names = self._account.name, self._account.server_name
+            audit(self._advisories, *names, request.requester, message, answer)
 
     def _failed(self, failure: Failure, message: InternalMessage, request: ApiRequest) -> None:
         self._log.failure("Request {subject} failed", failure, subject=message.subject)

@@ -98,3 +98,12 @@ def test_requests_without_an_answer_are_refused_at_the_end(world: World) -> None
     world.close()
     assert [len(answers) for answers in waiting] == [1, 1, 1]
     assert waiting[2][0].json["error"]["err_code"] == 10008
+
+
+def test_refused_requests_of_an_account_without_jetstream_are_audited() -> None:
+    world = World(limits=None)
+    events = world.listen("$JS.EVENT.ADVISORY.API")
+    assert world.refused("STREAM.INFO.S") == 10039
+    (event,) = events
+    assert event.json["subject"] == "$JS.API.STREAM.INFO.S"
+    assert "10039" in event.json["response"]
