@@ -139,8 +139,6 @@ INTENDED = [
         _is_wrong_termination),
     Row(r"METRIC CONSUMER ACK [^.]*", "sample_freq also applies to the ack policy all",
         lambda d, s: d.theirs is MISSING and s.consumer["config"]["ack_policy"] == "all"),
-    Row(r"ADVISORY API", "the requests of an account without JetStream are not audited",
-        lambda d, s: s.grant is None),
     Row(r"ADVISORY \w+ CREATED .*|answers[-\d]+(\.\d+)?",
         "if a reload stops streams, pull requests end; if it starts them, they are not new",
         lambda d, s: s.request == "grant"
