@@ -13,10 +13,15 @@ from tests.databases import missing
 from tests.jetstream.store.postgresql.sites import Site
 
 
-@pytest_twisted.async_yield_fixture()
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
+@pytest.fixture
+def postgresql() -> None:
+    """Skip the test without it. In an async fixture, a skip would break the tests that follow."""
     if missing():
         pytest.skip(missing())
+
+
+@pytest_twisted.async_yield_fixture()
+async def site(tmp_path: Path, postgresql: None) -> AsyncIterator[Site]:
     made = Site(tmp_path)
     globalLogPublisher.addObserver(made.observe)
     yield made
