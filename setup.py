@@ -52,11 +52,12 @@ LEVELS = {
         "jetstream": "progress records",
         "wire": "frame_reader highwayhash s2_blocks",
     },
-    # other work for each message
+    # other work for each message or subscription
     "-O2": {
         "router": """
-            batches deferred_free gateway_matching group_names grouping large_dicts literal_index
-            long_delivery long_matching output poller server_publish services sockets trie turns
+            batches deferred_free gateway_matching group_names grouping index interest large_dicts
+            literal_index long_delivery long_matching output permissions poller server_publish
+            services sockets subscribing trie turns verbs
         """,
         "jetstream": """
             acks answers columns delivery headers index_tail intake log_tail reader removal replay
@@ -263,23 +264,30 @@ class BuildExtensions(build_ext):
         """Leave out the modules that are current in the checkout, and delete all others there.
 
         Cython and distutils would compile all again after pip has unpacked the declarations that
-        Cython brings along. An outdated module must not outlive a build that fails, since it may
-        disagree with the others about a structure.
+        Cython brings along.
         """
-        paths = {each.name: Path(self.get_ext_fullpath(each.name)) for each in self.extensions}
-        self.extensions = [
-            module
-            for module in self.extensions
-            if newer_group([*module.sources, *module.depends], paths[module.name])
-        ]
-        for module in self.extensions:
-            paths[module.name].unlink(missing_ok=True)
+        self.extensions = self.remove_outdated()
         for folder in COMPILED:
             for path in Path(folder).glob("*.so"):
                 if not source_of(path).exists():
                     path.unlink()
 
+    def remove_outdated(self) -> list[Extension]:
+        """Delete the modules that are older than their sources; return all that are missing then.
+
+        None may outlive a build that fails, since it may disagree with others about a structure.
+        """
+        outdated = []
+        for module in self.extensions:
+            path = Path(self.get_ext_fullpath(module.name))
+            if newer_group([*module.sources, *module.depends], path):
+                path.unlink(missing_ok=True)
+                outdated.append(module)
+        return outdated
+
     def build_extensions(self) -> None:
+        # Here the paths are those in build/, from which setuptools copies whatever it finds.
+        self.remove_outdated()
         if self.compiler_works():
             translate(self.extensions, self.parallel)
             self.progress = Progress("compiled", len(self.extensions))

@@ -217,6 +217,14 @@ def test_editable_install_compiles_only_changed_modules(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+def test_outdated_module_is_not_packed_when_the_compiler_is_gone(tmp_path: Path) -> None:
+    tree = _tiny(tmp_path)
+    assert _compiled(_build("wheel", tree, "maybe")) != []
+    (tree / "pubsub" / "router" / "native" / "tiny.pxd").write_text("cdef class Tiny:\n    pass\n")
+    assert _compiled(_build("wheel", tree, "maybe", **NO_COMPILER)) == []
+
+
+@pytest.mark.slow
 def test_build_shows_its_progress_and_removes_modules_without_source(tmp_path: Path) -> None:
     tree = _tiny(tmp_path)
     native = tree / "pubsub" / "router" / "native"
