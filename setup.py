@@ -43,8 +43,8 @@ COMPILED = (NATIVE, "pubsub/jetstream/native", "pubsub/wire/native")
 FAILURE = f"{NATIVE}/build-failure.txt"
 #: They use epoll and accept4. No other compiled module depends on them.
 LINUX_ONLY = (f"{NATIVE}/accepting.pyx", f"{NATIVE}/poller.pyx")
-#: The level of optimization, with the modules of each folder that get it. All others get -O1, which
-#: takes the compiler about half as long as -O3.
+#: The level of optimization, with the modules of each folder that get it. All others get -Og, which
+#: takes the compiler less than half as long as -O3.
 LEVELS = {
     # loops over bytes or subscribers; with -O2, core delivery takes 6 % more instructions
     "-O3": {
@@ -52,16 +52,23 @@ LEVELS = {
         "jetstream": "progress records",
         "wire": "frame_reader highwayhash s2_blocks",
     },
-    # other work for each message or subscription
+    # other C for each message or subscription
     "-O2": {
         "router": """
-            batches deferred_free gateway_matching group_names grouping index interest large_dicts
-            literal_index long_delivery long_matching output permissions poller server_publish
-            services sockets subscribing trie turns verbs
+            batches deferred_free index interest literal_index output subscribing trie turns verbs
+        """,
+        "jetstream": "answers headers index_tail intake log_tail",
+    },
+    # in the path of messages, but with a small share of its time, or mostly calling Python
+    "-O1": {
+        "router": """
+            backlog engine gateway_matching group_names grouping headers large_dicts long_delivery
+            long_matching pending_requests permissions poller prefixes server_publish services
+            sockets unsubscribe_all
         """,
         "jetstream": """
-            acks answers columns delivery headers index_tail intake log_tail reader removal replay
-            runs stored subject_cache
+            acks atomic_batches columns copying delivery fast_batches pages reader removal replay
+            republishing runs stored subject_cache
         """,
     },
 }
@@ -76,7 +83,7 @@ def level_of(source: Path) -> str:
     for level, folders in LEVELS.items():
         if source.stem in folders.get(source.parts[1], "").split():
             return level
-    return "-O1"
+    return "-Og"
 
 
 def compiler_options(source: Path) -> list[str]:
@@ -90,8 +97,8 @@ def compiler_options(source: Path) -> list[str]:
     if "-O" not in chosen:
         options += [level_of(source), "-DNDEBUG"]
     if "-g" not in chosen:
-        # Backtraces need functions and lines. Describing variables takes a third of the time.
-        options.append("-g1")
+        # Backtraces still name the functions. Line numbers alone would take a tenth of the time.
+        options.append("-g0")
     return options
 
 

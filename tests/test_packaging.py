@@ -398,11 +398,11 @@ def _options(system: str, **env: str) -> dict[str, list[str]]:
 
 
 def test_modules_are_optimized_unless_cflags_has_a_level() -> None:
-    """CFLAGS replaces the options of Python: alone, -g0 would give no optimization at all."""
-    options = _options("linux", CFLAGS="-g0")
+    """CFLAGS replaces the options of Python: alone, -g would give no optimization at all."""
+    options = _options("linux", CFLAGS="-g")
     assert "-O3" in options["pubsub.router.native.parser"]
-    assert "-O1" in options["pubsub.router.native.descriptions"]
-    assert "-g1" not in options["pubsub.router.native.parser"]
+    assert "-Og" in options["pubsub.router.native.descriptions"]
+    assert "-g0" not in options["pubsub.router.native.parser"]
     chosen = _options("linux", CFLAGS="-O2")
     assert not [flag for flags in chosen.values() for flag in flags if flag.startswith("-O")]
 

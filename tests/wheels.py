@@ -23,8 +23,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 VERSIONS = ("3.10", "3.11", "3.12", "3.13", "3.14")
 
-#: -g0, because debugging information would take nine tenths of the wheel
-_BUILD = {"PUBSUB_EXTENSIONS": "yes", "CFLAGS": f"{os.environ.get('CFLAGS', '')} -g0"}
+_BUILD = {"PUBSUB_EXTENSIONS": "yes"}
 _NO_COMPILER = {"CC": "false", "PUBSUB_EXTENSIONS": "yes"}
 #: run outside the checkout, to import the installed package
 _CHECK = """
