@@ -212,6 +212,21 @@ def purge_across_a_filter(s: Situation) -> object:
     )
 
 
+@RULES.add
+def purge_of_a_new_filter(s: Situation) -> object:
+    """nats-server also forgets the pending messages of the old filter, although they exist."""
+    purged = [m.subject for m in s.step.messages if m.header("Nats-Rollup")]
+    if s.request == "STREAM.PURGE" and s.fields.get("filter"):
+        purged = [s.fields["filter"]]
+    return any(
+        all(_includes(subject, own) for own in filters(each["config"]))
+        and s.has_new_filter(f"state.{s.step.account}.{s.name}.consumers.{name}")
+        for name, each in s.stream["consumers"].items()
+        if each["num_ack_pending"]
+        for subject in purged
+    )
+
+
 def _includes(wide: str, narrow: str) -> bool:
     return matches(wide, narrow) and (wide.endswith(">") or not narrow.endswith(">"))
 

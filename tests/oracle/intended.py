@@ -16,6 +16,13 @@ def _counts_removed_messages(d: Difference, s: Situation) -> bool:
     return bool((s.purges or s.restarts) and d.ours == len([*left]))
 
 
+def _is_limit_of_the_stream(d: Difference, s: Situation) -> bool:
+    """Whether nats-server has given a consumer the threshold that its stream got later."""
+    updates = (m.fields for step in s.view.steps for m in step.messages if ".UPDATE." in m.subject)
+    limits = (fields.get("consumer_limits") or {} for fields in updates)
+    return d.ours is MISSING and any(each.get("inactive_threshold") == d.theirs for each in limits)
+
+
 def _is_other_activity(d: Difference, s: Situation) -> bool:
     """nats-server counts a removal as an acknowledgement, but not one that changes nothing. A
     changed deadline counts as a delivery there, which shows if a restart has cleared the time."""
@@ -127,10 +134,11 @@ INTENDED = [
         lambda d, s: (d.ours, d.theirs) == (0, 1)),
     Row(r"sources\.\d+\.seq", "it includes the messages that the source has passed",
         lambda d, s: is_higher(d)),
-    Row(r"created|config\.(name|duplicate_window)|body\.error",
+    Row(r"created|config\.(name|duplicate_window|inactive_threshold)|body\.error",
         "a restart does not change the description of a consumer or a mirror",
         lambda d, s: s.has_restarted and (
             code_of(d.ours) == 10148 and s.consumer_name.startswith("<") if "error" in d.path
+            else _is_limit_of_the_stream(d, s) if "inactive" in d.path
             else consumer_of(d, s) or "mirror" in s.view.owner_of(d.path, 1))),
     Row(r"headers", "with no_hdr, too, the end of a direct get counts what is left",
         lambda d, s: s.fields.get("no_hdr") and str((d.ours, d.theirs)).count("204 EOB") == 2),
