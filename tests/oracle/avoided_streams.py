@@ -148,9 +148,11 @@ def interest_with_unselected_messages(s: Situation) -> object:
 
 @RULES.add
 def last_message_that_was_removed(s: Situation) -> object:
-    """For ``last_by_subj: ">"``, nats-server looks at the last sequence alone."""
+    """For the last message of ``>``, nats-server looks at the last sequence alone."""
     state = s.stream["state"]
-    return s.fields.get("last_by_subj") == ">" and state.get("last_seq") in state.get("deleted", ())
+    asked = {m.header("Nats-Expected-Last-Subject-Sequence-Subject") for m in s.step.messages}
+    is_asked = ">" in asked or s.fields.get("last_by_subj") == ">"
+    return is_asked and state.get("last_seq") in state.get("deleted", ())
 
 
 @RULES.add
