@@ -119,6 +119,13 @@ def _keeps_skipped_messages(d: Difference, s: Situation) -> object:
     )
 
 
+def _begins_at_one(d: Difference, s: Situation) -> bool:
+    """With ``first_seq`` 1, a mirror of nats-server asks for that sequence instead of all."""
+    if d.path.endswith("first_seq"):
+        return (d.ours, d.theirs) == (0, 1)
+    return d.ours in ("all", MISSING) and s.view.owner_of(d.path, 1).get("opt_start_seq") == 1
+
+
 # fmt: off
 INTENDED = [
     # figures
@@ -130,8 +137,9 @@ INTENDED = [
         _is_other_activity),
     Row(r"last_ts", "it is the time of the last stored message, even if that was removed since",
         lambda d, s: _had_interest(d, s) or (s.has_restarted and d.ours.startswith("<time"))),
-    Row(r"state\.first_seq", "it stays 0 if a stream that never had a message is purged",
-        lambda d, s: (d.ours, d.theirs) == (0, 1)),
+    Row(r"state\.first_seq|JS_MIRROR_\w+\.config\.(deliver_policy|opt_start_seq)",
+        "first_seq stays 0 if a stream that never had a message is purged or restored",
+        _begins_at_one),
     Row(r"sources\.\d+\.seq", "it includes the messages that the source has passed",
         lambda d, s: is_higher(d)),
     Row(r"created|config\.(name|duplicate_window|inactive_threshold)|body\.error",
