@@ -66,7 +66,7 @@ def _may_add_nothing(d: Difference, s: Situation) -> object:
         return is_silent and s.may_free and is_higher(d) and _exceeds_the_account(s)
     if "err_code" in str(d.ours):
         return False
-    if s.request == "STREAM.UPDATE" and code_of(d.theirs) in (10028, 10047):
+    if s.request.startswith("STREAM.") and s.config and code_of(d.theirs) in (10028, 10047):
         return s.fields.get("max_bytes", 0) <= max(s.config["max_bytes"], 0)
     if code_of(d.theirs) == 10027:
         return s.config
