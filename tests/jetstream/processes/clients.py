@@ -13,7 +13,7 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from tests.cluster.processes import Cluster
-from tests.patience import PATIENCE
+from tests.patience import PATIENCE, wait_for
 from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, token, user_token
 
 __all__ = ["NO_RESPONDERS", "Client", "Site", "account_jwt", "code"]
@@ -100,6 +100,20 @@ class Client:
 
     def api(self, subject: str, body: Any = None) -> Any:
         return self.request(f"$JS.API.{subject}", "" if body is None else json.dumps(body))
+
+    def insist(self, subject: str, body: Any = None) -> Any:
+        """Repeat a request to the API until it succeeds: while a shard moves, it may get an error,
+        or no answer."""
+        inbox, payload = next(self._inboxes), "" if body is None else json.dumps(body)
+        self.send(f"SUB {inbox} {inbox}")
+
+        def successes() -> list[Any]:
+            answers = (json.loads(text) for to, text in self.messages if to == inbox)
+            return [answer for answer in answers if not code(answer)]
+
+        request = f"PUB $JS.API.{subject} {inbox} {len(payload)}\r\n{payload}"
+        wait_for(lambda: self.send(request) or successes(), f"an answer to {subject}")
+        return successes()[0]
 
     def create(self, name: str = "S", **config: Any) -> int:
         """Create a stream for the subject of its name; return the error code."""

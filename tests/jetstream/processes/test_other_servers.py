@@ -179,14 +179,14 @@ def test_servers_form_one_jetstream_only_with_the_same_database(site: Site) -> N
     link(site, "route", "b", "native", shared("b", url), "a")
     wait_for(lambda: all(site.page(name, "varz")["jetstream"] for name in "ab"), "the handover")
     client = site.client("a", "b")
-    wait_for(lambda: client.create() == 0, "the stream")
+    client.insist("STREAM.CREATE.S", {"name": "S"})
     wait_for(lambda: not site.health() and not site.health("b"), "health")
     link(site, "route", "c", "native", shared("c", database().new_schema()), "a")
     for name, others in (("a", "c"), ("b", "c"), ("c", "a, b")):
         wait_for(lambda: f"that of {others} in" in site.health(name), "the report")  # noqa: B023
     site.servers["c"].stop()
     wait_for(lambda: all("JetStream resumes" in site.servers[name].log for name in "ab"), "the end")
-    wait_for(lambda: client.stored() == 0, "the stream")
+    assert client.insist("STREAM.INFO.S")["config"]["name"] == "S"
     assert "that of b" not in site.servers["a"].log
 
 
