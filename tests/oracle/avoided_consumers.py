@@ -87,6 +87,16 @@ def start_beyond_the_end_with_interest(s: Situation) -> object:
 
 
 @RULES.add
+def reset_to_the_last_messages_with_interest(s: Situation) -> object:
+    """nats-server keeps the older messages of each subject for the consumer, which never gets
+    them, until its floor has passed them."""
+    policy = s.consumer.get("config", {}).get("deliver_policy")
+    has_older = any(count > 1 for count in s.stream["state"].get("subjects", {}).values())
+    is_reset = s.request == "CONSUMER.RESET" and policy == "last_per_subject"
+    return is_reset and has_older and s.config["retention"] == "interest"
+
+
+@RULES.add
 def progress_of_a_rejected_message(s: Situation) -> object:
     """nats-server delivers it again all the same; our server waits for the worker."""
     return s.message.body == "+WPI" and s.message.subject in s.view.awaited_redeliveries()
