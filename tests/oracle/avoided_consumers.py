@@ -127,6 +127,14 @@ def removal_for_a_blocked_reader(s: Situation) -> object:
 
 
 @RULES.add
+def short_request_for_a_replay(s: Situation) -> object:
+    """Whether the messages come before it expires depends on the time between earlier steps."""
+    is_paced = s.consumer.get("config", {}).get("replay_policy") == "original"
+    is_short = s.request == "CONSUMER.MSG.NEXT" and s.step.until
+    return is_paced and is_short and s.consumer["num_pending"]
+
+
+@RULES.add
 def pinning_with_max_bytes(s: Situation) -> object:
     """If the message is too large, nats-server announces a pin that it takes back at once."""
     pins = s.consumer.get("config", {}).get("priority_policy") == "pinned_client"

@@ -147,6 +147,22 @@ def interest_with_unselected_messages(s: Situation) -> object:
 
 
 @RULES.add
+def restart_with_messages_of_former_consumers(s: Situation) -> object:
+    """A backup without consumers has messages in which none is interested. If a new consumer starts
+    behind them, nats-server removes them at its start, and our server ten seconds later."""
+    restored = {step.argument for step in s.view.steps if step.action == "restore"}
+    requests = (step.messages[0] for step in s.view.steps if step.action == "back_up")
+    bare = {each.subject.rpartition(".")[2] for each in requests if each.fields.get("no_consumers")}
+    return s.restarts and any(
+        each["config"]["retention"] == "interest"
+        and each["state"]["messages"]
+        and each["consumers"]
+        for each in s.view.all_streams()
+        if each["config"]["name"] in restored & bare
+    )
+
+
+@RULES.add
 def last_message_that_was_removed(s: Situation) -> object:
     """For the last message of ``>``, nats-server looks at the last sequence alone."""
     state = s.stream["state"]
