@@ -22,7 +22,7 @@ cdef extern from "string.h" nogil:
     void* memmem(const void*, size_t, const void*, size_t)
 
 cdef enum:
-    # as ``_LARGEST`` and ``_MAX_HEADERS`` in ``intake.py``
+    # as ``LARGEST`` and ``MAX_HEADERS`` in ``headers.py``
     LARGEST = 33554432
     MAX_HEADERS = 65535
     MAX_SUBJECT = 65535

@@ -269,9 +269,10 @@ class Intake:
     def _answer(
         self, subject: bytes, reply: bytes, headers: bytes, payload: bytes, now: int
     ) -> bytes:
-        trace, headers = self.traces.find(headers)
-        if trace is not None:
-            return self._answer_traced(trace, subject, reply, headers, payload, now)
+        if headers:
+            trace, headers = self.traces.find(headers)
+            if trace is not None:
+                return self._answer_traced(trace, subject, reply, headers, payload, now)
         try:
             return self._store(subject, reply, headers, payload, now)
         except Duplicate as known:
