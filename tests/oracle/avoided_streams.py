@@ -147,19 +147,18 @@ def interest_with_unselected_messages(s: Situation) -> object:
 
 
 @RULES.add
-def restart_with_messages_of_former_consumers(s: Situation) -> object:
+def start_behind_messages_of_former_consumers(s: Situation) -> object:
     """A backup without consumers has messages in which none is interested. If a new consumer starts
-    behind them, nats-server removes them at its start, and our server ten seconds later."""
-    restored = {step.argument for step in s.view.steps if step.action == "restore"}
-    requests = (step.messages[0] for step in s.view.steps if step.action == "back_up")
-    bare = {each.subject.rpartition(".")[2] for each in requests if each.fields.get("no_consumers")}
-    return s.restarts and any(
-        each["config"]["retention"] == "interest"
-        and each["state"]["messages"]
-        and each["consumers"]
-        for each in s.view.all_streams()
-        if each["config"]["name"] in restored & bare
+    behind them, the two servers remove them on different occasions: a restart, a reset, a timer."""
+    starts_later = s.fields.get("config", {}).get("deliver_policy", "all") != "all"
+    if not starts_later or s.config.get("retention") != "interest":
+        return False
+    backups = (step.messages[0] for step in s.view.steps if step.action == "back_up")
+    is_bare = any(
+        m.subject.endswith(f".{s.name}") and m.fields.get("no_consumers") for m in backups
     )
+    is_restored = any((step.action, step.argument) == ("restore", s.name) for step in s.view.steps)
+    return is_bare and is_restored and s.stream["state"]["messages"]
 
 
 @RULES.add

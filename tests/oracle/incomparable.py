@@ -30,6 +30,13 @@ def _depends_on_the_position(d: Difference, s: Situation) -> bool:
     return bool(abs(d.ours - d.theirs) <= sum(seq < high for seq in selected(d, s, low)))
 
 
+def _exceeds_two_limits(d: Difference, s: Situation) -> bool:
+    """Whether the stream refuses a message for which nats-server names the limit of the account."""
+    is_full = d.ours in (503, 10077) or str(d.ours).startswith("maximum")
+    theirs = s.view.owner_of(d.path, 1).get("err_code")
+    return is_full and theirs == 10002 and s.config.get("discard") == "new" and s.may_free
+
+
 # fmt: off
 INCOMPARABLE = [
     Row(r"api\.(total|errors|inflight)|RESTORE_COMPLETE.*bytes",
@@ -47,6 +54,7 @@ INCOMPARABLE = [
     Row(r"body\.error\.(code|err_code|description)",
         "if a request has several errors, either may be reported",
         lambda d, s: s.request.endswith(("CREATE", "UPDATE", "restore"))
+        or _exceeds_two_limits(d, s)
         or (s.message.header("Nats-TTL") and s.view.owner_of(d.path, 1)["err_code"] == 10002)
         or any(len(m.headers) + bool(m.reply) > (s.request == "PUBLISH") for m in s.step.messages)),
     Row(r"headers|hdrs", "the end of a batch and the sources of a counter are added in any order",

@@ -10,7 +10,8 @@ from tests.oracle.situation import Situation
 def _counts_removed_messages(d: Difference, s: Situation) -> bool:
     """Whether nats-server has missed removals: many at once, or after a new filter."""
     if d.path.endswith("num_ack_pending"):
-        many = d.theirs > s.view.owner_of(d.path, 3)["state"]["messages"]
+        position = consumer_of(d, s)["delivered"]["stream_seq"]
+        many = d.theirs > sum(seq <= position for seq in selected(d, s, 0))
         return bool(d.ours < d.theirs and s.request != "ACK" and (many or s.has_new_filter(d.path)))
     left = selected(d, s, consumer_of(d, s)["delivered"]["stream_seq"])
     return bool((s.purges or s.restarts) and d.ours == len([*left]))
@@ -61,6 +62,12 @@ def _exceeds_the_account(s: Situation) -> bool:
 def _may_add_nothing(d: Difference, s: Situation) -> object:
     """At a limit, nats-server refuses a stream that exists, an update that reserves no more, a
     message that replaces others, and one of a batch before it knows whether it will be stored."""
+    if "BATCH_ABANDONED" in d.path:
+        return (
+            d.theirs is MISSING
+            and s.config.get("allow_rollup_hdrs")
+            and "10002" in str(s.view.seen)
+        )
     if d.path.startswith("state"):
         is_silent = s.config.get("no_ack") or any(m.reply is None for m in s.step.messages)
         return is_silent and s.may_free and is_higher(d) and _exceeds_the_account(s)
@@ -160,7 +167,7 @@ INTENDED = [
         lambda d, s: s.request == "grant"
         and (d.ours is MISSING if "events" in d.path else "409 Leadership" in str(d.ours))),
     # behaviour
-    Row(r"answers[-\d]+(\.\d+(\.body(\.error)?)?)?|^state\..*state\.last_seq",
+    Row(r"answers[-\d]+(\.\d+(\.body(\.error)?)?)?|^state\..*state\.last_seq|BATCH_ABANDONED .*",
         "limits count only what a request adds", _may_add_nothing, diverges=True),
     Row(r"state\.messages", "max_msgs_per_subject applies first, to a whole batch or update",
         _trims_subjects_first, diverges=True),
