@@ -44,7 +44,7 @@ LAYERS = (
     ("connection",),
     ("transport",),
     ("ocsp",),
-    ("accounts",),
+    ("accounts", "consensus"),
     ("jetstream",),
     ("auth",),
     ("client", "hooks"),

@@ -1,0 +1,1 @@
+"""Raft groups: the engine, its log, and the frames between servers. Streams are unknown here."""

@@ -1,0 +1,281 @@
+"""The contracts of consensus: what a group offers, and what it needs from its surroundings.
+
+A *server* is known by a 32-bit key that its name determines. A *replica* is one member of one
+group: the upper half of its id is the key of its server, and the lower half is drawn by that server
+when it opens the replica without any state. So an id never returns without its log.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from zope.interface import Attribute, Interface
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
+
+class ConsensusError(Exception):
+    """The base class of the errors of this package."""
+
+
+class NotLeader(ConsensusError):
+    """This replica does not lead, or not any more. A proposal may be committed all the same."""
+
+
+class NoAnswer(ConsensusError):
+    """Another server has not answered a request in time."""
+
+
+class LogFailed(ConsensusError):
+    """The Raft log cannot be read or written."""
+
+
+def server_key(name: str) -> int:
+    """The key of the server with this name; never 0."""
+    return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") or 1
+
+
+def server_of(replica: int) -> int:
+    """The key of the server that has a replica."""
+    return replica >> 32
+
+
+class Position(NamedTuple):
+    """A place in the log of a group.
+
+    :ivar members: the members of the group after that entry, in the engine's encoding. A state
+        machine stores them unchanged.
+    """
+
+    index: int
+    term: int
+    members: bytes
+
+
+class Follower(NamedTuple):
+    """Another member of a group. Only the leader knows ``lag`` and ``is_current``."""
+
+    replica: int
+    is_voter: bool
+    is_current: bool
+    #: the number of committed entries that it lacks
+    lag: int
+    #: seconds since its server was heard; ``None`` if it is not reachable
+    silence: float | None
+
+
+class LoggedEntry(NamedTuple):
+    """An entry without its body.
+
+    :ivar kind: the engine's type of entry.
+    :ivar data: what the engine knows of it: the size of the body, or a change of members.
+    """
+
+    index: int
+    term: int
+    kind: int
+    data: bytes
+
+
+class LoggedGroup(NamedTuple):
+    """What the Raft log has of one replica.
+
+    :ivar base: the index and term of the entry before the first of ``entries``.
+    """
+
+    replica: int
+    term: int
+    vote: int
+    commit: int
+    base: tuple[int, int]
+    entries: Sequence[LoggedEntry]
+
+
+class IRaftLog(Interface):
+    """The terms, votes and entries of all groups of a server, in the order of the calls."""
+
+    identity = Attribute("int: a random number that ends when the log is lost or damaged")
+    recovered = Attribute("dict[int, LoggedGroup]: the groups at the start; the host pops them")
+    crowded = Attribute(
+        "Callable[[Collection[int]], object]: set by the host; called with the groups whose "
+        "entries keep the oldest file, when the log should shrink"
+    )
+
+    def add(group: int, replica: int, index: int, term: int) -> None:
+        """Begin a replica whose entries follow this one; forget an earlier one of the group."""
+
+    def write_state(group: int, term: int, vote: int, commit: int) -> None:
+        """Record the term, the vote and the commit index."""
+
+    def append(group: int, entry: LoggedEntry, body: bytes | memoryview) -> None:
+        """Add an entry. It replaces the one with its index, and all later ones."""
+
+    def body(group: int, index: int, term: int) -> bytes | None:
+        """Read the body of an entry; ``None`` if the log does not have that entry.
+
+        :raises LogFailed: it is unreadable or damaged.
+        """
+
+    def release(group: int, index: int, term: int) -> None:
+        """Forget the entries up to this one, whose effects are durable elsewhere."""
+
+    def reset(group: int, index: int, term: int) -> None:
+        """Forget all entries: the next one follows this one. The term and the vote stay."""
+
+    def remove(group: int) -> None:
+        """Forget a replica."""
+
+    def erase(group: int) -> Deferred[None]:
+        """Overwrite the bodies of the group's forgotten entries on the disk."""
+
+    def sync() -> Deferred[None]:
+        """Make all earlier calls durable. The Deferreds fire in order, or fail with LogFailed.
+        After a full disk, a later call may succeed; after a failed sync, none does."""
+
+    def close() -> Deferred[None]:
+        """Sync, and close the files."""
+
+
+class INetwork(Interface):
+    """Carries frames to other servers. They may be lost, repeated or reordered."""
+
+    def send(server: int, frame: bytes) -> None:
+        """Send a frame, which the other server passes to :meth:`IHost.received`."""
+
+
+class IStateMachine(Interface):
+    """What a group replicates. The host calls it, never from within one of its own calls to the
+    group."""
+
+    def apply(position: Position, body: bytes | memoryview) -> None:
+        """Apply the next committed entry, also on the leader. The body is empty for the first
+        entry of a leader, and for a change of members."""
+
+    def lead() -> None:
+        """This replica leads, and has applied all entries of earlier leaders."""
+
+    def follow() -> None:
+        """This replica leads no longer. The outcome of its uncommitted proposals is unknown."""
+
+    def changed() -> None:
+        """The leader or the members are others, or the wanted members are reached."""
+
+    def sync() -> Deferred[int]:
+        """Make the applied entries durable, so that the log can forget them; the result is the
+        index of the last one."""
+
+    def catch_up() -> None:
+        """The leader lacks the entries that this replica needs: fetch its state with
+        :meth:`IGroup.request`, and call :meth:`IGroup.restored`. Repeated until then."""
+
+    def answer(replica: int, request: bytes) -> Deferred[bytes]:
+        """Answer a request of another replica."""
+
+    def ended(reason: str) -> None:
+        """The group is closed, as this replica cannot go on: it is not a member any more
+        (``reason`` is empty), the engine has failed, or its log lacks what it had confirmed."""
+
+
+class IGroup(Interface):
+    """The replica of one group on this server."""
+
+    id = Attribute("int: the same on all servers, and never used for another group")
+    replica = Attribute("int: the id of this replica")
+    leader = Attribute("int: the id of the leader, 0 if none is known")
+    leader_changed = Attribute("float: when ``leader`` changed, in seconds of the clock")
+    leads = Attribute("bool: true between the machine's ``lead`` and ``follow``")
+    term = Attribute("int: the current term")
+    applied = Attribute("Position: the last entry that the machine was given")
+    is_current = Attribute("bool: whether it is a voter that has a leader and its commits")
+    is_settled = Attribute("bool: whether the members are the wanted ones, and all of them vote")
+
+    def followers() -> Sequence[Follower]:
+        """Describe the other members."""
+
+    def want(servers: Collection[int]) -> None:
+        """Set the servers that should have the voters. A replica that is no member asks them to
+        add it. The leader adds learners, and exchanges voters when those are current."""
+
+    def propose(body: bytes) -> None:
+        """Propose an entry, which is not empty. While ``leads`` stays true, all proposals reach
+        the machine's ``apply`` in their order, and no other bodies do. They wait here during a
+        change of members or a transfer.
+
+        :raises NotLeader: ``leads`` is false.
+        """
+
+    def read() -> Deferred[None]:
+        """Fires when this replica has applied everything that was committed before the call; on
+        followers, too. Fails with NotLeader if the leader changes or there is none."""
+
+    def transfer(server: int = 0) -> Deferred[bool]:
+        """Hand the leadership to a current voter, by default the best one; the result tells
+        whether that succeeded."""
+
+    def decline(declines: bool) -> None:
+        """Vote and store entries, but do not lead; or lead again when elected."""
+
+    def pause(paused: bool) -> None:
+        """Vote and store entries, but apply none; or go on."""
+
+    def request(server: int, request: bytes) -> Deferred[bytes]:
+        """Ask the machine of the replica on another server. Fails with NoAnswer."""
+
+    def keep_log(replica: int) -> Position:
+        """Keep the entries after ``applied`` for a replica that catches up, for a bounded time
+        and size; return ``applied``."""
+
+    def restored(position: Position) -> None:
+        """The machine has durably replaced its state by that of this committed position."""
+
+    def erase() -> Deferred[None]:
+        """Sync the machine, and overwrite the applied entries in the log."""
+
+    def close(forget: bool = False) -> None:
+        """Stop; the machine is not called any more.
+
+        :param forget: remove the replica from the log, which ends its id.
+        """
+
+
+class IHost(Interface):
+    """All groups of one server."""
+
+    server = Attribute("int: the key of this server")
+    groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
+
+    def found(
+        group: int, machine: IStateMachine, store: Callable[[Position], Deferred[object]]
+    ) -> Deferred[IGroup]:
+        """Begin a new group whose only voter is this replica, with the machine's present state.
+
+        :param store: makes the machine's first position durable.
+        """
+
+    def open(
+        group: int, machine: IStateMachine, applied: Position | None, durable: bool = True
+    ) -> IGroup:
+        """Continue the replica in the log. If the log has none, or does not connect to
+        ``applied``, begin one with a new id, which joins as a learner.
+
+        :param applied: the position of the machine; ``None`` if it has no state.
+        :param durable: false to keep the replica's log in memory.
+        """
+
+    def received(frame: bytes) -> None:
+        """Take a frame of another server."""
+
+    def disconnected(server: int) -> None:
+        """The connection to a server has closed: elect other leaders without delay."""
+
+    def silence(server: int) -> float | None:
+        """Seconds since a server was heard; ``None`` if it is not reachable."""
+
+    def statistics() -> Mapping[str, int]:
+        """Counters for monitoring."""
+
+    def close() -> Deferred[None]:
+        """Close all groups, and the log."""
