@@ -1,0 +1,156 @@
+"""A machine with a disk, and the processes of the server that run on it one after the other."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from pubsub.config.build import configure
+from pubsub.server import PubSubServer
+from tests.jetstream.store.disk import Crash, TestDisk
+from tests.jetstream.world import START
+from tests.simulation.scheduler import Reactor
+
+if TYPE_CHECKING:
+    from tests.simulation.network import Network
+
+__all__ = ["Machine", "Process"]
+
+
+class Process(Reactor):
+    """One run of a server.
+
+    :ivar entropy: replaces the randomness of the operating system.
+    :ivar at_end: called when the process has ended.
+    """
+
+    server: PubSubServer
+
+    def __init__(self, machine: Machine) -> None:
+        super().__init__(machine.network.scheduler)
+        self.machine = machine
+        self.entropy = Random(self.scheduler.chance.getrandbits(64))
+        self.offset = self.entropy.uniform(0, 1000)
+        self.at_end: list[Callable[[], object]] = []
+
+    def call_disk(self, name: str, *arguments: Any, **named: Any) -> Any:
+        """Do an operation of the disk, unless the machine stops at it."""
+        if not self.is_alive:
+            raise Crash(name)
+        try:
+            return getattr(self.machine.disk, name)(*arguments, **named)
+        except Crash:
+            self.machine.halt()
+            raise
+
+
+class Machine:
+    """One server of a cluster, over all its restarts.
+
+    :ivar config: the text of its configuration, which the next start reads.
+    :ivar skew: seconds by which its wall clock is wrong.
+    :ivar processes: all so far. They are kept so that no finalizer runs at an unseeded moment.
+    """
+
+    def __init__(self, name: str, address: str, config: str, network: Network) -> None:
+        self.name = name
+        self.address = address
+        self.config = config
+        self.network = network
+        self.disk = TestDisk()
+        self.skew = 0.0
+        self.processes: list[Process] = []
+        #: what happens at the disk's ``last_call``
+        self.halt: Callable[[], None] = self.power_cut
+
+    def __repr__(self) -> str:
+        return self.name
+
+    @property
+    def process(self) -> Process:
+        """The present process, or the last one."""
+        return self.processes[-1]
+
+    @property
+    def server(self) -> PubSubServer:
+        """The server of :attr:`process`."""
+        return self.process.server
+
+    @property
+    def is_up(self) -> bool:
+        """Whether the server runs, or is paused."""
+        return bool(self.processes) and self.process.is_alive
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the server accepts clients."""
+        return self.is_up and not self.server.not_ready()
+
+    def wall(self) -> int:
+        """Nanoseconds since 1970."""
+        return START + round((self.network.scheduler.now + self.skew) * 1e9)
+
+    def start(self) -> None:
+        """Start the server, which must be down. If it refuses, the reason is logged as a
+        failure."""
+        assert not self.is_up
+        self.network.powered.add(self.address)
+        self.network.retransmit()
+        process = Process(self)
+        self.processes.append(process)
+        options = configure(text=self.config, flags={"dont_listen": True}).options
+
+        def refused(failure: Any) -> None:
+            if process.is_alive:
+                process._log.failure("The server has not started", failure)
+                self.crash()
+
+        with process.entered():
+            process.server = PubSubServer(options, process, on_stopped=self.crash)
+            # the budget of the router's turns is measured in real time
+            process.server.router.share_turns(None)
+            process.server.open().addErrback(refused)
+
+    def stop(self) -> None:
+        """Begin to shut the server down, as SIGTERM does."""
+        self.process.arrive(self.server.shutdown)
+
+    def crash(self) -> None:
+        """Kill the process. What it has written stays in the machine's cache."""
+        self._end(silently=False)
+        self.disk.kill()
+
+    def power_cut(self) -> None:
+        """Stop the machine. What was not synced is lost, or torn."""
+        self.network.powered.discard(self.address)
+        self._end(silently=True)
+        self.disk.crash(self.network.scheduler.chance)
+
+    def crash_at(self, calls: int, *, power: bool = True) -> None:
+        """Cut the power, or kill the process, at one of the next calls of the disk."""
+        self.halt = self.power_cut if power else self.crash
+        self.disk.last_call = self.disk.calls + calls
+
+    def restart(self) -> None:
+        """Start the server; kill it first if it runs."""
+        if self.is_up:
+            self.crash()
+        self.start()
+
+    def wipe(self) -> None:
+        """Kill the process, and replace the disk by an empty one."""
+        self.crash()
+        self.disk = TestDisk()
+
+    def pause(self, paused: bool = True) -> None:
+        """Stop the process as SIGSTOP does, or let it go on."""
+        self.process.pause(paused)
+
+    def _end(self, *, silently: bool) -> None:
+        if self.is_up:
+            process = self.process
+            process.is_alive = False
+            self.network.process_ended(process, silently=silently)
+            for ended in process.at_end:
+                ended()

@@ -1,0 +1,254 @@
+"""TCP between simulated machines.
+
+A connection delivers its bytes in order, after seeded delays. While a direction is blocked, they
+wait, and the sender's buffer fills up. The peer of a killed process sees its connections close. The
+peer of a machine without power sees nothing until it writes to that machine after its return.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet import error
+from twisted.internet.address import IPv4Address
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+if TYPE_CHECKING:
+    from tests.simulation.scheduler import Reactor, Scheduler
+
+__all__ = ["Network"]
+
+#: Bytes under way at which the writer is paused: the buffers of both sockets.
+_WINDOW = 256 * 1024
+_DIAL_TIMEOUT = 1.0
+
+
+class Network:
+    """All connections.
+
+    :ivar latency: the usual seconds from one machine to another.
+    :ivar powered: the addresses of the machines that have power.
+    """
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self.scheduler = scheduler
+        self.latency = 0.0003
+        self.powered: set[str] = set()
+        self._blocked: set[tuple[str, str]] = set()
+        self._ports: dict[tuple[str, int], _Port] = {}
+        self._ends: list[_End] = []
+
+    def block(self, source: str, target: str) -> None:
+        """Deliver nothing in one direction."""
+        self._blocked.add((source, target))
+
+    def heal(self) -> None:
+        """Unblock all directions; what has waited arrives."""
+        self._blocked.clear()
+        self.retransmit()
+
+    def retransmit(self) -> None:
+        """Send what waits again."""
+        self._ends = [end for end in self._ends if end.connected or end.queue]
+        for end in self._ends:
+            end.transmit()
+
+    def reaches(self, source: str, target: str) -> bool:
+        """Whether packets arrive."""
+        return target in self.powered and (source, target) not in self._blocked
+
+    def reset(self, one: str, other: str) -> None:
+        """Break the connections between two machines; what is under way is lost."""
+        for end in self._ends:
+            if {end.host.host, end.peer.host.host} == {one, other}:
+                end.queue.clear()
+                end.reactor.arrive(end.lost, error.ConnectionLost())
+
+    def process_ended(self, reactor: Reactor, *, silently: bool) -> None:
+        """Close the sockets of a process."""
+        for end in self._ends:
+            if end.reactor is reactor:
+                end.vanish(silently)
+
+    # what the server calls
+
+    def listen(self, reactor: Reactor, host: str, port: int, factory: Any) -> _Port:
+        """Accept connections."""
+        self._ports[host, port] = listening = _Port(reactor, factory)
+        return listening
+
+    def connect(self, reactor: Reactor, source: str, host: str, port: int, factory: Any) -> Any:
+        """Connect; the Deferred fires with the protocol just before it has its transport."""
+        done: Deferred[Any] = Deferred()
+
+        def fail(reason: Exception) -> None:
+            if not done.called:
+                done.errback(reason)
+
+        def established(end: _End) -> None:
+            if done.called:
+                end.abortConnection()
+                return
+            protocol = factory.buildProtocol(end.getPeer())
+            done.callback(protocol)
+            end.begin(protocol)
+
+        def arrived() -> None:
+            listening = self._ports.get((host, port))
+            if not (self.reaches(source, host) and self.reaches(host, source) and reactor.is_alive):
+                self.scheduler.after(_DIAL_TIMEOUT, reactor.arrive, fail, error.TimeoutError())
+            elif listening is None or not listening.is_open:
+                reactor.arrive(fail, error.ConnectionRefusedError())
+            else:
+                near = _End(self, reactor, IPv4Address("TCP", source, 40_000))
+                far = _End(self, listening.reactor, IPv4Address("TCP", host, port))
+                near.peer, far.peer = far, near
+                self._ends += near, far
+                reactor.arrive(established, near)
+                far.reactor.arrive(listening.accept, far)
+
+        self.scheduler.after(self.scheduler.delay(self.latency), arrived)
+        return done
+
+
+class _Port:
+    """A listening socket."""
+
+    def __init__(self, reactor: Reactor, factory: Any) -> None:
+        self.reactor = reactor
+        self._factory = factory
+        self._is_closed = False
+
+    @property
+    def is_open(self) -> bool:
+        return self.reactor.is_alive and not self._is_closed
+
+    def accept(self, end: _End) -> None:
+        end.begin(self._factory.buildProtocol(end.getPeer()))
+
+    def stopListening(self) -> None:
+        self._is_closed = True
+
+
+class _End:
+    """One end of a connection, as a Twisted transport.
+
+    :ivar queue: what is under way to the peer; ``b""`` is the end.
+    """
+
+    def __init__(self, network: Network, reactor: Reactor, host: IPv4Address) -> None:
+        self.reactor = reactor
+        self.host = host
+        self.peer = self
+        self.protocol: Any = None
+        self.connected = True
+        self.disconnecting = False
+        self.queue: deque[bytes] = deque()
+        self._network = network
+        self._unread: deque[bytes] = deque()
+        self._under_way = 0
+        self._is_transmitting = self._is_paused = self._is_full = False
+        self._producer: Any = None
+
+    def begin(self, protocol: Any) -> None:
+        self.protocol = protocol
+        protocol.makeConnection(self)
+
+    def getHost(self) -> IPv4Address:
+        return self.host
+
+    def getPeer(self) -> IPv4Address:
+        return self.peer.host
+
+    def write(self, data: bytes) -> None:
+        if data and self.connected and not self.disconnecting:
+            self.queue.append(bytes(data))
+            self._under_way += len(data)
+            self.transmit()
+            if self._under_way > _WINDOW and self._producer is not None and not self._is_full:
+                self._is_full = True
+                self._producer.pauseProducing()
+
+    def loseConnection(self) -> None:
+        if self.connected and not self.disconnecting:
+            self.disconnecting = True
+            self.queue.append(b"")
+            self.transmit()
+            self.reactor.arrive(self.lost, error.ConnectionDone())
+
+    def abortConnection(self) -> None:
+        if self.connected and not self.disconnecting:
+            self.queue.clear()
+            self.loseConnection()
+
+    def registerProducer(self, producer: Any, streaming: bool) -> None:
+        self._producer = producer
+
+    def unregisterProducer(self) -> None:
+        self._producer = None
+
+    def pauseProducing(self) -> None:
+        self._is_paused = True
+
+    def resumeProducing(self) -> None:
+        self._is_paused = False
+        self.reactor.arrive(self._read)
+
+    def vanish(self, silently: bool) -> None:
+        """The process has ended. Some of what it has written may still arrive."""
+        for _ in range(self._network.scheduler.chance.randint(0, len(self.queue))):
+            self.queue.pop()
+        self.connected = False
+        if not silently:
+            self.queue.append(b"")
+            self.transmit()
+
+    def lost(self, reason: Exception) -> None:
+        if self.connected:
+            self.connected = False
+            if self._producer is not None:
+                self._producer.stopProducing()
+            if self.protocol is not None:
+                self.protocol.connectionLost(Failure(reason))
+
+    def transmit(self) -> None:
+        if self.queue and not self._is_transmitting:
+            self._is_transmitting = True
+            scheduler = self._network.scheduler
+            scheduler.after(scheduler.delay(self._network.latency), self._arrive)
+
+    def _arrive(self) -> None:
+        self._is_transmitting = False
+        network, peer = self._network, self.peer
+        if not self.queue or not network.reaches(self.host.host, peer.host.host):
+            return
+        if peer.connected:
+            for _ in range(network.scheduler.chance.randint(1, 2 * len(self.queue))):
+                if self.queue:
+                    peer._unread.append(self.queue.popleft())
+            peer.reactor.arrive(peer._read)
+            self.transmit()
+        elif network.reaches(peer.host.host, self.host.host) and not peer.queue:
+            self.queue.clear()
+            self.reactor.arrive(self.lost, error.ConnectionLost())
+
+    def _read(self) -> None:
+        if self._is_paused or not self._unread or not self.connected or self.disconnecting:
+            return
+        is_over, data = not self._unread[-1], b"".join(self._unread)
+        self._unread.clear()
+        peer = self.peer
+        peer._under_way -= len(data)
+        if peer._is_full and peer._under_way <= _WINDOW:
+            peer.reactor.arrive(peer._drained)
+        if data:
+            self.protocol.dataReceived(data)
+        if is_over:
+            self.lost(error.ConnectionDone())
+
+    def _drained(self) -> None:
+        if self._is_full and self.connected and self._producer is not None:
+            self._is_full = False
+            self._producer.resumeProducing()
