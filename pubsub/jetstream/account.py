@@ -92,6 +92,8 @@ class JetStreamAccount:
         self.name = name
         self.defer_to_thread = defer_to_thread
         self.server_name = server_name
+        #: the name of this server's cluster if JetStream is clustered; else ``None``
+        self.cluster: str | None = None
         #: requests to the API
         self.requests = 0
         self.refused = 0
@@ -410,7 +412,7 @@ class JetStreamAccount:
         return hosted
 
     def resume(self, hosted: HostedStream) -> Steps[None]:
-        """Start the consumers of a recovered stream, in steps.
+        """Start the consumers of a recovered stream, and subscribe to its subjects, in steps.
 
         :raises ApiError: the configuration of a consumer cannot be read.
         """
@@ -420,11 +422,7 @@ class JetStreamAccount:
             yield from self.delete_stream(config.name)
             raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
         yield from self._subjects.add(config.name, config.subjects)
-        yield from hosted.listen()
-        yield from hosted.stream.recall()
-        yield from self.consumers.resume(hosted)
-        # a crash may leave messages without the removal of those that they replaced
-        yield from hosted.stream.retention.apply_limits()
+        yield from hosted.resume(self.consumers.resume(hosted))
 
     def update_stream(
         self, name: str, requested: StreamConfig, *, pedantic: bool
@@ -473,12 +471,10 @@ class JetStreamAccount:
     def _store_update(self, stream: Stream, config: StreamConfig, record: bytes) -> Steps[None]:
         """Make an admitted configuration durable before it applies: what it does to messages and
         sources cannot be reverted with the commit. After a failure, admit the present one again."""
-        done: Deferred[None] = Deferred()
         stream.store.update(record)
         stream.context.commits.changed()
-        stream.context.commits.after(partial(done.callback, None), done.errback)
         try:
-            yield from awaited(done)
+            yield from awaited(stream.context.commits.outcome())
         except (ApiError, StoreFailed):
             release(self._usages, config)
             count_reserved(self._usages, stream.config)
@@ -495,6 +491,14 @@ class JetStreamAccount:
         if name in self.unserved:
             return (yield from self._delete_offline(name))
         hosted = self.find(name)
+        yield from self.end_stream(hosted)
+        removal = self.catalog.remove(name)
+        gone = hosted.stream.destroy()
+        return gone.addCallback(lambda _: self.slices.begin(removal))
+
+    def end_stream(self, hosted: HostedStream) -> Steps[None]:
+        """End a stream and its consumers in steps, before its store is deleted."""
+        name = hosted.stream.name
         yield from self.consumers.delete_all(hosted)
         yield from hosted.leave()
         yield from hosted.stream.forget_ids()
@@ -503,9 +507,6 @@ class JetStreamAccount:
         hosted.destroy()
         release(self._usages, hosted.stream.config)
         self._advise("DELETED", "delete", name)
-        removal = self.catalog.remove(name)
-        gone = hosted.stream.destroy()
-        return gone.addCallback(lambda _: self.slices.begin(removal))
 
     def _delete_offline(self, name: str) -> Steps[Deferred[None]]:
         stream = self.unserved.pop_deletable(name)
@@ -534,9 +535,18 @@ class JetStreamAccount:
     def close_stream(self, name: str) -> Deferred[None]:
         """Stop one stream, since another server will have it; the Deferred fires when it is
         closed."""
-        stream = self._detach(name, ApiError(errors.CLUSTER_NOT_AVAIL))
-        self.slices.run(self._subjects.release(name, stream.config.subjects))
+        stream = self.streams[name].stream
+        self.hand_over(name, ApiError(errors.CLUSTER_NOT_AVAIL))
         return stream.close()
+
+    def hand_over(self, name: str, error: ApiError) -> Deferred[None]:
+        """Unsubscribe a stream that another server will run. The caller stops it.
+
+        :param error: ends the requests about it.
+        :return: fires when its subjects are free; it must not be recovered again before.
+        """
+        stream = self._detach(name, error)
+        return self.slices.begin(self._subjects.release(name, stream.config.subjects))
 
     def take_offline(self, name: str, reason: str) -> None:
         """Stop a stream that could not be resumed. It keeps its name and its subjects."""

@@ -49,6 +49,14 @@ class ApiError(Exception):
         }
 
 
+class OutcomeUnknown(ApiError):
+    """This server has stopped leading a stream. The next leader may have the changes of a request,
+    so the client gets no answer: an error would claim that they were not made."""
+
+    def __init__(self) -> None:
+        super().__init__(CLUSTER_NOT_LEADER)
+
+
 ACCOUNT_RESOURCES_EXCEEDED = Problem(10002, 400, "resource limits exceeded for account")
 BAD_REQUEST = Problem(10003, 400, "bad request")
 CLUSTER_INCOMPLETE = Problem(10004, 503, "incomplete results")

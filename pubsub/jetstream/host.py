@@ -84,6 +84,20 @@ class HostedStream:
         yield from self.listen()
         self.stream.context.commits.changed()
 
+    def resume(self, consumers: Steps[None]) -> Steps[None]:
+        """Start a recovered stream in steps. It subscribes last: until then it could not tell which
+        consumers need a message.
+
+        :param consumers: the steps that add its consumers.
+        """
+        stream = self.stream
+        with stream.retention.postponed():
+            yield from stream.recall()
+            yield from consumers
+        yield from self.listen()
+        # a crash may leave messages without the removal of those that they replaced
+        yield from stream.retention.apply_limits()
+
     def listen(self) -> Steps[None]:
         """Subscribe to the subjects of the current configuration, in steps."""
         config = self.stream.config

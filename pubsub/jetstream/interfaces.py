@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from typing import Any, TypeAlias
 
+    from twisted.internet.defer import Deferred
+
     from pubsub.interfaces import IStreamHook
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "IAdvisories",
+    "IReplication",
     "IStreamAccount",
     "IStreamCatalog",
     "IStreamObserver",
@@ -49,10 +52,28 @@ class IAdvisories(Interface):
         """
 
 
+class IReplication(Interface):
+    """What a running stream needs from its group, while this server leads that."""
+
+    is_congested = Attribute("bool: whether messages have to wait, as too many are uncommitted")
+
+    def drained() -> Steps[None]:
+        """Wait until the stream is not congested any more."""
+
+    def commit() -> Deferred[None]:
+        """Commit the changes of the store. The Deferred fires when a quorum has them, and has
+        confirmed this leader after the call. Otherwise it never fires."""
+
+    def describe() -> dict[str, Any]:
+        """``ClusterInfo``, as answers contain it."""
+
+
 class IStreamAccount(Interface):
     """The services that an account provides to its streams."""
 
     name = Attribute("str: the name of the account")
+    server_name = Attribute("str: the name of this server")
+    cluster = Attribute("str | None: the name of its cluster, if JetStream is clustered")
     domain = Attribute("str: the domain of the server, '' without one")
     scope = Attribute("str: domain and account in subjects: 'hub.szMpdrwD', '_.szMpdrwD'")
     limits = Attribute("JetStreamLimits")

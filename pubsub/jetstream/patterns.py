@@ -51,10 +51,12 @@ class PatternTree(Generic[Owner]):
         node.setdefault(_OWNERS, {})[owner] = None
 
     def remove(self, pattern: str, owner: Owner) -> None:
-        """Remove a subject that was added."""
+        """Remove a subject, if it was added."""
         tokens, path = pattern.split("."), [self._root]
         for token in tokens:
-            path.append(path[-1][token])
+            path.append(path[-1].get(token, {}))
+        if owner not in path[-1].get(_OWNERS, ()):
+            return
         del path[-1][_OWNERS][owner]
         if not path[-1][_OWNERS]:
             del path[-1][_OWNERS]

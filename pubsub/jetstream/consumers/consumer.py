@@ -477,6 +477,7 @@ class Consumer:
             "created": render_moment(self.created),
             "config": self.config.to_json(),
             **self.state(),
+            **self._stream.cluster_field(),
         }
         if self.sender.push is not None and self.sender.push.active:
             info["push_bound"] = True

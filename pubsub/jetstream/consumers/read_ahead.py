@@ -61,7 +61,7 @@ class ReadAhead:
                 size += len(message.headers) + len(message.payload)
         if self._messages:
             self.is_waiting = True
-            stream.commits.after(lambda: self._end(left), self._lost)
+            stream.commits.after(lambda: self._end(left), self._lost, confirmed=False)
 
     def discard(self) -> None:
         """Forget the messages, as the consumer has another position, or the store has lost them."""

@@ -9,6 +9,9 @@ The progress of consumers, when no client requested a confirmation, is committed
 group, or separately after a short delay.
 
 The messages of ended commits are sent in their order, and in several turns if they are many.
+
+The commits of a replicated stream end when a quorum has them. Its messages wait even if nothing has
+changed, since the server may not be the leader any more.
 """
 
 from __future__ import annotations
@@ -18,8 +21,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail
 
+from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.streams.due_calls import DueCalls
 from pubsub.store_interfaces import StoreFailed
 
@@ -72,6 +76,9 @@ class Commits:
         failed: Callable[[StoreFailed], object],
     ) -> None:
         self._store = store
+        self._commit: Callable[[], Deferred[None]] | None = None
+        #: the pending results of :meth:`outcome`; ``None`` after :meth:`abandon`
+        self._outcomes: dict[Deferred[None], None] | None = {}
         self._clock = clock
         self._failed = failed
         self.begun = self.durable = self.failed_last = 0
@@ -94,6 +101,14 @@ class Commits:
     def ended(self) -> int:
         """The number of commits that have succeeded or failed."""
         return self.begun - len(self._under_way)
+
+    def replicate(self, commit: Callable[[], Deferred[None]] | None) -> None:
+        """Commit with this function from now on; with the store again for ``None``.
+
+        :param commit: its result fires when a quorum has the changes, and has confirmed after the
+            call that this server leads.
+        """
+        self._commit = commit
 
     def hold(self) -> None:
         """Schedule nothing until :meth:`flush`, which has to follow in this turn."""
@@ -131,6 +146,8 @@ class Commits:
         callback: Callable[[], object],
         failed: Callable[[StoreFailed], object] = _ignore,
         since: int | None = None,
+        *,
+        confirmed: bool = True,
     ) -> None:
         """Call ``callback`` when all changes so far are durable, and after earlier callbacks: at
         once if there is nothing to wait for.
@@ -138,10 +155,15 @@ class Commits:
         :param failed: called instead if the changes were lost.
         :param since: the value of ``begun`` before changes that were made in several turns: some
             of them may have been lost already.
+        :param confirmed: false if the callback tells no client that a state is the latest one.
         """
         if since is not None and (failure := self.failure_since(since)):
             self._due.add([partial(failed, failure)])
         elif self._changed:
+            self._collecting.append(_Waiting(callback, failed))
+        elif self._commit is not None and confirmed:
+            # a commit that is under way shows only who led before the request arrived
+            self.changed()
             self._collecting.append(_Waiting(callback, failed))
         elif self._under_way:
             self._under_way[-1].append(_Waiting(callback, failed))
@@ -149,6 +171,25 @@ class Commits:
             self._due.add([callback])
         else:
             callback()
+
+    def outcome(self, since: int | None = None) -> Deferred[None]:
+        """The same as :meth:`after`, for a caller that has to know the end in any case.
+
+        The Deferred fails with StoreFailed, or with OutcomeUnknown after :meth:`abandon`.
+        """
+        outcomes = self._outcomes
+        if outcomes is None:
+            return fail(OutcomeUnknown())
+        done: Deferred[None] = Deferred()
+        outcomes[done] = None
+
+        def end(failure: StoreFailed | None = None) -> None:
+            if done in outcomes:
+                del outcomes[done]
+                done.errback(failure) if failure else done.callback(None)
+
+        self.after(end, end, since)
+        return done
 
     def if_lost(self, revert: Callable[[StoreFailed], object]) -> None:
         """Call ``revert`` as soon as changes so far are lost, even if earlier callbacks wait."""
@@ -181,7 +222,7 @@ class Commits:
         self._under_way.append(group)
         self.begun += 1
         given = (group, self.begun)
-        self._store.commit().addCallbacks(
+        (self._commit or self._store.commit)().addCallbacks(
             self._committed, self._lost, callbackArgs=given, errbackArgs=given
         )
 
@@ -241,6 +282,16 @@ class Commits:
 
         destroy().addCallback(lambda _: None).addBoth(ended)
         return done
+
+    def abandon(self) -> None:
+        """Commit nothing any more, and call only the callbacks of ended commits: this server has
+        stopped leading the stream, and does not know the outcome of the others."""
+        self.stop()
+        self._commit, self._changed = Deferred, True
+        self.before_commit = None
+        outcomes, self._outcomes = self._outcomes, None
+        while outcomes:
+            outcomes.popitem()[0].errback(OutcomeUnknown())
 
     def finish(self) -> None:
         """Call the remaining callbacks of ended commits now, as the stream is closed."""

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from pubsub.gojson import omit_empty
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.ids import MessageIds
 from pubsub.jetstream.streams.notices import Notices
@@ -16,7 +17,7 @@ from pubsub.values.links import TURN
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-    from pubsub.jetstream.interfaces import IStreamAccount, IStreamReader
+    from pubsub.jetstream.interfaces import IReplication, IStreamAccount, IStreamReader
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
@@ -61,6 +62,8 @@ class StreamContext:
         self.clock = clock
         self.now = now
         self.commits = Commits(store, clock, account.slices, failed)
+        #: ``None`` unless this server leads a group of replicas
+        self.replication: IReplication | None = None
         self.readers: dict[str, IStreamReader] = {}
         self._unlisted: set[str] = set()
         #: increases whenever consumers may select other subjects than before
@@ -106,6 +109,15 @@ class StreamContext:
     def listed_readers(self) -> int:
         """The number of consumers that lists include."""
         return len(self.readers) - len(self._unlisted)
+
+    def cluster_field(self) -> dict[str, Any]:
+        """The field ``cluster`` of the stream and its consumers, if JetStream is clustered."""
+        if self.replication is not None:
+            return {"cluster": self.replication.describe()}
+        if self.account.cluster is None:
+            return {}
+        name = omit_empty(name=self.account.cluster)
+        return {"cluster": {**name, "leader": self.account.server_name}}
 
     def may_log(self) -> bool:
         """Whether another line about this stream may be logged now. A client can cause one with

@@ -173,6 +173,8 @@ class Intake:
             return None
         if self.held is not None:
             return self._store_held(self.held)
+        if stream.replication is not None and stream.replication.is_congested:
+            return stream.replication.drained()
         if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
             return self._ids.read()
         before = stream.store.last_seq

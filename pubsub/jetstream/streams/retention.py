@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, TypeGuard
 
@@ -57,6 +58,8 @@ class Retention:
         self._crowded: dict[bytes, None] = {}
         #: whether messages are removed in steps, or will be
         self._trimming = self._releasing = False
+        #: whether the stream does not have all its consumers yet
+        self._is_postponed = False
         self._selection = Selection(stream)
         self.rollups = Rollups(stream)
         #: acknowledged messages that are examined later, since other consumers may need them
@@ -273,11 +276,21 @@ class Retention:
         """Whether messages are removed when consumers have acknowledged them."""
         return self._stream.config.retention != LIMITS
 
+    @contextmanager
+    def postponed(self) -> Iterator[None]:
+        """Remove no acknowledged messages while consumers are added, as a later one may need them.
+        This has to be a part of the stream's ``work``, which removes them afterwards."""
+        self._is_postponed = True
+        try:
+            yield
+        finally:
+            self._is_postponed = False
+
     def acknowledged(self, seq: int) -> None:
         """A consumer acknowledged a message: remove it if no other consumer needs it."""
         if not self.follows_consumers:
             return
-        if self._stream.notices.is_long:
+        if self._is_postponed or self._stream.notices.is_long:
             self._examine_later([seq])
             return
         subject = self._stream.store.subject_of(seq)
@@ -294,9 +307,9 @@ class Retention:
         if not self.follows_consumers or not seqs:
             return
         stream, ordered = self._stream, sorted({*seqs})
-        if len(stream.readers) == 1:
+        if len(stream.readers) == 1 and not self._is_postponed:
             self._remove_done([*filter(stream.store.subject_of, ordered)])
-        elif stream.notices.is_long:
+        elif self._is_postponed or stream.notices.is_long:
             self._examine_later(ordered)
         elif rest := self._remove_if_unneeded(ordered):
             self._examine_later(rest)

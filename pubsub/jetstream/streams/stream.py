@@ -15,7 +15,6 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from pubsub.jetstream import errors
@@ -32,6 +31,7 @@ from pubsub.jetstream.streams.removal import first_kept, remove_selected
 from pubsub.jetstream.streams.retention import Retention
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IReactorTime
     from twisted.python.failure import Failure
 
@@ -215,6 +215,7 @@ class Stream:
         }
         if self.context.account.domain:
             info["domain"] = self.context.account.domain
+        info.update(self.context.cluster_field())
         info.update(self.describe_origins())
         info["ts"] = render_moment(self.context.now())
         return info
@@ -289,9 +290,14 @@ class Stream:
         """Stop the stream like :meth:`close`, but leave its store open for another ``Stream``."""
         self._stop()
         self.context.commits.flush()
-        done: Deferred[None] = Deferred()
-        self.context.commits.after(lambda: done.callback(None), lambda _: done.callback(None))
-        return done.addCallback(self._end)
+        return self.context.commits.outcome().addErrback(lambda _: None).addCallback(self._end)
+
+    def abandon(self) -> None:
+        """Stop the stream at once, as this server does not lead it any more. It neither changes its
+        store from now on, nor answers clients that wait for a commit."""
+        self.context.commits.abandon()
+        self._stop()
+        self.context.close()
 
     def _stop(self) -> None:
         self._expiry.stop()
