@@ -1,0 +1,593 @@
+"""The meta group: the catalog of a domain, replicated on all its JetStream servers.
+
+Theory of operation. Each member has the whole catalog in memory, and can read it, bring it up to
+date, and propose changes. An entry may have thousands of subjects, so entries wait in a queue, and
+are applied in steps. Snapshots pass through the same queue, and so see whole entries only.
+
+A member that lacks entries fetches a snapshot from the leader, in pieces. So does one whose own
+snapshot is damaged: until then the catalog is *unknown*, which is not the same as empty.
+:mod:`~pubsub.jetstream.catalog.founding` decides which group a server belongs to.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from collections.abc import Callable, Collection, Coroutine, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred, fail, succeed
+from twisted.internet.defer import TimeoutError as TimedOut
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from pubsub.consensus.interfaces import ConsensusError, IStateMachine, NotLeader, server_of
+from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.placement import Candidate, choose_servers
+from pubsub.jetstream.catalog.records import StreamRecord
+from pubsub.jetstream.catalog.snapshot import Snapshot
+from pubsub.jetstream.catalog.state import Catalog, Conflict, Load, count_load
+from pubsub.jetstream.catalog.writes import PATIENCE, Entry, Unavailable, Writes
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.streams.config import MEMORY
+from pubsub.jetstream.usage import UNLIMITED
+from pubsub.steps import Slices, complete, for_each
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+    from twisted.python.failure import Failure
+
+    from pubsub.consensus.interfaces import IGroup, IHost, Position
+    from pubsub.jetstream.catalog.records import Change
+    from pubsub.jetstream.catalog.snapshot import Membership, MetaFiles
+    from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.steps import Steps
+
+__all__ = ["MetaGroup", "Report"]
+
+_T = TypeVar("_T")
+
+#: The kinds of requests between members.
+_PROPOSE, _FETCH = b"P", b"F"
+#: After ``_FETCH``: the index of the snapshot (0 for a new one) and an offset. Before a piece: the
+#: index and the size of the snapshot.
+_piece = struct.Struct("<QQ")
+_PIECE = 256 * 1024
+#: Seconds between two attempts to read while there is no leader.
+_PAUSE = 0.05
+
+
+class Report(NamedTuple):
+    """What an online server says about itself."""
+
+    #: the bytes that its streams use
+    file: int = 0
+    memory: int = 0
+    is_leaving: bool = False
+
+
+@implementer(IStateMachine)
+class MetaGroup:
+    """This server's member of the meta group.
+
+    :param host: has all groups of this server.
+    :param name: that of this server.
+    :param unique_tag: the prefix of a tag in which the servers of a stream have to differ.
+    :ivar catalog: for reading. A snapshot replaces it, so keep no reference to it.
+    :ivar group: ``None`` while this server is no member.
+    :ivar reports: of the online servers, this one included.
+    :ivar stream_listeners: called with account and name when a record or a tombstone has changed.
+    :ivar listeners: called when the leader, the servers or ``is_current`` may have changed.
+    :ivar problem: why the catalog cannot be stored or applied; ``""`` if it can.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        host: IHost,
+        files: MetaFiles,
+        clock: IReactorTime,
+        in_thread: Callable[..., Deferred[Any]],
+        name: str,
+        unique_tag: str = "",
+    ) -> None:
+        self.host = host
+        self.name = name
+        self.server: int = host.server
+        self.unique_tag = unique_tag
+        self.catalog = Catalog()
+        self.membership: Membership | None = None
+        self.group: IGroup | None = None
+        self.reports: dict[int, Report] = {}
+        self.stream_listeners: list[Callable[[str, str], object]] = []
+        self.listeners: list[Callable[[], object]] = []
+        self.problem = ""
+        #: servers that are said to be members, for a replica whose own catalog may not know them
+        self.contacts: Collection[int] = ()
+        #: that of ``catalog``, and of the file; ``None`` while it is unknown
+        self.position: Position | None = None
+        self._stored: Position | None = None
+        self._files = files
+        self._clock = clock
+        self._in_thread = in_thread
+        self._slices = Slices(clock)
+        self._queue: deque[tuple[Steps[Any], Deferred[Any]]] = deque()
+        self._storing = DeferredLock()
+        self._writes = Writes(self.server, clock, self._latest_write, self._send)
+        #: the new streams in ``_writes``
+        self._placed = Load()
+        self._has_read = self._is_reading = self._is_fetching = False
+        #: by server: the index and the lines of the snapshot that it is fetching
+        self._offered: dict[int, tuple[int, bytes]] = {}
+        self._opened = clock.seconds()
+
+    # the state
+
+    @property
+    def is_known(self) -> bool:
+        """Whether ``catalog`` is a state of the group, even an old one."""
+        return self.position is not None
+
+    @property
+    def is_current(self) -> bool:
+        """Whether there is a leader, and the catalog has been up to date since this server has
+        become a member. Before that, a missing record means nothing."""
+        return self._has_read and bool(self.leader)
+
+    @property
+    def leads(self) -> bool:
+        """Whether this server is the meta leader."""
+        return self.group is not None and bool(self.group.leads)
+
+    @property
+    def leader(self) -> int:
+        """The key of the meta leader; 0 if none is known."""
+        return server_of(self.group.leader) if self.group is not None else 0
+
+    def leaderless(self) -> float:
+        """Seconds since there was a leader; 0.0 if there is one."""
+        since = self._opened if self.group is None else max(self._opened, self.group.leader_changed)
+        return 0.0 if self.leader else self._clock.seconds() - since
+
+    @property
+    def pending(self) -> int:
+        """The number of changes that wait to be committed or applied."""
+        return len(self._writes) + len(self._queue)
+
+    def is_online(self, server: int) -> bool:
+        """Whether a server has been heard lately."""
+        return server in self.reports
+
+    def name_of(self, server: int) -> str:
+        """The name of a server; ``""`` if it is no member."""
+        record = self.catalog.servers.get(server)
+        return record.name if record is not None else ""
+
+    # reading and writing
+
+    def refresh(self) -> Deferred[None]:
+        """Fires when the catalog has all changes that were committed before this call. Waits for
+        an election; fails with :class:`~pubsub.jetstream.catalog.writes.Unavailable`."""
+        return ensureDeferred(self._refresh())
+
+    async def _refresh(self) -> None:
+        deadline = self._clock.seconds() + PATIENCE
+        while (left := deadline - self._clock.seconds()) > 0 and self.leaderless() < PATIENCE:
+            group = self.group
+            if group is None or not group.leader or not self.is_known:
+                await deferLater(self._clock, _PAUSE)
+                continue
+            try:
+                await group.read().addTimeout(left, self._clock)
+            except (NotLeader, TimedOut):
+                await deferLater(self._clock, _PAUSE)
+            else:
+                if self._queue:
+                    await self._enqueue(for_each((), id))
+                return
+        raise Unavailable
+
+    def write(self, change: Change, max_streams: int = -1) -> Deferred[None]:
+        """Propose a change; the Deferred fires when ``catalog`` has it.
+
+        It fails with what :meth:`~pubsub.jetstream.catalog.state.Catalog.apply` raises, or with
+        :class:`~pubsub.jetstream.catalog.writes.Unavailable`. After a ``Conflict``, the catalog is
+        at least as new as the reason for it.
+
+        :param max_streams: the limit of the account, if the change adds a stream.
+        """
+        if self.leaderless() >= PATIENCE:
+            return fail(Unavailable())
+        done = self._writes.add(change, max_streams)
+        if isinstance(change, StreamRecord) and not change.version:
+            count_load(self._placed, change)
+            done.addBoth(self._unplace, change)
+        return done
+
+    def _unplace(self, result: _T, record: StreamRecord) -> _T:
+        count_load(self._placed, record, -1)
+        return result
+
+    def update(
+        self,
+        account: str,
+        name: str,
+        change: Callable[[StreamRecord | None], Change | None],
+        max_streams: int = -1,
+    ) -> Deferred[StreamRecord | None]:
+        """Change a stream whatever others do meanwhile; the result is its record afterwards.
+
+        :param change: gets the latest record, again after each conflict, and returns the change or
+            ``None``. Its exceptions are passed on.
+        """
+
+        async def attempts() -> StreamRecord | None:
+            await self._refresh()
+            while (wanted := change(self.catalog.find(account, name))) is not None:
+                seen = self.catalog.version, {**self.catalog.servers}
+                try:
+                    await self.write(wanted, max_streams)
+                    break
+                except Conflict:
+                    if seen == (self.catalog.version, self.catalog.servers):
+                        raise
+            return self.catalog.find(account, name)
+
+        return ensureDeferred(attempts())
+
+    def _latest_write(self) -> int:
+        return self.catalog.writers.get(self.server, 0)
+
+    def _send(self, body: bytes) -> bool:
+        group = self.group
+        if group is None or not self.is_known:
+            return False
+        if self.leads:
+            group.propose(body)
+        elif self.leader in (0, self.server):
+            return False
+        else:
+            asked = group.request(self.leader, _PROPOSE + body)
+            asked.addErrback(lambda failure: failure.trap(ConsensusError))
+        return True
+
+    # placement
+
+    def place(
+        self,
+        config: StreamConfig,
+        cluster: str = "",
+        keep: Sequence[int] = (),
+        avoid: Collection[int] = (),
+    ) -> tuple[int, ...]:
+        """Choose ``num_replicas`` servers for a stream. The first one is online, unless it is kept;
+        a minority of the others may be offline.
+
+        :param cluster: the preferred one; by default that of the kept servers, or of this one.
+        :param keep: servers that stay, the most important first.
+        :param avoid: servers that are not added.
+        :raises ApiError: there are too few suitable servers.
+        """
+        servers = self.catalog.servers
+        near = [servers[key].cluster for key in (*keep, self.server) if key in servers]
+        clusters = near[:1] if keep else [cluster, *near, *(s.cluster for s in servers.values())]
+        # in an order that differs between streams, so that equal servers lead equally many
+        keys = sorted(servers, key=lambda key: (key * (self.catalog.version + 1)) % 65_521)
+        candidates = [
+            self._candidate(key, config) for key in keys if key in keep or key not in avoid
+        ]
+        order = dict.fromkeys(filter(None, clusters)) or [""]
+        return choose_servers(config, candidates, order, self.unique_tag, keep)
+
+    def _candidate(self, key: int, config: StreamConfig) -> Candidate:
+        server, report = self.catalog.servers[key], self.reports.get(key, Report(is_leaving=True))
+        streams, replicated, reserved = (
+            self.catalog.load[key, kind] + self._placed[key, kind]
+            for kind in ("streams", "replicated", config.storage)
+        )
+        most, used = server.max_file, report.file
+        if config.storage == MEMORY:
+            most, used = server.max_memory, report.memory
+        available = UNLIMITED if most < 0 else most - max(used, reserved)
+        return Candidate(server, not report.is_leaving, available, streams, replicated)
+
+    def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:
+        """Return the record with another wanted server in the place of one.
+
+        :param shrink: whether the stream may have fewer replicas if there is no other server.
+        :raises ApiError: there is none.
+        """
+        config = self.catalog.account(record.account).config(record.name)
+        keep = tuple(key for key in record.wanted if key != server)
+        assert config is not None, "the record is that of the catalog"
+        leaving = self.catalog.servers.get(server)
+        config = replace(config, num_replicas=len(keep) + 1)
+        try:
+            wanted = self.place(config, leaving.cluster if leaving else "", keep, [server])
+        except ApiError:
+            if not keep or not shrink:
+                raise ApiError(errors.PEER_REMAP) from None
+            wanted = keep
+        return record._replace(wanted=wanted)
+
+    # beginning and ending
+
+    def load(self, snapshot: Snapshot) -> None:
+        """Take the snapshot of this server, at its start."""
+        complete(self._install(snapshot))
+        self._stored = snapshot.position
+
+    def open(self, membership: Membership) -> None:
+        """Go on as a member of a group, or ask to become one. The catalog of another group stays
+        readable until that of this one has arrived."""
+        self.leave(forget=True)
+        if membership != self.membership:
+            self.position = self._stored = None
+        self.membership = membership
+        self.group = self.host.open(membership.group, self, self.position)
+        self.changed()
+
+    async def found(self, membership: Membership, changes: Sequence[Change]) -> None:
+        """Begin a group with the present catalog and these changes, as its only voter."""
+        self.leave(forget=True)
+        for change in changes:
+            await self._enqueue(self.catalog.apply(change))
+        self.membership = membership
+        self.catalog.writers.clear()
+        self.catalog.changed = self._stream_changed
+
+        def store(position: Position) -> Deferred[Any]:
+            self.position, self._stored = position, None
+            return self.sync()
+
+        self.group = await self.host.found(membership.group, self, store)
+        self.changed()
+
+    def leave(self, forget: bool = False) -> None:
+        """Close the replica.
+
+        :param forget: remove it from the Raft log.
+        """
+        group, self.group, self._has_read = self.group, None, False
+        if group is not None:
+            group.close(forget)
+            self._opened = self._clock.seconds()
+        self._writes.forget_sent()
+
+    def close(self) -> Deferred[None]:
+        """Stop; the Deferred fires when the catalog is on the disk."""
+        self.listeners.clear()
+        self.stream_listeners.clear()
+        self.leave()
+        self._opened = -PATIENCE
+        self._writes.close()
+        stored = self.sync() if self.is_known else succeed(0)
+        return stored.addBoth(lambda _: self._slices.stop())
+
+    # IStateMachine
+
+    def apply(self, position: Position, body: bytes | memoryview) -> None:
+        """Apply an entry, soon."""
+        self._enqueue(self._apply(self.membership, position, bytes(body)))
+
+    def _apply(self, membership: Membership | None, position: Position, body: bytes) -> Steps[None]:
+        if self.position is None or membership != self.membership:
+            return
+        if position.index <= self.position.index:
+            return
+        catalog, outcomes = self.catalog, list[Exception | None]()
+        try:
+            entry = Entry.decode(body) if body else None
+        except ValueError as error:
+            self._stop(f"entry {position.index} of the catalog cannot be applied: {error}")
+            return
+        if entry is None or entry.after != catalog.writers.get(entry.writer, 0):
+            self.position = position
+            return
+        servers = {**catalog.servers}
+        for change, max_streams in entry.changes:
+            try:
+                yield from catalog.apply(change, max_streams)
+                outcomes.append(None)
+            except (Conflict, ApiError) as refusal:
+                outcomes.append(refusal)
+            yield
+        catalog.writers[entry.writer] = position.index
+        if membership == self.membership:
+            self.position = position
+        if servers != catalog.servers:
+            self.changed()
+        if entry.writer == self.server:
+            self._writes.applied(body, outcomes)
+
+    def _stop(self, problem: str) -> None:
+        """Apply nothing more, as the catalog would differ from that of the other members."""
+        self._log.error("JetStream: {problem}", problem=problem)
+        self.problem = problem
+        while len(self._queue) > 1 and self.group is not None:
+            self._queue.pop()[1].callback(None)
+        if self.group is not None:
+            self.group.pause(True)
+            self.group.decline(True)
+
+    def _enqueue(self, steps: Steps[_T]) -> Deferred[_T]:
+        done: Deferred[_T] = Deferred()
+        self._queue.append((steps, done))
+        if len(self._queue) == 1:
+            self._slices.run(self._work())
+        return done
+
+    def _work(self) -> Steps[None]:
+        while self._queue:
+            steps, done = self._queue[0]
+            try:
+                done.callback((yield from steps))
+            except Exception:  # noqa: BLE001  it is passed on
+                done.errback()
+            self._queue.popleft()
+
+    def _stream_changed(self, account: str, name: str) -> None:
+        for listener in self.stream_listeners:
+            with self._log.failuresHandled("A change of the catalog has failed"):
+                listener(account, name)
+
+    def lead(self) -> None:
+        """Tell the listeners."""
+        self.changed()
+
+    def follow(self) -> None:
+        """Tell the listeners."""
+        self._offered.clear()
+        self.changed()
+
+    def changed(self) -> None:
+        """Want all servers of the catalog, send waiting changes to the leader, and tell the
+        listeners."""
+        if self.group is not None:
+            is_member = self.leads or (self._has_read and bool(self.leader))
+            contacts = () if is_member else (self.server, *self.contacts)
+            self.group.want(sorted({*self.catalog.servers, *contacts}))
+        if self.leader and self.is_known and not self._has_read and not self._is_reading:
+            self._is_reading = True
+            self._run(self._read_first())
+        self._writes.repeat()
+        for listener in [*self.listeners]:
+            with self._log.failuresHandled("A change of the meta group has failed"):
+                listener()
+
+    async def _read_first(self) -> None:
+        group = self.group
+        with suppress(Unavailable):
+            await self._refresh()
+            self._has_read = group is self.group
+        self._is_reading = False
+        self.changed()
+
+    def _run(self, work: Coroutine[Deferred[Any], Any, None]) -> None:
+        ensureDeferred(work).addErrback(self._failed)
+
+    def _failed(self, failure: Failure) -> None:
+        self._log.failure("The meta group has failed", failure)
+
+    def ended(self, reason: str) -> None:
+        """Become no member; founding decides whether this server joins again."""
+        if reason:
+            self._log.error("JetStream has left the meta group: {reason}", reason=reason)
+        self.leave(forget=True)
+        self.changed()
+
+    # snapshots
+
+    def sync(self) -> Deferred[int]:
+        """Store the catalog, if it has changed."""
+        return self._storing.run(lambda: ensureDeferred(self._sync()))
+
+    async def _sync(self) -> int:
+        snapshot = await self._enqueue(self._snapshot())
+        if snapshot is None:
+            return 0
+        if snapshot.position != self._stored or self._files.is_outdated:
+            await self._store(snapshot)
+        return snapshot.position.index
+
+    async def _store(self, snapshot: Snapshot) -> None:
+        try:
+            await self._in_thread(self._files.write_catalog, snapshot)
+        except OSError as error:
+            problem = f"the catalog cannot be written: {error.strerror or error}"
+            if not self.problem:
+                self._log.error("JetStream: {problem}", problem=problem)
+                self.problem = problem
+            raise
+        self._stored, self._files.is_outdated = snapshot.position, False
+        if self.problem.startswith("the catalog"):
+            self.problem = ""
+
+    def _snapshot(self) -> Steps[Snapshot | None]:
+        yield from ()
+        if self.membership is None or self.position is None:
+            return None
+        return Snapshot(self.membership, self.name, self.position, *self.catalog.contents())
+
+    def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
+        """Propose the entry of another member, or give it a piece of a snapshot."""
+        kind, rest = request[:1], request[1:]
+        if self.group is not None and self.leads:
+            if kind == _FETCH and len(rest) == _piece.size:
+                return ensureDeferred(self._offer(self.group, replica, *_piece.unpack(rest)))
+            with suppress(ValueError, RecursionError):
+                if kind == _PROPOSE and Entry.decode(rest).writer == server_of(replica):
+                    self.group.propose(rest)
+        return succeed(b"")
+
+    async def _offer(self, group: IGroup, replica: int, index: int, offset: int) -> bytes:
+        server = server_of(replica)
+        if not index:
+            group.keep_log(replica)
+            snapshot = await self._enqueue(self._snapshot())
+            if snapshot is not None:
+                data = await self._in_thread(snapshot.encode)
+                self._offered[server] = snapshot.position.index, data
+        offered, data = self._offered.get(server, (0, b""))
+        if not offered or index not in (0, offered):
+            return b""
+        if offset + _PIECE >= len(data):
+            del self._offered[server]
+        return _piece.pack(offered, len(data)) + data[offset : offset + _PIECE]
+
+    def catch_up(self) -> None:
+        """Fetch a snapshot from the leader."""
+        if not self._is_fetching and self.group is not None and self.leader:
+            self._is_fetching = True
+            self._run(self._catch_up(self.group))
+
+    async def _catch_up(self, group: IGroup) -> None:
+        try:
+            data = await self._fetch(group, self.leader)
+            snapshot: Snapshot = await self._in_thread(Snapshot.decode, data)
+            await self._storing.run(lambda: ensureDeferred(self._restore(group, snapshot)))
+        except (ConsensusError, OSError):
+            # the host calls again
+            pass
+        except ValueError as error:
+            self._log.warn("The catalog of the meta leader is unreadable: {error}", error=error)
+        finally:
+            self._is_fetching = False
+
+    async def _fetch(self, group: IGroup, leader: int) -> bytes:
+        index, size, data = 0, 1, bytearray()
+        while len(data) < size:
+            answer = await group.request(leader, _FETCH + _piece.pack(index, len(data)))
+            if len(answer) <= _piece.size:
+                raise NotLeader
+            index, size = _piece.unpack_from(answer)
+            data += answer[_piece.size :]
+        return bytes(data)
+
+    async def _restore(self, group: IGroup, snapshot: Snapshot) -> None:
+        if group is not self.group or snapshot.membership != self.membership:
+            return
+        await self._store(snapshot._replace(name=self.name))
+        if group is self.group:
+            await self._enqueue(self._install(snapshot))
+        if group is self.group:
+            group.restored(snapshot.position)
+            self.changed()
+
+    def _install(self, snapshot: Snapshot) -> Steps[None]:
+        old, new = self.catalog, Catalog()
+        yield from new.fill(snapshot.numbers, snapshot.records)
+        if old.writers.get(self.server) != new.writers.get(self.server):
+            self._writes.forget_sent()
+        new.changed = self._stream_changed
+        self.catalog, self.position = new, snapshot.position
+        self.membership = snapshot.membership
+        names = {(each.account, each.name): None for one in (old, new) for each in one.streams()}
+        for key in {**names, **new.tombstones} if self.stream_listeners else ():
+            if old.find(*key) != new.find(*key) or key in new.tombstones:
+                self._stream_changed(*key)
+            yield

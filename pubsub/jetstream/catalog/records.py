@@ -1,0 +1,190 @@
+"""The records of the replicated catalog, and the changes that servers propose.
+
+A server is named by its key (:func:`~pubsub.consensus.interfaces.server_key`). Entries and
+snapshots contain the records as JSON arrays, so a new field goes to the end, and has a default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple, TypeAlias
+
+from pubsub.consensus.interfaces import server_key
+
+__all__ = [
+    "Change",
+    "Confirm",
+    "Delete",
+    "Evacuate",
+    "Origin",
+    "RemoveServer",
+    "ServerRecord",
+    "StreamRecord",
+    "Tombstone",
+    "decode_change",
+    "encode_change",
+]
+
+
+class Origin(NamedTuple):
+    """A stream before a change of its servers that is under way, so that it can be cancelled."""
+
+    servers: tuple[int, ...]
+    config: bytes
+    #: when the change began, in nanoseconds since 1970
+    began: int
+    #: whether it is a move, and not a change of the number of replicas
+    is_move: bool
+
+
+class StreamRecord(NamedTuple):
+    """A stream. As a change, it replaces the record that has its ``version``."""
+
+    account: str
+    name: str
+    #: its incarnation: the time at which its store was created
+    created: int
+    #: its configuration as JSON
+    config: bytes
+    #: the id of its group; 0 if it has one replica
+    group: int = 0
+    #: the servers that should have it
+    wanted: tuple[int, ...] = ()
+    #: the servers that had it when its members were last the wanted ones
+    present: tuple[int, ...] = ()
+    #: the server that is still to create it, or to found its group; then 0
+    founding: int = 0
+    origin: Origin | None = None
+    #: Why it is not served, such as copies that differ. Then it claims no subjects.
+    offline: str = ""
+    #: set by the catalog at each change; 0 for a stream that it does not have yet
+    version: int = 0
+
+    @property
+    def servers(self) -> tuple[int, ...]:
+        """All servers that may have its data."""
+        former = self.origin.servers if self.origin is not None else ()
+        return tuple(filter(None, {*self.wanted, *self.present, *former, self.founding}))
+
+
+class ServerRecord(NamedTuple):
+    """A member of the meta group. As a change, it adds or replaces all but ``evacuating``."""
+
+    name: str
+    #: that of its Raft log: another one means that the server has lost its data
+    identity: int = 0
+    cluster: str = ""
+    #: in lower case
+    tags: tuple[str, ...] = ()
+    #: the maximum bytes of its streams; -1 for no limit
+    max_file: int = -1
+    max_memory: int = -1
+    #: the maximum number of its streams that have several replicas; 0 for no limit
+    max_ha_assets: int = 0
+    #: whether its streams of ``storage: file`` can have several replicas
+    replicates: bool = True
+    #: whether it gives its streams away, and takes no new ones
+    evacuating: bool = False
+
+    @property
+    def key(self) -> int:
+        """The key by which streams and groups name it."""
+        return server_key(self.name)
+
+
+class Tombstone(NamedTuple):
+    """A deleted stream: only this allows a server to remove its data."""
+
+    account: str
+    name: str
+    created: int
+    #: the servers that have not confirmed yet that they have removed it
+    servers: tuple[int, ...]
+
+
+class Delete(NamedTuple):
+    """Replaces the record of this incarnation by a tombstone.
+
+    :ivar version: that which the record must have; 0 for any.
+    """
+
+    account: str
+    name: str
+    created: int
+    version: int = 0
+
+
+class Confirm(NamedTuple):
+    """A server has durably removed a deleted stream."""
+
+    account: str
+    name: str
+    created: int
+    server: int
+
+
+class Evacuate(NamedTuple):
+    """Sets ``evacuating`` of a server."""
+
+    server: int
+    evacuating: bool = True
+
+
+class RemoveServer(NamedTuple):
+    """Removes a server, which may not return before a time in nanoseconds since 1970."""
+
+    server: int
+    until: int
+
+
+Change: TypeAlias = StreamRecord | ServerRecord | Delete | Confirm | Evacuate | RemoveServer
+
+_KINDS: dict[str, Any] = {
+    "stream": StreamRecord,
+    "server": ServerRecord,
+    "tombstone": Tombstone,
+    "delete": Delete,
+    "confirm": Confirm,
+    "evacuate": Evacuate,
+    "remove": RemoveServer,
+}
+_NAMES = {kind: name for name, kind in _KINDS.items()}
+
+
+def encode_change(change: Change | Tombstone) -> list[Any]:
+    """Return what :func:`json.dumps` can encode."""
+    if not isinstance(change, StreamRecord):
+        return [_NAMES[type(change)], *change]
+    record: Any = change
+    origin = record.origin and record.origin._replace(config=_text(record.origin.config))
+    return ["stream", *record._replace(config=_text(change.config), origin=origin)]
+
+
+def decode_change(encoded: Sequence[Any]) -> Any:
+    """The inverse of :func:`encode_change`. Fields of later releases are left out.
+
+    :raises ValueError: it is of an unknown kind, or incomplete.
+    """
+    try:
+        kind = _KINDS[encoded[0]]
+        change = _build(kind, encoded[1:])
+        if kind is not StreamRecord:
+            return change
+        origin = change.origin and _build(Origin, change.origin)
+        origin = origin and origin._replace(config=_bytes(origin.config))
+        return change._replace(config=_bytes(change.config), origin=origin)
+    except (LookupError, TypeError, AttributeError) as error:
+        raise ValueError(f"no record of the catalog: {error!r}") from None
+
+
+def _build(kind: Any, values: Sequence[Any]) -> Any:
+    fields = values[: len(kind._fields)]
+    return kind(*(tuple(value) if type(value) is list else value for value in fields))
+
+
+def _text(config: bytes) -> str:
+    return config.decode(errors="surrogateescape")
+
+
+def _bytes(config: str) -> bytes:
+    return config.encode(errors="surrogateescape")

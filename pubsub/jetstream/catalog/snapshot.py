@@ -1,0 +1,182 @@
+"""The files of the meta group, in the directory of the store.
+
+``catalog`` is a snapshot: the text ``pubsub catalog 1`` and a newline, then frames (see
+:mod:`~pubsub.jetstream.store.files.frames`), each with a checksum or encrypted. Their contents are
+lines of JSON: a head with the membership, the position and the number of records, then the records.
+
+``membership`` has the same format, with only the membership in its head. So a server still knows
+its cluster when either file is damaged. Both are written as ``*.new``, synced and renamed.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from pubsub.consensus.interfaces import Position
+from pubsub.jetstream.catalog.records import decode_change, encode_change
+from pubsub.jetstream.store.files.disk import sync_file
+from pubsub.jetstream.store.files.frames import COMPLETE, HEAD, parse_head
+from pubsub.jetstream.store.files.keys import plain_framing
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.store.files.disk import Disk
+    from pubsub.jetstream.store.files.frames import Framing
+
+__all__ = ["Membership", "MetaFiles", "Snapshot", "has_been_member"]
+
+_VERSION = 1
+_MAGIC = b"pubsub catalog %d\n" % _VERSION
+_FORMAT = re.compile(rb"pubsub catalog ([0-9]{1,9})\n")
+_CATALOG, _MEMBERSHIP = "catalog", "membership"
+
+
+class Membership(NamedTuple):
+    """The meta group to which a server belongs."""
+
+    #: the id of the group with which the cluster was founded
+    cluster: int
+    group: int
+    #: the number of times that a rescue has replaced the group
+    generation: int = 0
+
+
+class Snapshot(NamedTuple):
+    """The catalog at a position; see :meth:`~pubsub.jetstream.catalog.state.Catalog.contents`.
+
+    :ivar name: that of the server that has made it.
+    """
+
+    membership: Membership
+    name: str
+    position: Position
+    numbers: Mapping[str, Any]
+    records: Sequence[Any]
+
+    def encode(self) -> bytes:
+        """Return the lines; slow enough for a thread."""
+        index, term, members = self.position
+        head = {"position": [index, term, members.hex()], "numbers": self.numbers}
+        return _encode(self.membership, self.name, head, self.records)
+
+    @classmethod
+    def decode(cls, data: bytes) -> Snapshot:
+        """The inverse of :meth:`encode`.
+
+        :raises ValueError: the data is incomplete, or no snapshot.
+        """
+        membership, name, head, lines = _decode(data)
+        try:
+            index, term, members = head["position"]
+            position = Position(index, term, bytes.fromhex(members))
+            records = [decode_change(json.loads(line)) for line in lines]
+            return cls(membership, name, position, head["numbers"], records)
+        except (LookupError, TypeError) as error:
+            raise ValueError(f"no snapshot: {error!r}") from None
+
+
+def _encode(
+    membership: Membership, name: str, head: Mapping[str, Any], records: Sequence[Any]
+) -> bytes:
+    first = {"membership": membership, "name": name, "records": len(records), **head}
+    lines: Iterable[object] = [first, *map(encode_change, records)]
+    return "\n".join(json.dumps(line, separators=(",", ":")) for line in lines).encode()
+
+
+def _decode(data: bytes) -> tuple[Membership, str, dict[str, Any], list[bytes]]:
+    first, *lines = data.split(b"\n")
+    try:
+        head = json.loads(first)
+        if head["records"] != len(lines):
+            raise ValueError("its end is missing")
+        return Membership(*head["membership"]), head["name"], head, lines
+    except (LookupError, TypeError) as error:
+        raise ValueError(f"no snapshot: {error!r}") from None
+
+
+def has_been_member(disk: Disk, directory: str) -> bool:
+    """Whether the store in a directory belongs to a cluster."""
+    names = disk.list(directory) if disk.is_directory(directory) else ()
+    return _CATALOG in names or _MEMBERSHIP in names
+
+
+class MetaFiles:
+    """Reads and writes the files. All methods block, and raise OSError.
+
+    :param framing: returns the encoding of a file by its name.
+    :ivar is_outdated: whether a file that was read lacks the encryption that the store has.
+    """
+
+    def __init__(
+        self, disk: Disk, directory: str, framing: Callable[[str], Framing] = plain_framing
+    ) -> None:
+        self._disk = disk
+        self.directory = directory
+        self._framing = framing
+        self.is_outdated = False
+
+    def read_catalog(self) -> Snapshot | None:
+        """Return the snapshot, if there is one.
+
+        :raises ValueError: it is damaged.
+        :raises StoreFailed: a later release has written it.
+        """
+        data = self._read(_CATALOG)
+        return None if data is None else Snapshot.decode(data)
+
+    def read_membership(self) -> tuple[Membership, str] | None:
+        """Return the membership and the server's name, like :meth:`read_catalog`."""
+        data = self._read(_MEMBERSHIP)
+        return None if data is None else _decode(data)[:2]
+
+    def write_catalog(self, snapshot: Snapshot) -> None:
+        """Replace the snapshot durably."""
+        self._write(_CATALOG, snapshot.encode())
+
+    def write_membership(self, membership: Membership, name: str) -> None:
+        """Replace the membership durably."""
+        self._write(_MEMBERSHIP, _encode(membership, name, {}, ()))
+
+    def _read(self, name: str) -> bytes | None:
+        disk, path = self._disk, f"{self.directory}/{name}"
+        if name not in disk.list(self.directory):
+            return None
+        descriptor = disk.open(path)
+        try:
+            data = disk.read(descriptor, disk.size(descriptor), 0)
+        finally:
+            disk.close(descriptor)
+        found = _FORMAT.match(data)
+        if found is None:
+            raise ValueError("its first line is damaged")
+        version = int(found[1])
+        # the version is part of the checksums, so a flipped bit does not make a later release
+        framing = self._framing(f"{name} {version}")
+        framing.accepts_plain = True
+        at, size, parts = found.end(), 0, []
+        while at < len(data) or not parts:
+            head = parse_head(data, at, framing.salt)
+            if head is not None and version > _VERSION:
+                raise StoreFailed(f"{path} has format {version}, which needs a later release")
+            part = head and framing.decode(data[at : at + head.length], size)
+            if head is None or not part or head.length < HEAD:
+                raise ValueError(f"it is damaged at byte {at}")
+            self.is_outdated |= bool(framing.cipher) and not head.cipher
+            parts.append(part)
+            at, size = at + head.length, size + len(part)
+        return b"".join(parts)
+
+    def _write(self, name: str, data: bytes) -> None:
+        disk, path = self._disk, f"{self.directory}/{name}"
+        frames = self._framing(f"{name} {_VERSION}").encode_all(data, 0, COMPLETE, compress=True)
+        disk.replace(f"{path}.new", b"".join([_MAGIC, *(frame for _, frame in frames)]))
+        descriptor = disk.open(f"{path}.new")
+        try:
+            sync_file(disk, descriptor, path)
+        finally:
+            disk.close(descriptor)
+        disk.rename(f"{path}.new", path)
+        disk.sync_directory(self.directory)

@@ -1,0 +1,253 @@
+"""The contents of the replicated catalog, and the rules by which it changes.
+
+Each member applies the same changes in the same order, and finds the same outcome. So the rules
+that span several streams (subjects, their number, the limits of servers) are checked here, and
+writers of different streams never have to try again because of each other.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from pubsub.gojson import decode_object
+from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.records import (
+    Confirm,
+    Delete,
+    Evacuate,
+    RemoveServer,
+    ServerRecord,
+    StreamRecord,
+    Tombstone,
+)
+from pubsub.jetstream.claims import SubjectClaims
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.catalog.records import Change
+    from pubsub.steps import Steps
+
+__all__ = ["AccountRecords", "Catalog", "Conflict", "Load", "count_load"]
+
+
+class Conflict(Exception):
+    """A change was made for an earlier state of the catalog, and has no effect."""
+
+
+class Load(Counter[tuple[int, str]]):
+    """By server: its ``streams``, those that are ``replicated``, and the reserved bytes of each
+    kind of storage."""
+
+
+class _Needs(NamedTuple):
+    """What a stream takes from others."""
+
+    subjects: tuple[str, ...]
+    storage: str
+    reserved: int
+
+
+def _needs(record: StreamRecord) -> _Needs:
+    """Read only these fields: a whole StreamConfig takes many times as long."""
+    try:
+        config = json.loads(record.config.decode(errors="replace"))
+        subjects = () if record.offline else tuple(map(str, config.get("subjects") or ()))
+        storage = MEMORY if config.get("storage") == MEMORY else FILE
+        return _Needs(subjects, storage, max(int(config.get("max_bytes") or 0), 0))
+    except (ValueError, TypeError, AttributeError):
+        # a stream whose configuration is damaged still has its name
+        return _Needs((), FILE, 0)
+
+
+def count_load(load: Load, record: StreamRecord, sign: int = 1) -> None:
+    """Add a stream to the load of its wanted servers, or subtract it."""
+    _, storage, reserved = _needs(record)
+    for server in record.wanted:
+        load[server, "streams"] += sign
+        load[server, "replicated"] += sign * (len(record.wanted) > 1)
+        load[server, storage] += sign * reserved
+
+
+class AccountRecords:
+    """The streams of one account, by name."""
+
+    def __init__(self) -> None:
+        self.records: dict[str, StreamRecord] = {}
+        self.subjects = SubjectClaims()
+
+    def config(self, stream: str) -> StreamConfig | None:
+        """Read the configuration of a stream; ``None`` if there is no such stream."""
+        record = self.records.get(stream)
+        if record is None:
+            return None
+        return StreamConfig.from_json(decode_object(record.config), unknown=lambda name: None)
+
+
+class Catalog:
+    """The servers and streams of a domain. Others only read it.
+
+    :ivar changed: called with account and name when a stream or its tombstone has changed.
+    :ivar version: the number of changes of streams so far.
+    :ivar writers: by server, the index of the last entry that it has written.
+    :ivar removed: by server, the time before which it may not return.
+    """
+
+    def __init__(self) -> None:
+        self.changed: Callable[[str, str], object] = lambda account, name: None
+        self.version = 0
+        self.writers: dict[int, int] = {}
+        self.servers: dict[int, ServerRecord] = {}
+        self.removed: dict[int, int] = {}
+        self.accounts: dict[str, AccountRecords] = {}
+        #: by account and name, then by incarnation
+        self.tombstones: dict[tuple[str, str], dict[int, Tombstone]] = {}
+        self.load = Load()
+
+    def account(self, name: str) -> AccountRecords:
+        """The streams of an account, which may have none."""
+        return self.accounts.get(name) or AccountRecords()
+
+    def find(self, account: str, name: str) -> StreamRecord | None:
+        """The record of a stream, if it exists."""
+        streams = self.accounts.get(account)
+        return streams.records.get(name) if streams is not None else None
+
+    def streams(self) -> Iterator[StreamRecord]:
+        """The streams of all accounts."""
+        for account in self.accounts.values():
+            yield from account.records.values()
+
+    def is_deleted(self, account: str, name: str, created: int) -> bool:
+        """Whether there is a tombstone for this incarnation of a stream."""
+        return created in self.tombstones.get((account, name), ())
+
+    # changes
+
+    def apply(self, change: Change, max_streams: int = -1) -> Steps[None]:
+        """Make a change, or none.
+
+        :param max_streams: the limit of the account, if the change adds a stream.
+        :raises Conflict: the record has another version, or a server is gone or full by now.
+        :raises ApiError: the account's other streams do not allow it.
+        """
+        match change:
+            case StreamRecord():
+                yield from self._put(change, max_streams)
+            case Delete():
+                yield from self._delete(change)
+            case Confirm():
+                self._confirm(change)
+            case ServerRecord():
+                known = self.servers.get(change.key, change)
+                self.servers[change.key] = change._replace(evacuating=known.evacuating)
+                self.removed.pop(change.key, None)
+            case Evacuate(server, evacuating) if server in self.servers:
+                self.servers[server] = self.servers[server]._replace(evacuating=evacuating)
+            case RemoveServer(server, until) if server in self.servers and len(self.servers) > 1:
+                del self.servers[server]
+                self.removed[server] = until
+            case _:
+                raise Conflict
+
+    def _put(self, record: StreamRecord, max_streams: int) -> Steps[None]:
+        streams = self.account(record.account)
+        before = streams.records.get(record.name)
+        if record.version != (before.version if before else 0) or self.is_deleted(*record[:3]):
+            raise Conflict
+        if before is None and 0 <= max_streams <= len(streams.records):
+            raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
+        self._check_servers(before, record)
+        old, new = _needs(before).subjects if before else (), _needs(record).subjects
+        if old != new:
+            yield from streams.subjects.check(record.name, new)
+            yield from streams.subjects.release(record.name, old)
+            yield from streams.subjects.add(record.name, new)
+        if before is not None:
+            count_load(self.load, before, -1)
+        count_load(self.load, record)
+        self.version += 1
+        self.accounts[record.account] = streams
+        streams.records[record.name] = record._replace(version=self.version)
+        self.changed(record.account, record.name)
+
+    def _check_servers(self, before: StreamRecord | None, record: StreamRecord) -> None:
+        """Check the servers that are chosen for a stream, as another stream may have been placed
+        meanwhile. Those that have it already stay allowed."""
+        having = {*record.present, *(before.servers if before is not None else ())}
+        _, storage, reserved = _needs(record)
+        for key in set(record.wanted) - having:
+            server = self.servers.get(key)
+            if server is None:
+                raise Conflict
+            most = server.max_memory if storage == MEMORY else server.max_file
+            if reserved and 0 <= most < self.load[key, storage] + reserved:
+                raise Conflict
+            if len(record.wanted) > 1 and 0 < server.max_ha_assets <= self.load[key, "replicated"]:
+                raise Conflict
+
+    def _delete(self, change: Delete) -> Steps[None]:
+        account, name, created, version = change
+        record = self.find(account, name)
+        if record is None or record.created != created or version not in (0, record.version):
+            raise Conflict
+        streams = self.accounts[account]
+        yield from streams.subjects.release(name, _needs(record).subjects)
+        del streams.records[name]
+        if not streams.records:
+            del self.accounts[account]
+        count_load(self.load, record, -1)
+        self.version += 1
+        self._keep(Tombstone(account, name, created, tuple(sorted(record.servers))))
+        self.changed(account, name)
+
+    def _confirm(self, change: Confirm) -> None:
+        found = self.tombstones.get((change.account, change.name), {}).get(change.created)
+        if found is not None:
+            others = tuple(server for server in found.servers if server != change.server)
+            self._keep(found._replace(servers=others))
+
+    def _keep(self, tombstone: Tombstone) -> None:
+        """Add or replace a tombstone, or remove it if no server needs it."""
+        key = tombstone.account, tombstone.name
+        kept = self.tombstones.setdefault(key, {})
+        kept[tombstone.created] = tombstone
+        if not tombstone.servers:
+            del kept[tombstone.created]
+        if not kept:
+            del self.tombstones[key]
+
+    # snapshots
+
+    def contents(self) -> tuple[dict[str, Any], list[StreamRecord | ServerRecord | Tombstone]]:
+        """Return the numbers and the records, as a copy that a thread can encode."""
+        numbers = {
+            "version": self.version,
+            "writers": [*self.writers.items()],
+            "removed": [*self.removed.items()],
+        }
+        records: list[StreamRecord | ServerRecord | Tombstone] = [*self.servers.values()]
+        for account in self.accounts.values():
+            records += account.records.values()
+        for kept in self.tombstones.values():
+            records += kept.values()
+        return numbers, records
+
+    def fill(self, numbers: Mapping[str, Any], records: Iterable[object]) -> Steps[None]:
+        """Fill an empty catalog with the :meth:`contents` of another one."""
+        self.version = numbers["version"]
+        self.writers, self.removed = dict(numbers["writers"]), dict(numbers["removed"])
+        for record in records:
+            if isinstance(record, StreamRecord):
+                streams = self.accounts[record.account] = self.account(record.account)
+                streams.records[record.name] = record
+                count_load(self.load, record)
+                yield from streams.subjects.add(record.name, _needs(record).subjects)
+            elif isinstance(record, ServerRecord):
+                self.servers[record.key] = record
+            elif isinstance(record, Tombstone):
+                self._keep(record)
+            yield
