@@ -6,7 +6,7 @@ from typing import cast
 
 from zope.interface.verify import verifyObject
 
-from pubsub.jetstream.catalog import OwnCatalog
+from pubsub.jetstream.catalog.own import OwnCatalog
 from pubsub.jetstream.interfaces import IStreamCatalog
 from pubsub.steps import complete
 from tests.jetstream.world import World

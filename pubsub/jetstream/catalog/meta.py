@@ -24,7 +24,13 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.consensus.interfaces import ConsensusError, IStateMachine, NotLeader, server_of
+from pubsub.consensus.interfaces import (
+    ConsensusError,
+    IStateMachine,
+    NotLeader,
+    server_key,
+    server_of,
+)
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.placement import Candidate, choose_servers
 from pubsub.jetstream.catalog.records import StreamRecord
@@ -73,14 +79,13 @@ class Report(NamedTuple):
 class MetaGroup:
     """This server's member of the meta group.
 
-    :param host: has all groups of this server.
+    :param files: where it keeps its snapshot.
     :param name: that of this server.
     :param unique_tag: the prefix of a tag in which the servers of a stream have to differ.
+    :ivar host: has all groups of this server; ``None`` until the first one is needed.
     :ivar catalog: for reading. A snapshot replaces it, so keep no reference to it.
     :ivar group: ``None`` while this server is no member.
     :ivar reports: of the online servers, this one included.
-    :ivar stream_listeners: called with account and name when a record or a tombstone has changed.
-    :ivar listeners: called when the leader, the servers or ``is_current`` may have changed.
     :ivar problem: why the catalog cannot be stored or applied; ``""`` if it can.
     """
 
@@ -88,23 +93,22 @@ class MetaGroup:
 
     def __init__(
         self,
-        host: IHost,
         files: MetaFiles,
         clock: IReactorTime,
         in_thread: Callable[..., Deferred[Any]],
         name: str,
         unique_tag: str = "",
     ) -> None:
-        self.host = host
+        self.host: IHost | None = None
         self.name = name
-        self.server: int = host.server
+        self.server = server_key(name)
         self.unique_tag = unique_tag
         self.catalog = Catalog()
         self.membership: Membership | None = None
         self.group: IGroup | None = None
         self.reports: dict[int, Report] = {}
-        self.stream_listeners: list[Callable[[str, str], object]] = []
-        self.listeners: list[Callable[[], object]] = []
+        self._stream_listeners: list[Callable[[str, str], object]] = []
+        self._listeners: list[Callable[[], object]] = []
         self.problem = ""
         #: servers that are said to be members, for a replica whose own catalog may not know them
         self.contacts: Collection[int] = ()
@@ -148,6 +152,7 @@ class MetaGroup:
         """The key of the meta leader; 0 if none is known."""
         return server_of(self.group.leader) if self.group is not None else 0
 
+    @property
     def leaderless(self) -> float:
         """Seconds since there was a leader; 0.0 if there is one."""
         since = self._opened if self.group is None else max(self._opened, self.group.leader_changed)
@@ -157,6 +162,20 @@ class MetaGroup:
     def pending(self) -> int:
         """The number of changes that wait to be committed or applied."""
         return len(self._writes) + len(self._queue)
+
+    @property
+    def cluster(self) -> str:
+        """The name of this server's cluster, as the catalog has it."""
+        record = self.catalog.servers.get(self.server)
+        return record.cluster if record is not None else ""
+
+    def listen(self, changed: Callable[[str, str], object]) -> None:
+        """Call a function with account and name when a record or a tombstone has changed."""
+        self._stream_listeners.append(changed)
+
+    def watch(self, changed: Callable[[], object]) -> None:
+        """Call a function when the leader, the servers or ``is_current`` may have changed."""
+        self._listeners.append(changed)
 
     def is_online(self, server: int) -> bool:
         """Whether a server has been heard lately."""
@@ -176,7 +195,7 @@ class MetaGroup:
 
     async def _refresh(self) -> None:
         deadline = self._clock.seconds() + PATIENCE
-        while (left := deadline - self._clock.seconds()) > 0 and self.leaderless() < PATIENCE:
+        while (left := deadline - self._clock.seconds()) > 0 and self.leaderless < PATIENCE:
             group = self.group
             if group is None or not group.leader or not self.is_known:
                 await deferLater(self._clock, _PAUSE)
@@ -200,7 +219,7 @@ class MetaGroup:
 
         :param max_streams: the limit of the account, if the change adds a stream.
         """
-        if self.leaderless() >= PATIENCE:
+        if self.leaderless >= PATIENCE:
             return fail(Unavailable())
         done = self._writes.add(change, max_streams)
         if isinstance(change, StreamRecord) and not change.version:
@@ -324,6 +343,7 @@ class MetaGroup:
     def open(self, membership: Membership) -> None:
         """Go on as a member of a group, or ask to become one. The catalog of another group stays
         readable until that of this one has arrived."""
+        assert self.host is not None
         self.leave(forget=True)
         if membership != self.membership:
             self.position = self._stored = None
@@ -333,6 +353,7 @@ class MetaGroup:
 
     async def found(self, membership: Membership, changes: Sequence[Change]) -> None:
         """Begin a group with the present catalog and these changes, as its only voter."""
+        assert self.host is not None
         self.leave(forget=True)
         for change in changes:
             await self._enqueue(self.catalog.apply(change))
@@ -360,8 +381,8 @@ class MetaGroup:
 
     def close(self) -> Deferred[None]:
         """Stop; the Deferred fires when the catalog is on the disk."""
-        self.listeners.clear()
-        self.stream_listeners.clear()
+        self._listeners.clear()
+        self._stream_listeners.clear()
         self.leave()
         self._opened = -PATIENCE
         self._writes.close()
@@ -431,7 +452,7 @@ class MetaGroup:
             self._queue.popleft()
 
     def _stream_changed(self, account: str, name: str) -> None:
-        for listener in self.stream_listeners:
+        for listener in self._stream_listeners:
             with self._log.failuresHandled("A change of the catalog has failed"):
                 listener(account, name)
 
@@ -455,7 +476,7 @@ class MetaGroup:
             self._is_reading = True
             self._run(self._read_first())
         self._writes.repeat()
-        for listener in [*self.listeners]:
+        for listener in [*self._listeners]:
             with self._log.failuresHandled("A change of the meta group has failed"):
                 listener()
 
@@ -587,7 +608,7 @@ class MetaGroup:
         self.catalog, self.position = new, snapshot.position
         self.membership = snapshot.membership
         names = {(each.account, each.name): None for one in (old, new) for each in one.streams()}
-        for key in {**names, **new.tombstones} if self.stream_listeners else ():
+        for key in {**names, **new.tombstones} if self._stream_listeners else ():
             if old.find(*key) != new.find(*key) or key in new.tombstones:
                 self._stream_changed(*key)
             yield

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, TypeAlias
 from pubsub.consensus.interfaces import server_key
 
 __all__ = [
+    "Adopted",
     "Change",
     "Confirm",
     "Delete",
@@ -59,16 +60,20 @@ class StreamRecord(NamedTuple):
     offline: str = ""
     #: set by the catalog at each change; 0 for a stream that it does not have yet
     version: int = 0
+    #: server, incarnation and digest of each copy from the time before the servers were a cluster
+    copies: tuple[tuple[int, int, str], ...] = ()
 
     @property
     def servers(self) -> tuple[int, ...]:
-        """All servers that may have its data."""
+        """All servers that may have its data, sorted."""
         former = self.origin.servers if self.origin is not None else ()
-        return tuple(filter(None, {*self.wanted, *self.present, *former, self.founding}))
+        copies = (server for server, _, _ in self.copies)
+        return tuple(sorted({*self.wanted, *self.present, *former, *copies, self.founding} - {0}))
 
 
 class ServerRecord(NamedTuple):
-    """A member of the meta group. As a change, it adds or replaces all but ``evacuating``."""
+    """A member of the meta group. As a change, it adds or replaces all but ``evacuating`` and
+    ``adopted``."""
 
     name: str
     #: that of its Raft log: another one means that the server has lost its data
@@ -85,6 +90,8 @@ class ServerRecord(NamedTuple):
     replicates: bool = True
     #: whether it gives its streams away, and takes no new ones
     evacuating: bool = False
+    #: whether it has offered the streams that it had before it joined
+    adopted: bool = False
 
     @property
     def key(self) -> int:
@@ -130,6 +137,12 @@ class Evacuate(NamedTuple):
     evacuating: bool = True
 
 
+class Adopted(NamedTuple):
+    """Sets ``adopted`` of a server."""
+
+    server: int
+
+
 class RemoveServer(NamedTuple):
     """Removes a server, which may not return before a time in nanoseconds since 1970."""
 
@@ -137,7 +150,9 @@ class RemoveServer(NamedTuple):
     until: int
 
 
-Change: TypeAlias = StreamRecord | ServerRecord | Delete | Confirm | Evacuate | RemoveServer
+Change: TypeAlias = (
+    StreamRecord | Delete | Confirm | ServerRecord | Evacuate | Adopted | RemoveServer
+)
 
 _KINDS: dict[str, Any] = {
     "stream": StreamRecord,
@@ -146,6 +161,7 @@ _KINDS: dict[str, Any] = {
     "delete": Delete,
     "confirm": Confirm,
     "evacuate": Evacuate,
+    "adopted": Adopted,
     "remove": RemoveServer,
 }
 _NAMES = {kind: name for name, kind in _KINDS.items()}
@@ -178,8 +194,11 @@ def decode_change(encoded: Sequence[Any]) -> Any:
 
 
 def _build(kind: Any, values: Sequence[Any]) -> Any:
-    fields = values[: len(kind._fields)]
-    return kind(*(tuple(value) if type(value) is list else value for value in fields))
+    return kind(*map(_frozen, values[: len(kind._fields)]))
+
+
+def _frozen(value: object) -> object:
+    return tuple(map(_frozen, value)) if type(value) is list else value
 
 
 def _text(config: bytes) -> str:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pubsub.gojson import decode_object
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import (
+    Adopted,
     Confirm,
     Delete,
     Evacuate,
@@ -143,10 +144,14 @@ class Catalog:
                 self._confirm(change)
             case ServerRecord():
                 known = self.servers.get(change.key, change)
-                self.servers[change.key] = change._replace(evacuating=known.evacuating)
+                self.servers[change.key] = change._replace(
+                    evacuating=known.evacuating, adopted=known.adopted
+                )
                 self.removed.pop(change.key, None)
             case Evacuate(server, evacuating) if server in self.servers:
                 self.servers[server] = self.servers[server]._replace(evacuating=evacuating)
+            case Adopted(server) if server in self.servers:
+                self.servers[server] = self.servers[server]._replace(adopted=True)
             case RemoveServer(server, until) if server in self.servers and len(self.servers) > 1:
                 del self.servers[server]
                 self.removed[server] = until
@@ -201,7 +206,7 @@ class Catalog:
             del self.accounts[account]
         count_load(self.load, record, -1)
         self.version += 1
-        self._keep(Tombstone(account, name, created, tuple(sorted(record.servers))))
+        self._keep(Tombstone(account, name, created, record.servers))
         self.changed(account, name)
 
     def _confirm(self, change: Confirm) -> None:
