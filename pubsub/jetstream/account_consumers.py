@@ -57,8 +57,8 @@ class AccountConsumers:
         self, hosted: HostedStream, name: str, record: ConsumerRecord, kept: IConsumerStore
     ) -> Steps[Consumer]:
         stream, config = hosted.stream.context, record.config
-        if not config.is_stored:
-            # It comes from a backup, or from a release that stored all consumers.
+        if not config.is_stored and stream.replication is None:
+            # It comes from a backup, a replica, or a release that stored all consumers.
             stored, kept = kept, self._in_memory()
             kept.replace(stored.progress())
             stored.destroy()
@@ -70,6 +70,9 @@ class AccountConsumers:
             progress.skip_to(config.opt_start_seq)
         cursor = yield from Cursor.resume(config, stream, progress.next_seq, record.snapshot)
         consumer = self._host(hosted, name, record, kept, cursor, progress)
+        if record.pin and stream.replication is not None:
+            consumer.sender.pinned.restore(*record.pin)
+            consumer.wake()
         if progress.pending or progress.counts:
             # a crash or a backup can come between a removal and its notice to the consumer
             yield from consumer.purged()
@@ -155,7 +158,7 @@ class AccountConsumers:
         """
         self._account.check_tier()
         stream = hosted.stream.config
-        if requested.num_replicas > 1:
+        if requested.num_replicas > 1 and self._account.cluster is None:
             raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
         limits = self._account.limits, self._account.server_limits
         config = yield from check_consumer(requested, stream, *limits, pedantic=pedantic)
@@ -190,7 +193,7 @@ class AccountConsumers:
             skipped = max(skipped, cursor.snapshot)
         record = ConsumerRecord(created, config, cursor.snapshot, skipped)
         kept: IConsumerStore
-        if config.is_stored:
+        if config.is_stored or stream.replication is not None:
             encoded = b"".join((yield from go_json_pieces(record.to_json())))
             kept = stream.store.add_consumer(name, encoded)
             stream.commits.changed()
@@ -199,6 +202,8 @@ class AccountConsumers:
         consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
         consumer.sender.wait_for_answer()
         self._advise("CREATED", "create", hosted, name)
+        if stream.replication is not None and config.durable_name:
+            stream.commits.after(partial(stream.replication.consumer_added, name))
         return consumer
 
     def _change(

@@ -293,6 +293,15 @@ class HostedStream:
             if consumer.config.is_stored and consumer.name not in kept:
                 consumer.end()
 
+    def store_all(self) -> None:
+        """Commit all that other replicas need, as the stream will be replicated."""
+        stored = self.stream.store.consumers()
+        for name, consumer in self.consumers.items():
+            if name not in stored:
+                consumer.keep_in_stream()
+        self.origins.store_positions()
+        self.stream.context.commits.flush()
+
     # shutdown
 
     def stop(self, *, moves: bool = False) -> None:

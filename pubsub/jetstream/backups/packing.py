@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from twisted.internet.defer import Deferred
-
 from pubsub.gojson import go_json
 from pubsub.jetstream.backups.archive import (
     CONSUMERS,
@@ -24,14 +22,17 @@ from pubsub.jetstream.backups.archive import (
 from pubsub.jetstream.backups.contents import SavedConsumer, SavedRecord
 from pubsub.jetstream.backups.progress import copy_progress, progress_to_json
 from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_record, pack_start
+from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.origins.positions import is_origin_record
 from pubsub.jetstream.streams.search import each_message
 from pubsub.steps import awaited
-from pubsub.store_interfaces import StoredMessage
+from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.host import HostedStream
     from pubsub.steps import Steps
@@ -76,9 +77,10 @@ class _Records:
         ]
         others = [(name, *found[name]) for name in found if is_record(name)]
         if not self._commits.idle:
-            durable: Deferred[None] = Deferred()
-            self._commits.after(lambda: durable.callback(None), durable.errback)
-            yield from awaited(durable)
+            try:
+                yield from awaited(self._commits.outcome())
+            except OutcomeUnknown:
+                raise StoreFailed("the stream has another leader") from None
         yield EncodedChunk(pack_start(self._store.created))
         for record in positions:
             yield from self._pack(record)

@@ -118,6 +118,7 @@ class Consumer:
             self._removed,
             self.wake,
         )
+        self.sender.pinned.changed = self._store_pin
         pulls, push = self.sender.pulls, self.sender.push
         self._inactivity = Inactivity(config, stream, progress, pulls, push, self.wake)
         self._last_acked = 0
@@ -404,8 +405,23 @@ class Consumer:
     @property
     def record(self) -> ConsumerRecord:
         """What the store keeps besides the progress."""
-        snapshot = self.sender.cursor.snapshot
-        return ConsumerRecord(self.created, self.config, snapshot, self._progress.skipped)
+        snapshot, pinned = self.sender.cursor.snapshot, self.sender.pinned
+        is_kept = pinned.id and self._stream.replication is not None
+        pin = (pinned.id, pinned.since) if is_kept else None
+        return ConsumerRecord(self.created, self.config, snapshot, self._progress.skipped, pin)
+
+    def _store_pin(self) -> None:
+        if self._stream.replication is not None:
+            self.store.update(go_json(self.record.to_json()))
+            self._stream.commits.changed()
+
+    def keep_in_stream(self) -> None:
+        """Let the store of the stream keep a consumer that was only in memory."""
+        before = self.store
+        self.store = self._stream.store.add_consumer(self.name, go_json(self.record.to_json()))
+        self._progress.move_to(self.store)
+        before.destroy()
+        self._stream.commits.changed()
 
     def update(self, config: ConsumerConfig, *, is_stored: bool = False) -> Steps[None]:
         """Apply a new configuration, which is complete and valid.

@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from pubsub.errors import RequestTimeout
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.consumers.acks import AckKind
+from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.store_interfaces import StoreFailed
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.config import ConsumerConfig
     from pubsub.jetstream.consumers.progress import Progress
     from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.steps import Steps
     from pubsub.store_interfaces import StoredMessage
 
 __all__ = ["SUBJECT", "DeadLetters"]
@@ -164,8 +166,7 @@ class DeadLetters:
         )
         answer = self._client.request(self._subject, message.payload, _PATIENCE, headers)
         sent = answer.addCallbacks(self._is_stored, self._unanswered)
-        if not sent.called:
-            self._sending[message.seq] = (sent, waiting)  # type: ignore[assignment]
+        self._sending[message.seq] = (sent, waiting)  # type: ignore[assignment]
         sent.addCallback(self._ended, message.seq, waiting)
         sent.addErrback(lambda reason: reason.trap(CancelledError))
 
@@ -195,8 +196,22 @@ class DeadLetters:
             )
         return False
 
-    def _unanswered(self, reason: Failure) -> bool:
+    def _unanswered(self, reason: Failure) -> bool | Deferred[bool]:
         reason.trap(RequestTimeout)
+        account = self._stream.account
+        return self._is_done() if account.cluster is None else account.slices.run(self._ask())
+
+    def _ask(self) -> Steps[bool]:
+        """Whether no answer was to be expected. A stream may be silent as it has no leader."""
+        catalog = self._stream.account.catalog
+        try:
+            names = yield from catalog.names(self._subject.decode(errors="replace"))
+        except ApiError:
+            return False
+        configs = map(catalog.find, names)
+        return all(each is not None and each.no_ack for each in configs) and self._is_done()
+
+    def _is_done(self) -> bool:
         if not self._client.has_interest(self._subject) and self._stream.may_log():
             self._log.warn(
                 "Dead letter of consumer {stream} > {name} is lost: nothing receives {subject}",

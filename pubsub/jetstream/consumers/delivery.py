@@ -93,14 +93,14 @@ class Sender:
         self._answers, self._events, self._wake = answers, events, wake
         self._progress, self._removed = progress, removed
         self._seconds: Callable[[], float] = stream.clock.seconds
-        self._pinned = PinnedClient(
+        self.pinned = PinnedClient(
             config,
             self._seconds,
             stream.now,
             lambda pin: events.pinned(self._config, pin),
             lambda reason: events.unpinned(self._config, reason),
         )
-        self.pulls = PullRequests(config, outlet, stream, progress.last, self._pinned)
+        self.pulls = PullRequests(config, outlet, stream, progress.last, self.pinned)
         self.push: PushSubject | None = None
         if config.is_push:
             self.push = PushSubject(config, outlet, self._seconds, progress.last, answers)
@@ -297,8 +297,8 @@ class Sender:
             target = self.pulls.choose(size, left + 1, len(self._progress.pending))
         if not target:
             return False
-        if self._pinned.id:
-            headers = add_headers(headers, [(b"Nats-Pin-Id", self._pinned.id.encode())])
+        if self.pinned.id:
+            headers = add_headers(headers, [(b"Nats-Pin-Id", self.pinned.id.encode())])
         shown = b"%b@%b" % (reply, message.subject)
         if not self._outlet.publish(target, payload, shown, headers):
             (self.push or self.pulls).undelivered()
@@ -349,9 +349,9 @@ class Sender:
     def unpin(self) -> None:
         """Unpin the pinned client, so that another one can be pinned."""
         self.wait_for_answer()
-        if not self._pinned.id:
+        if not self.pinned.id:
             self._events.unpinned(self._config, "admin")
-        self._pinned.unpin("admin")
+        self.pinned.unpin("admin")
 
     # timers
 
@@ -361,7 +361,7 @@ class Sender:
         :param soon: whether more messages may be ready.
         """
         target = self.pulls if self.push is None else self.push
-        times = [self._pinned.deadline(), target.next_tick()]
+        times = [self.pinned.deadline(), target.next_tick()]
         if (delay := self._delay()) or soon:
             times.append(now + delay)
         if self._is_held:
@@ -370,7 +370,7 @@ class Sender:
 
     def tick(self) -> None:
         """Send heartbeats, and end the requests and the pin that have expired."""
-        self._pinned.tick()
+        self.pinned.tick()
         if self.push is not None:
             self.push.tick()
             if self._config.ack_policy == ACK_FLOW_CONTROL and self._progress.pending:
@@ -405,12 +405,12 @@ class Sender:
         self._config = self.pulls.config = config
         if self.push is not None:
             self.push.configure(config)
-        self._pinned.configure(config)
+        self.pinned.configure(config)
         self._compiled = compiled_delivery(config, self._stream)
 
     def priority_groups(self) -> list[dict[str, Any]]:
         """The field of that name in ``ConsumerInfo``."""
-        return [self._pinned.info()]
+        return [self.pinned.info()]
 
     def close(self) -> None:
         """Deliver nothing any more. The pull requests stay until the consumer ends them."""

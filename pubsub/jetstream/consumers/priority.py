@@ -22,6 +22,7 @@ class PinnedClient:
     :param unpinned: called with the reason when the client is unpinned.
     :ivar id: the id of the pinned client, ``""`` if there is none.
     :ivar since: when the client was pinned, nanoseconds since 1970.
+    :ivar changed: called when ``id`` has changed.
     """
 
     def __init__(
@@ -40,6 +41,15 @@ class PinnedClient:
         self.id = ""
         self.since = 0
         self._seen = 0.0
+        self.changed: Callable[[], object] = lambda: None
+
+    def restore(self, given: str, since: int) -> None:
+        """Keep the pin of an earlier leader. Its client has a whole timeout to find this one."""
+        self.id, self.since, self._seen = given, since, self._seconds()
+
+    def _set(self, given: str) -> None:
+        self.restore(given, self._now() if given else 0)
+        self.changed()
 
     def info(self) -> dict[str, Any]:
         """``PriorityGroupState``, as answers contain it."""
@@ -80,14 +90,14 @@ class PinnedClient:
     def take(self, given: str) -> str:
         """Pin the client that gets the next message, unless one is pinned; return the pinned id."""
         if self._on and not self.id:
-            self.id, self.since, self._seen = random_name() * 2, self._now(), self._seconds()
+            self._set(random_name() * 2)
             self._pinned(self.id)
         return self.id or given
 
     def release(self, given: str) -> None:
         """Unpin the client with this id, as it disconnected before it got any message."""
         if self.id and self.id == given:
-            self.id, self.since = "", 0
+            self._set("")
 
     def deadline(self) -> float | None:
         """When the pinned client will be unpinned unless it sends another request."""
@@ -104,5 +114,5 @@ class PinnedClient:
     def unpin(self, reason: str) -> None:
         """Unpin the client, so that the next one that sends a request can be pinned."""
         if self.id:
-            self.id, self.since = "", 0
+            self._set("")
             self._unpinned(reason)

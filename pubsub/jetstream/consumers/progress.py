@@ -150,6 +150,11 @@ class Progress:
         self._clear()
         self._store.replace(ConsumerProgress((0, first_seq - 1), self.floor))
 
+    def move_to(self, store: IConsumerStore) -> None:
+        """Write the progress to another store from now on."""
+        store.replace(self._store.progress())
+        self._store = store
+
     def last(self) -> tuple[int, int]:
         """The consumer sequence and stream sequence of the last delivery."""
         return self.consumer_seq, self.next_seq - 1

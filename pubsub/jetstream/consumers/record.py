@@ -24,6 +24,8 @@ class ConsumerRecord(NamedTuple):
     snapshot: int = 0
     #: See :attr:`pubsub.jetstream.consumers.progress.Progress.skipped`. It is optional, too.
     skipped: int = 0
+    #: the id of the pinned client, and since when it is pinned; only replicas keep that
+    pin: tuple[str, int] | None = None
 
     @classmethod
     def decode(cls, record: bytes) -> ConsumerRecord:
@@ -33,11 +35,14 @@ class ConsumerRecord(NamedTuple):
         """
         fields = decode_object(record)
         config = ConsumerConfig.from_json(fields["config"], unknown=lambda name: None)
-        return cls(fields["created"], config, *(fields.get(name, 0) for name in MARKS))
+        snapshot, skipped = (fields.get(name, 0) for name in MARKS)
+        pin = fields.get("pin")
+        return cls(fields["created"], config, snapshot, skipped, (pin[0], pin[1]) if pin else None)
 
     def to_json(self) -> dict[str, Any]:
         """The fields that are stored."""
-        return {"created": self.created, "config": self.config.to_json(), **self.marks()}
+        pin = {"pin": [*self.pin]} if self.pin else {}
+        return {"created": self.created, "config": self.config.to_json(), **self.marks(), **pin}
 
     def marks(self) -> dict[str, int]:
         """The optional fields that are set."""

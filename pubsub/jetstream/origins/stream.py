@@ -77,7 +77,10 @@ class StreamOrigins:
             if index not in self._origins:
                 positions[index] = StoredPosition(index, store)
                 yield
-        yield from recall_positions(store, [each for index, each in positions.items() if index])
+        # a replica has all of a commit or nothing, so its positions are never behind its messages
+        is_exact = self._stream.context.replication is not None
+        behind = [p for index, p in positions.items() if index and not (is_exact and p.is_known)]
+        yield from recall_positions(store, behind)
         for index, source in wanted.items():
             known = self._origins.get(index)
             if known is not None and _without_start(known.source) == _without_start(source):
@@ -153,6 +156,12 @@ class StreamOrigins:
         for request in requests:
             self._client.publish(request.subject, request.payload)
             yield
+
+    def store_positions(self) -> None:
+        """Store the positions that were read from messages, before the stream is replicated."""
+        for index, each in self._origins.items():
+            if index:
+                each.position.commit(self._stream.context.commits)
 
     def restart(self) -> None:
         """Read again from the last stored message, as the store has lost changes."""

@@ -250,6 +250,8 @@ class Commits:
         return group
 
     def _lost(self, failure: Failure, group: list[_Waiting], number: int) -> None:
+        if self._outcomes is None:
+            return
         failure.trap(StoreFailed)
         error = self._failure = cast("StoreFailed", failure.value)
         self.failed_last = number

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
+from collections import deque
 from collections.abc import Sequence
 from functools import partial
 from itertools import compress
@@ -73,10 +74,16 @@ class Duplicates:
             self._times.append(now)
             self._ids.append(message_id)
 
+    def add_all(self, columns: IdColumns) -> None:
+        """Add the ids of messages that follow all earlier ones, without Python code for each."""
+        deque(map(self._known.__setitem__, columns.ids, columns.seqs), 0)
+        self._seqs.extend(columns.seqs)
+        self._times.extend(columns.times)
+        self._ids += columns.ids
+
     def extend(self, later: Duplicates) -> None:
         """Add the ids of later messages."""
-        for seq, time, message_id in zip(*later.between(0, _END), strict=True):
-            self.add(message_id, seq, time)
+        self.add_all(later.between(0, _END))
         self.last, self.expired = later.last, later.expired
 
     def between(self, first: int, end: int, most: int = _END) -> IdColumns:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from pubsub.config.durations import format_duration
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.context import BY_LIMITS
-from pubsub.router.large_dicts import SequenceDict
+from pubsub.jetstream.streams.notes import MessageTtls
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -47,10 +47,7 @@ class Expiry:
         self._stream = stream
         self._mark = mark
         self._timer: IDelayedCall | None = None
-        #: a heap of (expiry time, sequence) of messages with a TTL
-        self._ends: list[tuple[int, int]] = []
-        #: messages with ``Nats-TTL: never``, which ``max_age`` does not remove
-        self._kept: SequenceDict[None] = SequenceDict()
+        self.ttls = MessageTtls()
         #: all earlier messages are removed or kept
         self._aging = 0
         #: the end of the stream's backlog of removals after the last ones that expired
@@ -60,17 +57,22 @@ class Expiry:
         """Find the messages with a TTL in the store, in steps."""
         self.free()
         self._aging = 0
-        store = self._stream.store
-        seq = store.first_seq if self._stream.config.allow_msg_ttl else 0
-        end = store.last_seq + 1
-        while 0 < seq < end and not self._stream.closed:
-            found, seq = store.search(None, seq, _READ)
-            for each in found[: bisect_left(found, end)]:
+        self.ttls = MessageTtls.of(self._stream.config, self._stream.store)
+        yield from self.read()
+
+    def read(self) -> Steps[None]:
+        """Read the TTLs that are only in the store, in steps, and set the timer."""
+        stream = self._stream
+        while (unread := self.ttls.unread) and not stream.closed:
+            found, seq = stream.store.search(None, unread.start, _READ)
+            for each in found[: bisect_left(found, unread.stop)]:
                 self._recall(each)
+            self.ttls.unread = range(seq or unread.stop, unread.stop)
+            self.plan()
             yield
-        while self._first_aging() in self._kept:
+        while not stream.closed and self._first_aging() in self.ttls.kept:
             yield
-        if not self._stream.closed:
+        if not stream.closed:
             self.plan()
 
     def _recall(self, seq: int) -> None:
@@ -94,11 +96,8 @@ class Expiry:
 
     def add(self, seq: int, stored: int, ttl: int) -> None:
         """Add a message with a TTL; ``stored`` and ``ttl`` are nanoseconds."""
-        if ttl == h.NO_EXPIRY:
-            self._kept[seq] = None
-            return
-        heapq.heappush(self._ends, (stored + ttl, seq))
-        if self._ends[0][1] == seq and self._timer is not None:
+        self.ttls.add(seq, stored, ttl)
+        if ttl != h.NO_EXPIRY and self.ttls.ends[0][1] == seq and self._timer is not None:
             left = self._timer.getTime() - self._stream.clock.seconds()
             if left > max((stored + ttl - self._stream.now()) / _SECOND, _SHORTEST):
                 self.stop()
@@ -106,7 +105,7 @@ class Expiry:
 
     def plan(self) -> None:
         """Set the timer for the next message that expires."""
-        if self._timer is not None or not (self._ends or self._stream.config.max_age):
+        if self._timer is not None or not (self.ttls.ends or self._stream.config.max_age):
             return
         ends = self._next_end()
         if ends:
@@ -115,7 +114,7 @@ class Expiry:
 
     def _next_end(self) -> int:
         """When the next message expires; 0 for never."""
-        ends = [self._ends[0][0]] if self._ends else []
+        ends = [self.ttls.ends[0][0]] if self.ttls.ends else []
         age = self._stream.config.max_age
         seq = self._first_aging() if age else 0
         if seq:
@@ -133,7 +132,7 @@ class Expiry:
         store = self._stream.store
         seq = store.next_seq(None, max(store.first_seq, self._aging))
         for _ in range(_AT_ONCE):
-            if seq not in self._kept:
+            if seq not in self.ttls.kept:
                 break
             seq = store.next_seq(None, seq + 1)
         self._aging = seq or store.last_seq + 1
@@ -146,8 +145,8 @@ class Expiry:
             self._timer = self._stream.clock.callLater(_BEHIND, self._expire)
             return
         left = _AT_ONCE if notices.defers(1) else _AT_ONCE // (1 + len(self._stream.readers))
-        while left and self._ends and self._ends[0][0] <= now:
-            self._remove(heapq.heappop(self._ends)[1])
+        while left and self.ttls.ends and self.ttls.ends[0][0] <= now:
+            self._remove(heapq.heappop(self.ttls.ends)[1])
             left -= 1
         if left and self._stream.config.max_age:
             left -= self._expire_oldest(now, left)
@@ -164,10 +163,14 @@ class Expiry:
         """Remove messages that are older than ``max_age``; return ``most`` if there may be more."""
         store, seq = self._stream.store, self._first_aging()
         end = store.seq_at(now - self._stream.config.max_age + 1) if seq else 0
+        kept, unread = self.ttls.kept, self.ttls.unread
+        if unread:
+            # some of these may have to be kept
+            end = min(end, unread.start)
         if seq >= end:
             return 0
         found, _ = store.search(None, seq, most)
-        expired = [each for each in found[: bisect_left(found, end)] if each not in self._kept]
+        expired = [each for each in found[: bisect_left(found, end)] if each not in kept]
         if self._stream.config.subject_delete_marker_ttl:
             for each in expired:
                 self._remove(each)
@@ -206,9 +209,8 @@ class Expiry:
 
     def free(self) -> None:
         """Forget the messages with a TTL, and free the memory in steps."""
-        for items in (self._ends, self._kept):
-            self._stream.account.slices.empty(items)
-        self._ends, self._kept = [], SequenceDict()
+        self.ttls.free(self._stream.account.slices)
+        self.ttls = MessageTtls()
 
 
 def _is_marker(headers: bytes) -> bool:

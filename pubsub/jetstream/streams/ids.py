@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.jetstream.streams.notes import MessageNotes
     from pubsub.steps import Steps
 
 __all__ = ["MessageIds"]
@@ -76,6 +77,15 @@ class MessageIds:
         self._unread = self._unread_last = stream.store.last_seq
         self._first_unread, self._unread_at = 0, stream.now()
         self._load_records()
+
+    def adopt(self, notes: MessageNotes) -> None:
+        """Begin with the ids that a follower has noted."""
+        self.recent, self._unread, self._unread_at = notes.ids, notes.unread, notes.unread_at
+
+    def leave(self, notes: MessageNotes) -> None:
+        """Leave the ids to a follower, as the stream stops."""
+        notes.ids, notes.unread, notes.unread_at = self.recent, self._unread, self._unread_at
+        self.recent, self._unread = Duplicates(self.recent.window), 0
 
     def _load_records(self) -> None:
         self._saved = 0
@@ -144,13 +154,15 @@ class MessageIds:
         for message in each_message(stream.store, None, self._first_to_read()):
             if message is None:
                 yield
+                if stream.closed:
+                    return
             elif message.seq > self._unread:
                 break
             elif message.headers:
                 message_id = h.read_headers(message.headers).get(h.MSG_ID, b"")
                 stored.add(message_id, message.seq, message.time)
         # only now, since messages may have been removed in the meantime
-        if self._records:
+        if self._records and self._unread:
             stored = yield from self._with_records(stored)
         if self._unread:
             # otherwise another caller was faster

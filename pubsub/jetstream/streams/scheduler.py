@@ -208,7 +208,12 @@ class Scheduler:
 
     def mark(self) -> None:
         """Do that now and then, so that a start does not have to read many other messages."""
-        if self._record is not None and self._stream.store.last_seq - self._marked > _MANY:
+        stream = self._stream
+        # a new leader must not read all messages of a stream that has had no schedule yet
+        is_needed = self._record is not None or (
+            stream.replication is not None and stream.config.allow_msg_schedules
+        )
+        if is_needed and stream.store.last_seq - self._marked > _MANY:
             self._mark()
 
     def recall(self) -> Steps[None]:

@@ -27,6 +27,7 @@ from pubsub.jetstream.streams.context import BY_REQUEST, StreamContext
 from pubsub.jetstream.streams.copies import Copies
 from pubsub.jetstream.streams.expiry import Expiry
 from pubsub.jetstream.streams.intake import Intake
+from pubsub.jetstream.streams.notes import MessageNotes, MessageTtls
 from pubsub.jetstream.streams.removal import first_kept, remove_selected
 from pubsub.jetstream.streams.retention import Retention
 
@@ -35,14 +36,14 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
     from twisted.python.failure import Failure
 
-    from pubsub.jetstream.interfaces import IStreamAccount
+    from pubsub.jetstream.interfaces import IReplication, IStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.jetstream.streams.traces import StreamTraces
     from pubsub.router_interfaces import Batch, IOutlet
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore, StoreFailed
 
-__all__ = ["Stream"]
+__all__ = ["Stream", "describe_state"]
 
 #: The number of lost sequences that an answer lists, the lowest ones: 200 kB at most.
 _MOST_LOST = 10_000
@@ -182,29 +183,7 @@ class Stream:
         :param deleted: the sequences without messages, if they were requested.
         :param subjects: the number of messages of each subject, for the requested subjects.
         """
-        store = self.store
-        first_time = store.time_of(store.first_seq)
-        state: dict[str, Any] = {
-            "messages": store.messages,
-            "bytes": store.size,
-            "first_seq": store.first_seq if store.last_seq or store.first_seq > 1 else 0,
-            "first_ts": render_moment(first_time),
-            "last_seq": store.last_seq,
-            "last_ts": render_moment(store.last_time),
-        }
-        if store.subject_count:
-            state["num_subjects"] = store.subject_count
-        if subjects is not None:
-            state["subjects"] = subjects
-        gone = store.last_seq - store.first_seq + 1 - store.messages if store.messages else 0
-        if gone:
-            state["num_deleted"] = gone
-            if deleted:
-                state["deleted"] = deleted
-        if store.lost:
-            state["lost"] = {"msgs": list(islice(store.lost, _MOST_LOST)), "bytes": 0}
-        state["consumer_count"] = self.context.listed_readers
-        return state
+        return describe_state(self.store, self.context.listed_readers, deleted, subjects)
 
     def info(self, **details: Any) -> dict[str, Any]:
         """``StreamInfo``, as answers contain it; the arguments are those of :meth:`state`."""
@@ -255,8 +234,33 @@ class Stream:
     def recall(self) -> Steps[None]:
         """Read what the parts of the stream have to know about existing messages, in steps."""
         yield from self.retention.rollups.recall()
-        yield from self._expiry.recall()
+        if self.context.replication is None:
+            yield from self._expiry.recall()
+        else:
+            # it has the notes of a follower, and publishers do not wait for what these lack
+            self.context.account.slices.run(self._expiry.read())
         yield from self._intake.scheduler.recall()
+
+    # replication
+
+    def replicate(self, replication: IReplication | None) -> None:
+        """Commit to a group from now on; only to the store again for ``None``."""
+        context = self.context
+        context.replication = replication
+        context.commits.replicate(replication.commit if replication is not None else None)
+
+    def adopt_notes(self, notes: MessageNotes) -> None:
+        """Begin with what a follower has noted, before :meth:`recall`."""
+        self.context.ids.adopt(notes)
+        self._expiry.ttls = notes.ttls
+
+    def leave_notes(self) -> MessageNotes:
+        """Return the notes for a follower. The stream is unsubscribed, and has to stop next."""
+        notes = MessageNotes(self.config, self.store, self.context.now())
+        self.context.ids.leave(notes)
+        self._expiry.stop()
+        notes.ttls, self._expiry.ttls = self._expiry.ttls, MessageTtls()
+        return notes
 
     def _lost(self, failure: StoreFailed) -> None:
         """Restore the state of the stream after the store has lost changes and reverted them."""
@@ -326,3 +330,34 @@ class Stream:
     def metadata(self) -> Mapping[str, str]:
         """The metadata that answers add to those of the configuration."""
         return self.config.metadata
+
+
+def describe_state(
+    store: IStreamStore,
+    consumers: int,
+    deleted: Sequence[int] = (),
+    subjects: Mapping[str, int] | None = None,
+) -> dict[str, Any]:
+    """``StreamState`` of a store with so many consumers; see :meth:`Stream.state`."""
+    first_time = store.time_of(store.first_seq)
+    state: dict[str, Any] = {
+        "messages": store.messages,
+        "bytes": store.size,
+        "first_seq": store.first_seq if store.last_seq or store.first_seq > 1 else 0,
+        "first_ts": render_moment(first_time),
+        "last_seq": store.last_seq,
+        "last_ts": render_moment(store.last_time),
+    }
+    if store.subject_count:
+        state["num_subjects"] = store.subject_count
+    if subjects is not None:
+        state["subjects"] = subjects
+    gone = store.last_seq - store.first_seq + 1 - store.messages if store.messages else 0
+    if gone:
+        state["num_deleted"] = gone
+        if deleted:
+            state["deleted"] = deleted
+    if store.lost:
+        state["lost"] = {"msgs": list(islice(store.lost, _MOST_LOST)), "bytes": 0}
+    state["consumer_count"] = consumers
+    return state

@@ -1,0 +1,70 @@
+"""Does for the store of a follower what the account does for that of a running stream."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pubsub.gojson import InvalidJson, decode_object
+from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.jetstream.streams.notes import MessageNotes
+from pubsub.store_interfaces import ICompressingStore
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.replicas.replica import ReplicaSite
+    from pubsub.store_interfaces import IStreamStore
+
+__all__ = ["Following"]
+
+
+class Following:
+    """The configuration, the notes, and the bytes of one replica.
+
+    :ivar config: that of the store; ``None`` if there is none, or it cannot be read.
+    :ivar notes: complete for the store; ``None`` if they begin again with the next :meth:`update`.
+    """
+
+    def __init__(self, site: ReplicaSite, storage: str) -> None:
+        self._site = site
+        self._storage = storage
+        self.config: StreamConfig | None = None
+        self.notes: MessageNotes | None = None
+        self._record = b""
+        #: the bytes that count for the limits of the server
+        self._stored = self._reserved = 0
+
+    def begin(self, notes: MessageNotes | None = None) -> None:
+        """Begin again, as the store is another one, or has changed without entries."""
+        if self.notes is not None:
+            self.notes.free(self._site.slices)
+        self.notes, self._record = notes, b""
+
+    def update(self, store: IStreamStore | None, *, is_running: bool = False) -> None:
+        """Notice the changes of the store.
+
+        :param is_running: whether a stream runs on it, which counts its bytes and has the notes.
+        """
+        stored = reserved = 0
+        if store is not None and store.config is not self._record:
+            self._configure(store)
+        if store is not None and not is_running:
+            stored = store.size
+            if self.config is not None:
+                reserved = max(self.config.max_bytes, 0)
+                self.notes = self.notes or MessageNotes(self.config, store, self._site.now())
+        usage = self._site.usage
+        usage.stored[self._storage] += stored - self._stored
+        usage.reserved[self._storage] += reserved - self._reserved
+        self._stored, self._reserved = stored, reserved
+
+    def _configure(self, store: IStreamStore) -> None:
+        try:
+            config = StreamConfig.from_json(decode_object(store.config), unknown=lambda name: None)
+        except (InvalidField, InvalidJson):
+            # the start of the stream reports that
+            config = None
+        if self.notes is not None and (config is None or not self.notes.fits(config)):
+            self.begin()
+        self.config, self._record, stores = config, store.config, self._site.stores[self._storage]
+        if config is not None and ICompressingStore.providedBy(stores):
+            stores.compress(store, config.compression != "none")

@@ -1,0 +1,198 @@
+"""Describes a replicated stream to clients: in answers, and in advisories.
+
+Consumers are replicated by the group of their stream, so they show its leader and its replicas.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from pubsub.consensus.interfaces import server_of
+from pubsub.gojson import InvalidJson, omit_empty
+from pubsub.jetstream.consumers.record import ConsumerRecord
+from pubsub.jetstream.fields import InvalidField, render_moment, render_progress
+from pubsub.jetstream.names import HASH_LENGTH, is_record
+from pubsub.jetstream.streams.stream import describe_state
+from pubsub.values.digests import short_hash
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.replicas.replica import Replica, ReplicaSite
+    from pubsub.steps import Steps
+
+__all__ = ["advise", "advise_all", "cluster_info", "consumer_info", "stream_info"]
+
+_SECOND = 1_000_000_000
+
+
+def _peer(site: ReplicaSite, server: int) -> dict[str, Any]:
+    """``DesiredPeerInfo`` of a server."""
+    name = site.name_of(server)
+    peer = short_hash(name, HASH_LENGTH).decode() if name else f"{server:08x}"
+    offline = server != site.host.server and site.host.silence(server) is None
+    return {
+        "name": name or f"Server name unknown at this time (peerID: {peer})",
+        **omit_empty(offline=offline),
+        "peer": peer,
+    }
+
+
+def _members(replica: Replica) -> dict[int, dict[str, Any]]:
+    """``PeerInfo`` of the members and the wanted servers, by their keys."""
+    site, group = replica.site, replica.group
+    #: whether it is current, its lag, and whether it is no voter yet
+    states = dict.fromkeys(replica.servers, (False, 0, True))
+    if group is not None:
+        # a voter stands for its server, which may have a successor among the learners
+        for each in sorted(group.followers(), key=lambda each: each.is_voter):
+            is_current = each.is_current or each.replica == group.leader
+            states[server_of(each.replica)] = is_current, each.lag, not each.is_voter
+        is_current = bool(group.is_current) and not replica.problem
+        states[site.host.server] = is_current, 0, group.applied.index == 0
+    members = {}
+    for server, (is_current, lag, is_pending) in states.items():
+        peer = _peer(site, server)
+        silence = 0.0 if server == site.host.server else site.host.silence(server)
+        members[server] = {
+            "name": peer["name"],
+            "current": is_current and silence is not None,
+            **omit_empty(offline=silence is None),
+            "active": round((silence or 0.0) * _SECOND),
+            **omit_empty(lag=lag),
+            "peer": peer["peer"],
+            **omit_empty(pending=is_pending),
+        }
+    return members
+
+
+def _by_name(peers: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
+    return sorted(peers, key=lambda peer: peer["name"])
+
+
+def cluster_info(replica: Replica) -> dict[str, Any]:
+    """``ClusterInfo``, as this replica knows it."""
+    site, leader, members = replica.site, replica.leader, _members(replica)
+    size, storage = len(replica.servers) or len(members), replica.storage[0].upper()
+    group = short_hash(str(replica.group_id), HASH_LENGTH).decode()
+    info: dict[str, Any] = omit_empty(name=site.cluster, raft_group=f"S-R{size}{storage}-{group}")
+    if leader and replica.group is not None:
+        since = site.now() - round((site.clock.seconds() - replica.group.leader_changed) * _SECOND)
+        # the two clocks are read at different moments, which must not show in each answer
+        since -= since % (_SECOND // 1000)
+        info.update(leader=_peer(site, leader)["name"], leader_since=render_moment(since))
+    info.update(system_account=True, traffic_account=site.system_account)
+    info.update(omit_empty(replicas=_by_name(p for key, p in members.items() if key != leader)))
+    if replica.desired is not None:
+        given = replica.desired
+        info["desired"] = {
+            "created": render_moment(given["created"]),
+            **omit_empty(
+                name=given.get("name"),
+                replicas=_by_name(_peer(site, server) for server in replica.servers),
+                origin=given.get("origin"),
+            ),
+            "status": _status(replica, members),
+        }
+    return info
+
+
+def _status(replica: Replica, members: dict[int, dict[str, Any]]) -> dict[str, str]:
+    """What a change of members waits for."""
+    wanted = [members[server] for server in replica.servers]
+    if not replica.leader:
+        kind, text = "quorum", "waiting for a leader"
+    elif replica.is_settled:
+        kind, text = "meta", "reporting membership to meta leader"
+    elif offline := [each["name"] for each in wanted if "offline" in each and "pending" in each]:
+        kind, text = "quorum", f"waiting for {', '.join(sorted(offline))} to come online"
+    elif any("pending" in each and not each["current"] for each in wanted):
+        kind, text = "catchup", "waiting for desired peers to catch up"
+    else:
+        kind, text = "membership", "waiting for membership change to commit"
+    return {"description": text, "type": kind}
+
+
+# the state of a follower
+
+
+def stream_info(replica: Replica, domain: str = "") -> dict[str, Any] | None:
+    """``StreamInfo`` from the store of a replica, which may be behind; ``None`` without one."""
+    store, config = replica.store, replica.config
+    if store is None or config is None:
+        return None
+    # decoding thousands of consumers would take too long
+    count = sum(
+        not is_record(name) and b'"direct":true' not in stored
+        for name, (stored, _) in store.consumers().items()
+    )
+    return {
+        "config": config.to_json(),
+        "created": render_moment(store.created),
+        "state": describe_state(store, count),
+        **omit_empty(domain=domain),
+        "cluster": cluster_info(replica),
+        "ts": render_moment(replica.site.now()),
+    }
+
+
+def consumer_info(replica: Replica, name: str) -> dict[str, Any] | None:
+    """``ConsumerInfo`` in the same way. Only the leader counts what is left to deliver."""
+    store = replica.store
+    known = None if store is None or is_record(name) else store.consumers().get(name)
+    if known is None:
+        return None
+    try:
+        record, progress = ConsumerRecord.decode(known[0]), known[1].progress()
+    except (InvalidField, InvalidJson):
+        return None
+    return {
+        "stream_name": replica.name,
+        "name": name,
+        "created": render_moment(record.created),
+        "config": record.config.to_json(),
+        "delivered": render_progress(*progress.delivered, 0),
+        "ack_floor": render_progress(*progress.ack_floor, 0),
+        "num_ack_pending": len(progress.pending),
+        "num_redelivered": len(progress.redelivered),
+        "num_waiting": 0,
+        "num_pending": 0,
+        "cluster": cluster_info(replica),
+        "ts": render_moment(replica.site.now()),
+    }
+
+
+# advisories
+
+
+def advise(replica: Replica, event: str, consumer: str = "") -> None:
+    """Publish an event of a stream or one of its consumers, in its account and the system's.
+
+    :param event: ``"LEADER_ELECTED"`` or ``"QUORUM_LOST"``.
+    """
+    site, kind = replica.site, "consumer" if consumer else "stream"
+    subject = ".".join(filter(None, (kind.upper(), event, replica.name, consumer)))
+    outlets = [(site.advisories, {"account": replica.account_name})]
+    if replica.account is not None:
+        outlets.insert(0, (replica.account.advisories, {}))
+    for advisories, account in outlets:
+        if advisories.is_wanted(subject):
+            leader = site.name_of(replica.leader) if event == "LEADER_ELECTED" else ""
+            fields = {
+                **account,
+                "stream": replica.name,
+                **omit_empty(consumer=consumer, leader=leader),
+                "replicas": _by_name(_members(replica).values()),
+            }
+            advisories.publish(f"{kind}_{event.lower()}", subject, fields)
+
+
+def advise_all(replica: Replica, event: str) -> Steps[None]:
+    """Publish an event of a stream and all its consumers, in steps."""
+    leader = replica.leader
+    advise(replica, event)
+    for name in [*replica.store.consumers()] if replica.store is not None else ():
+        yield
+        if replica.leader != leader:
+            return
+        if not is_record(name):
+            advise(replica, event, name)

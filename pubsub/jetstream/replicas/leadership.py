@@ -1,0 +1,198 @@
+"""Runs a stream on the store of a replica, for as long as that leads.
+
+Each leadership has a ``Stream`` of its own. It ends in one of two ways::
+
+    drain     unsubscribe, commit the last changes, and answer their clients
+    abandon   at once; the clients of uncommitted changes get no answer
+
+Afterwards the stream neither changes the store nor commits, whatever its remaining steps do.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from pubsub.consensus.interfaces import NotLeader
+from pubsub.jetstream import errors
+from pubsub.jetstream.errors import ApiError, OutcomeUnknown
+from pubsub.jetstream.interfaces import IReplication
+from pubsub.jetstream.replicas import info
+
+if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
+    from pubsub.consensus.interfaces import IGroup
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.replicas.replica import Replica
+    from pubsub.jetstream.store.interfaces import IReplicatedStream
+    from pubsub.jetstream.streams.notes import MessageNotes
+    from pubsub.steps import Steps
+
+__all__ = ["MOST_UNCOMMITTED", "Leadership"]
+
+#: The uncommitted bytes above which publishers wait. A group commits as much in some ten
+#: milliseconds, so more would only take memory.
+MOST_UNCOMMITTED = 8 * 1024 * 1024
+#: Seconds until a read index is requested again that the group has refused.
+_RETRY = 0.05
+_SECOND = 1_000_000_000
+
+
+@implementer(IReplication)
+class Leadership:
+    """One period in which this server runs a replicated stream.
+
+    :ivar group: confirms this leader. ``None`` while it is founded: then there is no other voter.
+    :ivar notes: what the stream has left for the follower, as soon as it is unsubscribed.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        replica: Replica,
+        account: JetStreamAccount,
+        hosted: HostedStream,
+        store: IReplicatedStream,
+    ) -> None:
+        self.account = account
+        self.hosted = hosted
+        self.group: IGroup | None = None
+        self.notes: MessageNotes | None = None
+        self._store = store
+        self._replica = replica
+        self._is_ending = False
+        #: the commits that wait for a read index, and the publishers that wait for commits
+        self._unconfirmed: dict[Deferred[None], None] = {}
+        self._congested: list[Deferred[None]] = []
+        #: fires when the account can run the stream again
+        self._released: Deferred[None] = succeed(None)
+        hosted.stream.replicate(self)
+        hosted.stream.context.now = self._now
+
+    def _now(self) -> int:
+        """The time, but never before that of the last message: an earlier leader had another
+        clock, and searches by time need them in order. A mirror has the times of its origin."""
+        now = self.account.now()
+        return now if self.hosted.stream.config.mirror else max(now, self._store.last_time)
+
+    def start(self, notes: MessageNotes) -> Deferred[None]:
+        """Start a stream that was just recovered. Requests about it wait until it has started."""
+        stream = self.hosted.stream
+        ahead = (self._now() - self.account.now()) / _SECOND
+        if ahead >= 1:
+            self._log.warn(
+                "Stream {account} > {stream}: its last message is {ahead:.0f} s ahead of this "
+                "server's clock; new ones get the same time until then",
+                account=self.account.name,
+                stream=stream.name,
+                ahead=ahead,
+            )
+        stream.adopt_notes(notes)
+        return stream.context.work.run_request(self.account.resume, self.hosted)
+
+    # for the stream (IReplication)
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether new messages have to wait."""
+        return bool(self._store.uncommitted > MOST_UNCOMMITTED) and not self._is_ending
+
+    def drained(self) -> Steps[None]:
+        """Wait until new messages can be stored."""
+        while self.is_congested:
+            self._congested.append(Deferred())
+            yield self._congested[-1]
+
+    def commit(self) -> Deferred[None]:
+        """Commit the changes of the store, or only confirm this leader if there are none."""
+        before = self._store.uncommitted
+        stored: Deferred[None] = self._store.commit()
+        if self._store.uncommitted > before or self.group is None:
+            # a quorum accepts an entry only from its leader
+            return stored
+        confirmed: Deferred[None] = Deferred()
+        self._unconfirmed[confirmed] = None
+        self._confirm(confirmed)
+        return stored.addCallback(lambda _: confirmed)
+
+    def _confirm(self, confirmed: Deferred[None]) -> None:
+        def refused(failure: Failure) -> None:
+            failure.trap(NotLeader)
+            self.account.clock.callLater(_RETRY, self._confirm, confirmed)
+
+        if confirmed in self._unconfirmed and self.group is not None:
+            self.group.read().addCallbacks(partial(self._confirmed, confirmed), refused)
+
+    def _confirmed(self, confirmed: Deferred[None], _: object = None) -> None:
+        if confirmed in self._unconfirmed:
+            del self._unconfirmed[confirmed]
+            confirmed.callback(None)
+
+    def describe(self) -> dict[str, Any]:
+        """``ClusterInfo``, as answers contain it."""
+        return info.cluster_info(self._replica)
+
+    def consumer_added(self, name: str) -> None:
+        """Announce the leader of a new consumer."""
+        info.advise(self._replica, "LEADER_ELECTED", name)
+
+    # for the replica
+
+    def applied(self) -> None:
+        """An entry was committed, so waiting publishers may go on."""
+        if self._congested and not self.is_congested:
+            waiting, self._congested = self._congested, []
+            for each in waiting:
+                each.callback(None)
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether the stream has left its account, or is leaving it."""
+        return self._is_ending
+
+    def _end(self) -> bool:
+        """Let no publisher wait any more; return whether this is the first call."""
+        was_ending, self._is_ending = self._is_ending, True
+        self.applied()
+        return not was_ending
+
+    def _unsubscribe(self) -> None:
+        if self._end():
+            stream = self.hosted.stream
+            self._released = self.account.hand_over(stream.name, OutcomeUnknown())
+            self.notes = stream.leave_notes()
+
+    def drain(self) -> Deferred[None]:
+        """Unsubscribe, and commit all changes. Call :meth:`abandon` when the Deferred fires."""
+        self._unsubscribe()
+        return self.hosted.stream.suspend()
+
+    def abandon(self) -> Deferred[None]:
+        """Stop the stream at once. The Deferred fires when the account can run it again."""
+        self._unconfirmed.clear()
+        self.hosted.stream.abandon()
+        self._unsubscribe()
+        return self._released
+
+    def delete(self) -> Deferred[None]:
+        """End the stream and its consumers, as it was deleted. Call :meth:`abandon` then."""
+        if not self._end():
+            return succeed(None)
+        context = self.hosted.stream.context
+        context.work.stop(ApiError(errors.STREAM_NOT_FOUND))
+        context.commits.abandon()
+        return self.account.slices.begin(self.account.end_stream(self.hosted))
+
+    def dissolve(self) -> None:
+        """Let the stream go on as a single one, whose store commits by itself."""
+        self._end()
+        self.hosted.stream.replicate(None)
+        for confirmed in [*self._unconfirmed]:
+            self._confirmed(confirmed)

@@ -1,0 +1,783 @@
+"""One replica of one stream: the state machine of its group on this server.
+
+Theory of operation. The *store* is in one of these states, and :meth:`Replica._update` moves it
+towards the one that the group, the account and the health of the store call for::
+
+                 promote                    drain
+    following ─────────────▶ leading ─────────────▶ draining
+        ▲                       │ abandon               │
+        │                       ▼                       │
+        └────────────────── reopening ◀─────────────────┘
+
+following   It applies the committed entries. It may also lead the group, but without a stream.
+leading     A :class:`~pubsub.jetstream.replicas.leadership.Leadership` runs the stream on it. That
+            begins only when the store has all entries that the group will ever commit before.
+draining    The stream is unsubscribed, and its last commits are under way.
+reopening   It drops what was not committed, and the group applies nothing meanwhile. After a
+            drain, there is nothing to drop, and this takes no time.
+
+A store that is behind or damaged is left to :mod:`~pubsub.jetstream.replicas.catchup`. Its replica
+goes on voting, but does not lead.
+
+This is one file because each transition depends on the whole state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Generator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
+
+from twisted.internet.defer import Deferred, fail, inlineCallbacks, succeed
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from pubsub.consensus.interfaces import IStateMachine, NotLeader, server_of
+from pubsub.gojson import InvalidJson
+from pubsub.jetstream.errors import ApiError, OutcomeUnknown
+from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.replicas import info
+from pubsub.jetstream.replicas.catchup import Recovery
+from pubsub.jetstream.replicas.following import Following
+from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
+from pubsub.jetstream.replicas.leadership import Leadership
+from pubsub.jetstream.store.interfaces import Diverged, IReplicaObserver
+from pubsub.jetstream.streams.config import FILE, StreamConfig
+from pubsub.jetstream.streams.notes import MessageNotes
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+    from twisted.python.failure import Failure
+
+    from pubsub.consensus.interfaces import IGroup, IHost, Position
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.interfaces import IAdvisories
+    from pubsub.jetstream.store.interfaces import Headed, IReplicatedStream, IReplicatingStore
+    from pubsub.jetstream.usage import Usage
+    from pubsub.steps import Slices
+    from pubsub.store_interfaces import IStore
+
+__all__ = ["NO_QUORUM", "Replica", "ReplicaSite"]
+
+#: Seconds without a leader after which a group has lost its quorum, as in nats-server.
+NO_QUORUM = 10.0
+#: Seconds until a failed transfer is repeated, or a replica that has ended begins again.
+_RETRY = 1.0
+#: Seconds that a stopping server takes to hand a stream over. The others may be stopping, too.
+_FAREWELL = 1.0
+
+
+class ReplicaSite(NamedTuple):
+    """What all replicas of a server share."""
+
+    host: IHost
+    #: by the value of ``storage``
+    stores: Mapping[str, IStore]
+    #: the storage that all accounts use together
+    usage: Usage
+    clock: IReactorTime
+    slices: Slices
+    #: returns the time in nanoseconds since 1970
+    now: Callable[[], int]
+    cluster: str
+    system_account: str
+    #: returns the name of the server with a key; ``""`` if it is unknown
+    name_of: Callable[[int], str]
+    #: those of the system account
+    advisories: IAdvisories
+    #: called in a later turn when the leader or the members of a replica's group have changed, or
+    #: its stream has started or stopped
+    changed: Callable[[Replica], object]
+
+
+@implementer(IStateMachine, IReplicaObserver, IRecoveringReplica)
+class Replica:
+    """A replica of a stream. It begins with :meth:`found` or :meth:`open`.
+
+    :param created: when the stream was created, in nanoseconds since 1970.
+    :ivar group: ``None`` until the replica has begun. After its end, a closed one.
+    :ivar store: ``None`` while it is reopened, and before a first catch-up.
+    :ivar servers: the keys of the servers that should have the replicas.
+    :ivar is_removed: whether the group has removed this replica.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        site: ReplicaSite,
+        account_name: str,
+        name: str,
+        storage: str,
+        created: int,
+        group_id: int,
+    ) -> None:
+        self.site = site
+        self.account_name, self.name = account_name, name
+        self.storage, self.created, self.group_id = storage, created, group_id
+        self.account: JetStreamAccount | None = None
+        self.group: IGroup | None = None
+        #: the same while it is open
+        self._group: IGroup | None = None
+        self.store: IReplicatedStream | None = None
+        self.servers: Collection[int] = ()
+        self.desired: Mapping[str, Any] | None = None
+        self.reopening = self.is_removed = False
+        stores = cast("IReplicatingStore", site.stores[storage])
+        self.recovery = Recovery(
+            self, stores, account_name, name, created, group_id, site.clock, site.slices
+        )
+        self._leadership: Leadership | None = None
+        self._following = Following(site, storage)
+        #: Own entries that were not applied yet. A stream must not start before them.
+        self._proposed = 0
+        #: the entries that wait until a new group has elected its founder; ``None`` after that
+        self._early: list[bytes] | None = None
+        #: the number of requested transfers under way, and of streams that still have subjects
+        self._transfers = self._releases = 0
+        #: the number of attempts to give way
+        self._attempts = 0
+        self._is_founding = self._is_retired = self._is_closed = self._is_destroyed = False
+        self._is_updating = self._is_outdated = False
+        #: why the store has to be rebuilt, why the stream cannot start, why the group has ended
+        self._diverged = self._unstartable = self._ended = ""
+        #: what the group was told last: whether to pause, and whether to decline
+        self._switches = (False, False)
+        #: since when the group has no leader; ``None`` if it has one
+        self._leaderless: float | None = None
+        self._timers: dict[Callable[[], object], IDelayedCall] = {}
+        self._waiting: list[Deferred[None]] = []
+
+    # state
+
+    @property
+    def hosted(self) -> HostedStream | None:
+        """The stream, while its account has it."""
+        leadership = self._leadership
+        return None if leadership is None or leadership.is_ending else leadership.hosted
+
+    @property
+    def config(self) -> StreamConfig | None:
+        """The configuration in the store; ``None`` if it is unknown, or cannot be read."""
+        return self._following.config
+
+    @property
+    def leads(self) -> bool:
+        """Whether this replica leads its group."""
+        return self._group is not None and bool(self._group.leads)
+
+    @property
+    def leader(self) -> int:
+        """The key of the leader's server; 0 if none is known."""
+        return server_of(self._group.leader) if self._group is not None else 0
+
+    @property
+    def leaderless(self) -> float:
+        """The seconds for which the group has had no leader; 0.0 if it has one."""
+        return 0.0 if self._leaderless is None else self.site.clock.seconds() - self._leaderless
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the wanted servers are the voters."""
+        return self._group is not None and bool(self._group.is_settled)
+
+    @property
+    def problem(self) -> str:
+        """What is wrong with this replica, for the operator; ``""`` if nothing."""
+        stalled = self.store.write_error if self.store is not None else ""
+        text = self.recovery.problem or self._diverged or stalled or self._unstartable
+        if not text and self.leaderless >= NO_QUORUM:
+            return self._ended or "its group has no leader: most of its replicas are unavailable"
+        return text or self._ended
+
+    def cluster_info(self) -> dict[str, Any]:
+        """``ClusterInfo``, as answers contain it."""
+        return info.cluster_info(self)
+
+    def describe(self) -> dict[str, Any] | None:
+        """``StreamInfo`` from the store, which may be behind; ``None`` if there is none."""
+        return info.stream_info(self, self.account.domain if self.account is not None else "")
+
+    def describe_consumer(self, name: str) -> dict[str, Any] | None:
+        """``ConsumerInfo`` in the same way; ``None`` if the store has no such consumer."""
+        return info.consumer_info(self, name)
+
+    # the beginning
+
+    def found(self, store: IReplicatedStream) -> Deferred[None]:
+        """Begin a group whose only voter has this store. If the account of :meth:`serve` runs the
+        stream, it goes on; and it stays a single one if the Deferred fails."""
+
+        def declare(position: Position) -> Deferred[Any]:
+            account = self.account
+            hosted = account.streams.get(self.name) if account is not None else None
+            if account is None or hosted is None or hosted.stream.store is not store:
+                stored: Deferred[None] = store.set_position(self.group_id, position)
+                self._adopt(store)
+                return stored
+            hosted.store_all()
+            stored = store.set_position(self.group_id, position)
+            # from now on: an entry must not become durable before the local commits that it follows
+            self._early = []
+            store.lead(self._propose)
+            self._leadership = Leadership(self, account, hosted, store)
+            self._adopt(store)
+            return stored
+
+        def failed(failure: Failure) -> Deferred[None]:
+            return self._leave_group(store).addBoth(lambda _: failure)
+
+        founded: Deferred[IGroup] = self.site.host.found(self.group_id, self, declare)
+        return founded.addCallbacks(self._join, failed)
+
+    def open(self, store: IReplicatedStream | None, unopened: str = "") -> None:
+        """Continue with a recovered store, or join the group without one.
+
+        :param unopened: why the store has the stream, but could not open it.
+        """
+        self._adopt(store)
+        if unopened:
+            self.recovery.rebuild(unopened)
+        self._open_group()
+
+    def _open_group(self) -> None:
+        position, durable = self.recovery.position(), self.storage == FILE
+        self._join(self.site.host.open(self.group_id, self, position, durable))
+
+    def _join(self, group: IGroup) -> None:
+        if self._is_closed:
+            group.close(self._is_destroyed)
+            return
+        self.group = self._group = group
+        self._switches, self._proposed = (False, False), 0
+        if self.servers:
+            group.want(self.servers)
+        self.recovery.check()
+        # a founder may have been elected before it got its group
+        self.lead() if group.leads else self.changed()
+
+    def serve(self, account: JetStreamAccount | None, *, founding: bool = False) -> None:
+        """Set the account that runs the stream while this replica leads.
+
+        :param account: ``None`` if it is unknown, or loses JetStream: the stream leaves it at once.
+        :param founding: true while the stream must not run yet.
+        """
+        if account is not self.account:
+            self._unstartable = ""
+        self.account, self._is_founding = account, founding
+        self._update()
+
+    def want(self, servers: Collection[int], desired: Mapping[str, Any] | None = None) -> None:
+        """Set the servers that should have the replicas.
+
+        :param desired: ``created``, and optionally ``name`` and ``origin``, of a change that is
+            under way; for :meth:`cluster_info`.
+        """
+        self.servers, self.desired = servers, desired
+        if self._group is not None:
+            self._group.want(servers)
+        elif self.is_removed:
+            self._later(_RETRY, self._begin_again)
+
+    # the store
+
+    def _adopt(self, store: IReplicatedStream | None, notes: MessageNotes | None = None) -> None:
+        self.store = store
+        if store is not None:
+            store.observer = self
+        self._following.begin(notes)
+        self._count()
+
+    def _count(self) -> None:
+        self._following.update(self.store, is_running=self._leadership is not None)
+
+    def headers_applied(self, messages: Sequence[Headed]) -> None:
+        """Note the ids and TTLs of new messages."""
+        notes = self._following.notes
+        if notes is not None and self.store is not None and not self.recovery.busy:
+            notes.add(messages, self.store.subject_of)
+
+    def erased(self) -> None:
+        """Overwrite an erased message in the Raft log, too."""
+        self._later(0, self._erase)
+
+    def _erase(self) -> None:
+        def failed(failure: Failure) -> None:
+            if self._group is group:
+                self._warn(f"cannot overwrite an erased message yet: {failure.getErrorMessage()}")
+            if not self._is_closed:
+                self._later(NO_QUORUM, self._erase)
+
+        group = self._group
+        if group is None or self.store is None:
+            self._later(_RETRY, self._erase)
+        else:
+            group.erase().addErrback(failed)
+
+    def damaged(self) -> None:
+        """Step down, and have the store repaired."""
+        self._later(0, self._check)
+
+    def stalled(self) -> None:
+        """Neither apply entries nor lead while the store cannot write."""
+        self._later(0, self._update)
+
+    def _check(self) -> None:
+        self._update()
+        if not self.reopening and self._group is not None:
+            self.recovery.check()
+
+    # for catching up (IRecoveringReplica)
+
+    def server_name(self, server: int) -> str:
+        """The name of the server with a key."""
+        return self.site.name_of(server) or f"{server:08x}"
+
+    def committed(self) -> Deferred[None]:
+        """Fires when all that the store shows now is committed; fails if that stays unknown."""
+        if self._leadership is not None:
+            return self._leadership.hosted.stream.context.commits.outcome()
+        return succeed(None) if self.store is not None else fail(OutcomeUnknown())
+
+    def adopt(self, store: IReplicatedStream | None) -> None:
+        """Use a store that catching up has created or rebuilt."""
+        self._adopt(store)
+
+    def recovery_changed(self) -> None:
+        """Catching up has begun or ended."""
+        if self._leadership is None:
+            self._following.begin()
+        self._count()
+        self._update()
+
+    # for the group (IStateMachine)
+
+    def apply(self, position: Position, body: bytes | memoryview) -> None:
+        """Apply a committed entry."""
+        store = self.store
+        assert store is not None, "the group is paused without a store"
+        if body and self._proposed:
+            self._proposed -= 1
+            if not self._proposed and self._leadership is None:
+                self._later(0, self._update)
+        try:
+            store.apply(position, body)
+        except Diverged as error:
+            self._diverged = f"it differs from its leader at entry {position.index}: {error}"
+            self._update()
+            return
+        if store.write_error:
+            self._update()
+        self._count()
+        if self._leadership is not None:
+            self._leadership.applied()
+
+    def lead(self) -> None:
+        """Start the stream, or pass on the entries of one that is running already."""
+        if self._group is None:
+            return
+        early, self._early = self._early, None
+        if self._leadership is not None and early is not None:
+            self._leadership.group = self._group
+            for body in early:
+                self._propose(body)
+        self.changed()
+
+    def _propose(self, body: bytes) -> None:
+        if self._early is not None:
+            self._early.append(body)
+        elif self._group is None:
+            raise NotLeader("the replica has ended")
+        else:
+            self._group.propose(body)
+            self._proposed += 1
+
+    def follow(self) -> None:
+        """Stop the stream at once."""
+        self._proposed = 0
+        self._abandon()
+        self.changed()
+
+    def changed(self) -> None:
+        """Notice another leader, or other members."""
+        if self.leader:
+            self._leaderless = None
+            self._cancel(self._lost_quorum)
+        elif self._leaderless is None:
+            self._leaderless = self.site.clock.seconds()
+            self._later(NO_QUORUM, self._lost_quorum)
+        if self._group is not None and self._group.is_current:
+            self.is_removed, self._ended = False, ""
+        self._later(0, self._notify)
+        self._update()
+
+    def _notify(self) -> None:
+        self.site.changed(self)
+
+    def _lost_quorum(self) -> None:
+        self._update()
+        if self.account is not None and self.store is not None and not self.is_removed:
+            self._warn(f"it has had no leader for {NO_QUORUM:g} s, as its replicas have no quorum")
+            self.site.slices.run(info.advise_all(self, "QUORUM_LOST"))
+
+    def sync(self) -> Deferred[int]:
+        """Make the applied entries durable."""
+        if self.store is None:
+            return fail(StoreFailed("the store is not open"))
+        synced: Deferred[int] = self.store.sync()
+        return synced
+
+    def catch_up(self) -> None:
+        """Fetch the state of another replica."""
+        self.recovery.catch_up()
+
+    def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
+        """Answer a replica that catches up."""
+        return self.recovery.answer(replica, request)
+
+    def ended(self, reason: str) -> None:
+        """Stop the stream. The store has only committed changes, so it can join again."""
+        self._group, self._early, self.is_removed = None, None, not reason
+        if reason:
+            self._ended = f"its replica has ended, and joins the group again: {reason}"
+            self._warn(self._ended)
+        self._abandon()
+        self._later(_RETRY, self._begin_again)
+        self.changed()
+
+    def _begin_again(self) -> None:
+        if self.reopening:
+            self._later(_RETRY, self._begin_again)
+        elif self._group is None and (not self.is_removed or self.site.host.server in self.servers):
+            self._open_group()
+
+    # roles
+
+    @property
+    def _is_unfit(self) -> bool:
+        """Whether the store cannot take changes."""
+        store = self.store
+        if store is None or self._diverged or self.recovery.busy:
+            return True
+        return bool(store.write_error or store.damage)
+
+    @property
+    def _declines(self) -> bool:
+        """Whether another replica should lead."""
+        if self._is_retired or self._unstartable or (self._is_unfit and not self.reopening):
+            return True
+        # If no server has the account, one leads all the same, so that the members can change.
+        return self.account is None and not self.leads and self.leaderless < NO_QUORUM
+
+    @property
+    def _may_run(self) -> bool:
+        """Whether the stream should run if this replica leads."""
+        if self._is_founding or self._transfers or self._unstartable or self._is_closed:
+            return False
+        return self.account is not None
+
+    def _update(self) -> None:
+        """Change the role as needed. Calls from within that lead to another round."""
+        self._is_outdated = True
+        if self._is_updating:
+            return
+        self._is_updating = True
+        try:
+            while self._is_outdated:
+                self._is_outdated = False
+                self._change_role()
+                self._set_switches()
+        finally:
+            self._is_updating = False
+        while self._waiting and self._leadership is None and not self.reopening:
+            self._waiting.pop(0).callback(None)
+
+    def _change_role(self) -> None:
+        leadership = self._leadership
+        if leadership is None:
+            is_complete = self.leads and not self._proposed and not self._is_unfit
+            if self._diverged and self.store is not None:
+                self._reopen(None)
+            elif is_complete and self._may_run and not self._releases:
+                self._promote()
+        elif self._is_unfit:
+            self._abandon()
+        elif self.hosted and not (self._may_run and leadership.account is self.account):
+            leadership.drain().addCallback(lambda _: self._abandon(leadership))
+
+    def _set_switches(self) -> None:
+        group, store = self._group, self.store
+        if group is None:
+            return
+        pauses = self.reopening or self.recovery.busy or bool(self._diverged)
+        switches = pauses or bool(store is not None and store.write_error), self._declines
+        if switches != self._switches:
+            self._switches = switches
+            group.pause(switches[0])
+            group.decline(switches[1])
+        if self._should_give_way:
+            self._later(0, self._give_way)
+
+    @property
+    def _should_give_way(self) -> bool:
+        return self.leads and not self._transfers and (self._declines or self.account is None)
+
+    def _give_way(self) -> None:
+        """Hand the leadership to a replica that can run the stream. Each is asked in turn."""
+
+        def again(_: bool) -> None:
+            self._cancel(self._give_way)
+            self._later(_RETRY if self._is_unfit else NO_QUORUM, self._give_way)
+
+        if self._should_give_way:
+            others = self._successors()
+            self._attempts += 1
+            self.step_down(others[self._attempts % len(others)] if others else 0).addCallback(again)
+
+    def _successors(self) -> list[int]:
+        """The servers with current voters, if this replica leads."""
+        followers = self._group.followers() if self._group is not None and self.leads else ()
+        return [server_of(each.replica) for each in followers if each.is_voter and each.is_current]
+
+    def _promote(self) -> None:
+        account, store = self.account, self.store
+        assert account is not None
+        assert store is not None
+        try:
+            hosted = account.recover(store)
+        except (ApiError, InvalidField, InvalidJson) as error:
+            self._not_started(str(error))
+            return
+        notes = self._following.notes or MessageNotes(hosted.stream.config, store, self.site.now())
+        store.lead(self._propose)
+        self.recovery.leads()
+        leadership = self._leadership = Leadership(self, account, hosted, store)
+        leadership.group, self._following.notes = self._group, None
+        self._count()
+
+        def failed(failure: Failure) -> None:
+            if not leadership.is_ending:
+                if not failure.check(ApiError, InvalidField, InvalidJson, StoreFailed):
+                    self._log.failure("Stream {name} has failed to start", failure, name=self.name)
+                self._not_started(failure.getErrorMessage())
+
+        # for what the recovery has changed
+        hosted.stream.context.commits.touched()
+        leadership.start(notes).addCallbacks(self._started, failed)
+
+    def _started(self, _: object) -> None:
+        self._log.info(
+            "Stream {account} > {stream}: this server is its leader",
+            account=self.account_name,
+            stream=self.name,
+        )
+        self._later(0, self._notify)
+        if len(self.servers) > 1:
+            self.site.slices.run(info.advise_all(self, "LEADER_ELECTED"))
+
+    def _not_started(self, reason: str) -> None:
+        self._unstartable = f"it cannot start on this server: {reason}"
+        self._warn(self._unstartable)
+        self._update()
+
+    def _abandon(self, only: Leadership | None = None) -> None:
+        """Stop the stream at once, and let the store follow."""
+        leadership = self._leadership
+        if leadership is None or only not in (None, leadership):
+            return
+        self._leadership, self._early, self.reopening = None, None, True
+        self._releases += 1
+
+        def released(_: None) -> None:
+            self._releases -= 1
+            self._update()
+
+        freed = leadership.abandon()
+        self._reopen(leadership.notes)
+        freed.addCallback(released)
+        self._later(0, self._notify)
+
+    def _reopen(self, notes: MessageNotes | None) -> None:
+        """Let the store have exactly the applied entries."""
+        before, self.store, self.reopening = self.store, None, True
+        assert before is not None
+
+        def reopened(store: IReplicatedStream) -> None:
+            if notes is not None and store is not before:
+                notes.revert(store, self.site.slices)
+            self.reopening = False
+            self._adopt(store, notes)
+            group, applied = self._group, store.applied
+            if self._is_closed or group is None or applied is None or self._diverged:
+                return
+            if applied.index < group.applied.index:
+                # the log still has the entries that the store could not write
+                group.close()
+                self._open_group()
+
+        def failed(failure: Failure) -> None:
+            failure.trap(StoreFailed)
+            self.reopening, self._diverged = False, failure.getErrorMessage()
+            self._adopt(None)
+
+        def go_on(_: None) -> None:
+            reason, self._diverged = self._diverged, ""
+            if reason and not self._is_closed:
+                self.recovery.rebuild(reason)
+            if self._group is not None and not self._is_closed:
+                self.recovery.check()
+            self._update()
+
+        before.follow().addCallbacks(reopened, failed).addCallback(go_on)
+        self._update()
+
+    def _stopped(self) -> Deferred[None]:
+        """Fires when no stream runs on the store, and it is not being reopened."""
+        self._waiting.append(done := Deferred())
+        self._update()
+        return done
+
+    def step_down(self, server: int = 0) -> Deferred[bool]:
+        """Hand the leadership to a current voter; the result tells whether that succeeded.
+        Otherwise the stream goes on here.
+
+        :param server: its key; by default the best one.
+        """
+        able = self._successors()
+        return self._transfer(server) if able and server in (0, *able) else succeed(False)
+
+    @inlineCallbacks
+    def _transfer(self, server: int) -> Generator[Any, Any, bool]:
+        self._transfers += 1
+        try:
+            yield self._stopped()
+            if self._group is None or not self.leads:
+                return not self._is_closed and self.leader != self.site.host.server
+            return bool((yield self._group.transfer(server)))
+        finally:
+            self._transfers -= 1
+            self._update()
+
+    def retire(self) -> Deferred[bool]:
+        """Step down, and do not lead again, as the server will stop."""
+        self._is_retired = True
+        done = self.step_down()
+        self._update()
+        return done
+
+    # the end
+
+    @inlineCallbacks
+    def close(self) -> Generator[Any, Any, None]:
+        """Hand the stream over if that takes little time, and close the group and the store. The
+        stream leaves its account at once."""
+        self._is_closed = True
+        handed: Deferred[object] = Deferred()
+
+        def go_on(_: object = None) -> None:
+            if not handed.called:
+                handed.callback(None)
+
+        limit = self.site.clock.callLater(_FAREWELL, go_on)
+        self.retire().addCallback(lambda _: self._stopped()).addBoth(go_on)
+        yield handed
+        if limit.active():
+            limit.cancel()
+        store = yield self._end()
+        if store is not None:
+            yield store.close()
+
+    @inlineCallbacks
+    def destroy(self, deleted: bool = True) -> Generator[Any, Any, None]:
+        """End the replica, and delete its store.
+
+        :param deleted: whether the stream was deleted; otherwise other servers keep it.
+        """
+        ending = self._leadership.delete() if deleted and self._leadership is not None else None
+        self._is_closed = self._is_destroyed = True
+        yield ending
+        store = yield self._end()
+        if store is not None:
+            yield store.destroy()
+
+    @inlineCallbacks
+    def _end(self) -> Generator[Any, Any, IReplicatedStream | None]:
+        """Close the group; the result is the store, which nothing uses any more."""
+        stopping = self.recovery.stop()
+        self._close_group()
+        self._abandon()
+        yield stopping
+        yield self._stopped()
+        store = self.store
+        self._adopt(None)
+        return store
+
+    def _close_group(self) -> None:
+        group, self._group, self._is_closed = self._group, None, True
+        if group is not None:
+            group.close(self._is_destroyed)
+        for call in [*self._timers]:
+            self._cancel(call)
+
+    @inlineCallbacks
+    def dissolve(self) -> Generator[Any, Any, IReplicatedStream]:
+        """End a group whose only voter is this replica. A running stream goes on as a single one;
+        otherwise the store belongs to the caller.
+
+        :raises StoreFailed: (by the Deferred) there is no usable store, or it cannot be written.
+        """
+        if self.hosted is None:
+            self._is_founding = True
+            yield self._stopped()
+        store = self.store
+        if store is None or self._is_unfit:
+            raise StoreFailed(self.problem or "the store is not open")
+        yield self._leave_group(store)
+        return store
+
+    def _leave_group(self, store: IReplicatedStream) -> Deferred[None]:
+        """Make the store a single one."""
+        group, self._group = self._group, None
+        leadership, self._leadership = self._leadership, None
+        self._close_group()
+        self.recovery.stop()
+        self._adopt(None)
+        store.observer = None
+        if group is not None:
+            group.pause(True)
+        dropped: Deferred[None] = store.drop_position()
+        if leadership is not None:
+            leadership.dissolve()
+
+        def close(failure: Failure | None) -> Failure | None:
+            if group is not None:
+                # only now: after a crash, a store with a position needs its log
+                group.close(forget=failure is None)
+            return failure
+
+        return dropped.addBoth(close)
+
+    # timers
+
+    def _later(self, seconds: float, call: Callable[[], object]) -> None:
+        """Make a call after some time, unless it is planned already."""
+
+        def run() -> None:
+            del self._timers[call]
+            call()
+
+        if call not in self._timers and not (self._is_closed and self._group is None):
+            self._timers[call] = self.site.clock.callLater(seconds, run)
+
+    def _cancel(self, call: Callable[[], object]) -> None:
+        if call in self._timers:
+            self._timers.pop(call).cancel()
+
+    def _warn(self, text: str) -> None:
+        self._log.warn(
+            "Stream {account} > {stream}: {text}",
+            account=self.account_name,
+            stream=self.name,
+            text=text,
+        )
