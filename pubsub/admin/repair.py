@@ -16,6 +16,7 @@ from pubsub.admin.offline import TOGETHER, OfflineClock
 from pubsub.admin.places import check_owner
 from pubsub.admin.survey import is_database
 from pubsub.jetstream.store.files.store import FileStore, quote
+from pubsub.jetstream.store.progress import from_ack_floor
 from pubsub.jetstream.store.sqlite.offline import repair_database
 from pubsub.parts.stores import store_extras
 from pubsub.store_interfaces import ConsumerProgress, StoreFailed
@@ -146,10 +147,5 @@ def _copy(
 
 
 def _progress(kept: IConsumerStore) -> ConsumerProgress:
-    """The progress of a consumer. If a part of it is damaged, the consumer continues after the last
-    message up to which all were acknowledged, so that it misses none."""
     progress = kept.progress()
-    if not getattr(kept, "damaged", False):
-        return progress
-    delivered = progress.delivered[0], progress.ack_floor[1]
-    return ConsumerProgress(delivered, progress.ack_floor, {}, progress.redelivered)
+    return from_ack_floor(progress) if getattr(kept, "damaged", False) else progress

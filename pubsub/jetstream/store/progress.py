@@ -8,7 +8,14 @@ from typing import Any
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 
-__all__ = ["KeptProgress"]
+__all__ = ["KeptProgress", "from_ack_floor"]
+
+
+def from_ack_floor(progress: ConsumerProgress) -> ConsumerProgress:
+    """Replace a damaged progress: the consumer continues after the last message up to which all
+    were acknowledged, so that it misses none."""
+    delivered = progress.delivered[0], progress.ack_floor[1]
+    return ConsumerProgress(delivered, progress.ack_floor, {}, progress.redelivered)
 
 
 class KeptProgress:

@@ -1,0 +1,395 @@
+"""Gives a replica a sound state again, when entries cannot do that.
+
+==================================  ============================================================
+its store                           what happens
+==================================  ============================================================
+is missing, incomplete, or behind   It *catches up* in place, and has no position meanwhile.
+the leader's log
+is damaged, has diverged, cannot    It is *rebuilt* beside the old one, which stays a source for
+be opened, or is of another group   all replicas until the new one takes its place.
+==================================  ============================================================
+
+The replica votes meanwhile, but neither leads nor applies entries. An attempt that fails is
+repeated for ever, from where it has ended; nothing is ever reset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succeed
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from pubsub.jetstream.replicas import pieces
+from pubsub.jetstream.replicas.peers import Interrupted, Peers
+from pubsub.jetstream.replicas.repair import choose_donor
+from pubsub.jetstream.replicas.source import DOUBTED, Source
+from pubsub.jetstream.replicas.transfer import MustRebuild, Transfer, lost_messages
+from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.interfaces import Diverged
+from pubsub.jetstream.store.progress import from_ack_floor
+from pubsub.steps import awaited
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+    from pubsub.consensus.interfaces import Position
+    from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
+    from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
+    from pubsub.steps import Slices, Steps
+
+__all__ = ["Recovery"]
+
+#: Seconds before the first repetition of an attempt, and between later ones at most.
+_SOON, _SELDOM = 0.05, 2.0
+#: Seconds between two lines of the log about one copy. A shorter copy is only logged as a repair.
+_REPORTS = 10.0
+#: Seconds before messages are given up. A replica that has them in its log is elected meanwhile.
+_GRACE = 10.0
+#: The most ranges of sequences in a line of the log.
+_MOST_RANGES = 10
+
+
+class Recovery:
+    """Catches up and repairs one replica, and answers the others that do.
+
+    :param created: the incarnation of the stream.
+    :ivar busy: whether the replica must neither lead nor apply entries.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        replica: IRecoveringReplica,
+        stores: IReplicatingStore,
+        account: str,
+        name: str,
+        created: int,
+        group: int,
+        clock: IReactorTime,
+        slices: Slices,
+    ) -> None:
+        self._replica, self._stores = replica, stores
+        self._account, self._name, self._created, self._group = account, name, created, group
+        self._clock, self._slices = clock, slices
+        self._source = Source(replica, created, clock, slices, self._resign)
+        self._peers = Peers(replica, self._source, created, clock)
+        self.busy = self._stopped = False
+        #: whether the leader lacks the entries for the store
+        self._is_behind = False
+        #: why the store has to be replaced, and whether its files are kept then
+        self._fault, self._keeps = "", False
+        self._transfer: Transfer | None = None
+        #: the store beside the old one
+        self._beside: IReplicatedStream | None = None
+        self._status = ""
+        self._began = self._reported = 0.0
+        self._lacking_since: float | None = None
+        #: ends the pause between two attempts; the first call of a leader shortens it
+        self._timer: IDelayedCall | None = None
+        self._lacks_leader = False
+        #: held while a store is replaced or deleted, which :meth:`stop` must not interrupt
+        self._replacing = DeferredLock()
+
+    # what the replica calls
+
+    def position(self) -> Position | None:
+        """The position from which the group can apply entries to the store."""
+        store = self._replica.store
+        return store.applied if store is not None and store.group == self._group else None
+
+    def check(self) -> None:
+        """Begin what the store needs, now that it is open or has reported damage."""
+        store = self._replica.store
+        if store is not None and store.group != self._group:
+            self.rebuild("its group was replaced by another one")
+        elif store is not None and store.damage:
+            self.rebuild(store.damage, keep=False)
+        elif not self._replica.reopening and self.position() is None:
+            self.catch_up()
+
+    def catch_up(self) -> None:
+        """Copy what the store lacks."""
+        self._is_behind = True
+        self._start()
+
+    def rebuild(self, reason: str, *, keep: bool = True) -> None:
+        """Replace the store.
+
+        :param keep: put its files into ``lost+found``, since they may have more than the others.
+        """
+        if not self._fault:
+            self._fault = reason
+            self._log.error(
+                "The replica of stream {account} > {stream} is rebuilt from the others: {reason}",
+                account=self._account,
+                stream=self._name,
+                reason=reason,
+            )
+        self._keeps |= keep
+        self._source.has_diverged |= keep
+        self._start()
+
+    def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
+        """Answer a request of another replica."""
+        return self._source.answer(replica, request)
+
+    def leads(self) -> None:
+        """Let consumers with a damaged progress begin at their ack floor. Called when the store
+        leads, before the stream starts: so all replicas get the same result."""
+        store = self._replica.store
+        consumers = store.consumers()
+        for name in [each for each in consumers if each.startswith(DOUBTED)]:
+            if found := consumers.get(name.removeprefix(DOUBTED)):
+                found[1].replace(from_ack_floor(found[1].progress()))
+                self._log.warn(
+                    "Consumer {account} > {stream} > {consumer} repeats the messages after its ack "
+                    "floor: its progress was damaged on all replicas",
+                    account=self._account,
+                    stream=self._name,
+                    consumer=name.removeprefix(DOUBTED),
+                )
+            consumers[name][1].destroy()
+
+    @property
+    def problem(self) -> str:
+        """What the replica is doing instead of following; ``''`` if nothing."""
+        if not self.busy:
+            return ""
+        text = f"is rebuilt ({self._fault})" if self._fault else "is catching up"
+        return f"the replica {text}{self._status and ': '}{self._status}"
+
+    @property
+    def lost(self) -> Sequence[int]:
+        """The sequences of the messages that no replica has had."""
+        store = self._replica.store
+        return () if store is None else lost_messages(store)
+
+    @inlineCallbacks
+    def stop(self) -> Generator[Any, Any, None]:
+        """End all work. Fires when the replica's store may be closed."""
+        self._stopped = True
+        self._source.stop()
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        yield self._replacing.run(self._drop_copy)
+
+    # the loop
+
+    def _resign(self) -> None:
+        if self._replica.group.leads and not self.busy:
+            self._log.warn(
+                "Stream {account} > {stream} has no quorum until a replica has caught up",
+                account=self._account,
+                stream=self._name,
+            )
+            self._start()
+
+    def _start(self) -> None:
+        if self._stopped:
+            return
+        if not self.busy:
+            self.busy, self._status = True, ""
+            self._began = self._reported = self._clock.seconds()
+            self._slices.run(self._work()).addErrback(self._failed)
+            self._replica.recovery_changed()
+        elif self._timer is not None and self._timer.active() and self._lacks_leader:
+            self._lacks_leader = False
+            self._timer.reset(0)
+
+    def _failed(self, failure: Failure) -> None:
+        self._log.failure("The recovery of stream {stream} has failed", failure, stream=self._name)
+
+    def _work(self) -> Steps[None]:
+        delay = _SOON
+        while self._is_behind or self._fault or self._is_unready():
+            try:
+                yield from self._watched(self._attempt())
+                delay = _SOON
+                continue
+            except (Interrupted, StoreFailed, pieces.BadPiece) as error:
+                reason = str(error)
+            except Exception as error:  # noqa: BLE001  a replica must never stay behind silently
+                self._failed(Failure())
+                reason, delay = f"it has failed with {error!r}", _REPORTS
+            if self._stopped:
+                return
+            self._lacks_leader = not (self._replica.group and self._replica.group.leader)
+            self._report(f"waiting, as {reason}")
+            yield self._sleep(delay)
+            delay = min(2 * delay, _SELDOM)
+        self.busy = False
+        if not self._stopped:
+            self._replica.recovery_changed()
+
+    def _watched(self, steps: Steps[None]) -> Steps[None]:
+        """Do the steps for as long as the replica has the same group."""
+        group = self._replica.group
+        while group is not None and group is self._replica.group and not self._stopped:
+            try:
+                waiting = next(steps)
+            except StopIteration:
+                return
+            yield waiting
+        raise Interrupted("its group is closed")
+
+    def _sleep(self, seconds: float) -> Deferred[None]:
+        over: Deferred[None] = Deferred()
+        self._timer = self._clock.callLater(seconds, over.callback, None)
+        return over
+
+    def _is_unready(self) -> bool:
+        group = self._replica.group
+        return group is not None and bool(group.leads or self._replica.reopening)
+
+    def _attempt(self) -> Steps[None]:
+        while self._is_unready():
+            yield self._sleep(_SOON)
+        # the replica has no store for a moment while it is replaced
+        yield self._replacing.run(lambda: None)
+        try:
+            if self._is_behind or self._fault:
+                yield from self._copy()
+        except MustRebuild as error:
+            self.rebuild(str(error), keep=error.keep)
+            yield self._replacing.run(self._drop_copy)
+            raise Interrupted(str(error)) from None
+        except Diverged as error:
+            yield from awaited(self._replacing.run(self._forget_piece))
+            raise pieces.BadPiece(f"a piece is malformed: {error}") from None
+
+    def _drop_copy(self) -> Deferred[None]:
+        beside, self._beside, self._transfer = self._beside, None, None
+        return succeed(None) if beside is None else beside.destroy().addErrback(_ignore_failed)
+
+    def _forget_piece(self) -> Deferred[None]:
+        """Get rid of a store that has refused a piece, and accepts nothing more."""
+        if self._beside is not None:
+            return self._drop_copy()
+        return self._replace(self._replica.store.follow)
+
+    def _replace(self, replace: Callable[[], Deferred[IReplicatedStream]]) -> Deferred[None]:
+        """Close the replica's store, and give it another one."""
+
+        def adopt(store: IReplicatedStream) -> None:
+            self._source.is_absent = False
+            self._replica.adopt(store)
+
+        def failed(failure: Failure) -> Failure:
+            self.rebuild(failure.getErrorMessage())
+            return failure
+
+        self._source.is_absent = True
+        self._replica.adopt(None)
+        return replace().addCallbacks(adopt, failed)
+
+    # one attempt
+
+    def _copy(self) -> Steps[None]:
+        group, is_rebuilt = self._replica.group, bool(self._fault)
+        store = self._beside if is_rebuilt else self._replica.store
+        last_seq = 0 if store is None else store.last_seq
+        donor = yield from choose_donor(self._peers, last_seq, group.log_range)
+        if store is None:
+            store = self._create(pieces.State.decode(donor.answer.body), donor.answer, is_rebuilt)
+        if self._transfer is None or self._transfer.store is not store:
+            self._transfer = Transfer(
+                self._peers, store, self._account, self._progress, self._may_lose
+            )
+        if store.applied is not None:
+            # the new position may be an earlier one
+            store.apply_piece(pieces.record(records.SKIPPED, store.last_seq), store.applied.index)
+            yield from awaited(store.set_position(self._group, None))
+        transfer = self._transfer
+        state = yield from transfer.run(*donor)
+        yield from awaited(store.set_position(self._group, state.position, state.erased_at))
+        if is_rebuilt:
+            yield from awaited(self._replacing.run(self._swap, store, bool(transfer.lost)))
+        self._is_behind, self._transfer, self._lacking_since = False, None, None
+        self._finish(transfer, donor.server, state, is_rebuilt)
+
+    def _create(
+        self, state: pieces.State, answer: pieces.Piece, is_beside: bool
+    ) -> IReplicatedStream:
+        create = self._stores.create_beside if is_beside else self._stores.create
+        store: IReplicatedStream = create(
+            self._account, self._name, state.config, self._created, state.first_seq
+        )
+        # a later commit reports a failure
+        store.set_position(self._group, None, state.erased_at).addErrback(_ignore_failed)
+        store.apply_piece(pieces.record(records.SKIPPED, store.last_seq), answer.until)
+        if is_beside:
+            self._beside = store
+        else:
+            self._replica.adopt(store)
+        return store
+
+    def _swap(self, new: IReplicatedStream, has_lost: bool) -> Deferred[None]:
+        swap = partial(self._stores.swap, self._replica.store, new, self._keeps or has_lost)
+        self._beside, self._fault = None, ""
+        self._keeps = self._source.has_diverged = False
+        return self._replace(swap)
+
+    def _finish(self, done: Transfer, donor: int, state: pieces.State, is_rebuilt: bool) -> None:
+        seconds, group = self._clock.seconds() - self._began, self._replica.group
+        log = self._log.info if is_rebuilt or seconds >= 1 else self._log.debug
+        log(
+            "The replica of stream {account} > {stream} {result} from {donor}: "
+            "{size} bytes in {seconds:.1f} s",
+            account=self._account,
+            stream=self._name,
+            result="is rebuilt" if is_rebuilt else "has caught up",
+            donor=self._peers.name(donor),
+            size=done.size,
+            seconds=seconds,
+        )
+        if done.lost:
+            ranges = [f"{first}-{last}" for first, last in done.lost.pairs()[:_MOST_RANGES]]
+            self._log.error(
+                "Stream {account} > {stream} has lost {count} messages that no replica has: {seqs}",
+                account=self._account,
+                stream=self._name,
+                count=len(done.lost),
+                seqs=", ".join(ranges),
+            )
+        group.restored(state.position)
+        if done.has_erased or (is_rebuilt and state.erased_at):
+            group.erase().addErrback(self._failed)
+        self.check()
+
+    def _may_lose(self) -> None:
+        now = self._clock.seconds()
+        if self._lacking_since is None:
+            self._lacking_since = now
+        if now < self._lacking_since + _GRACE:
+            raise Interrupted("no replica has some of its messages")
+
+    def _progress(self, source: int, state: pieces.State) -> None:
+        assert self._transfer is not None
+        if self._fault and self._beside is None:
+            raise Interrupted("its store is damaged")
+        done = self._transfer.store.last_seq - state.first_seq + 1
+        share = min(done / (state.last_seq - state.first_seq + 1), 1)
+        self._report(f"{share:.0%} of the messages from {self._peers.name(source)}")
+
+    def _report(self, status: str) -> None:
+        if status != self._status:
+            self._status = status
+            self._replica.recovery_changed()
+        if self._clock.seconds() >= self._reported + _REPORTS:
+            self._reported = self._clock.seconds()
+            self._log.info(
+                "Stream {account} > {stream}: {problem}",
+                account=self._account,
+                stream=self._name,
+                problem=self.problem,
+            )
+
+
+def _ignore_failed(failure: Failure) -> None:
+    failure.trap(StoreFailed)

@@ -1,0 +1,77 @@
+"""Chooses the replica to copy from when the leader cannot be that one.
+
+A damaged replica does not lead, so a group whose replicas are all damaged has no leader. Then one
+of them rebuilds itself from what all of them have, and the others copy from it afterwards. That
+keeps the replicas equal. It is the one with the longest log, which can be elected.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from twisted.internet.defer import gatherResults
+
+from pubsub.jetstream.replicas.peers import Interrupted
+from pubsub.jetstream.replicas.pieces import Keep, Kind, Outcome, Piece, State
+from pubsub.steps import awaited
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.replicas.peers import Peers
+    from pubsub.steps import Steps
+
+__all__ = ["Donor", "choose_donor"]
+
+_KEEP = Keep.NEAR_THE_END
+
+
+class Donor(NamedTuple):
+    """The server to copy from, its answer to a request for its state, and the servers that complete
+    that state if it is damaged."""
+
+    server: int
+    answer: Piece
+    others: tuple[int, ...] = ()
+
+
+def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Steps[Donor]:
+    """Find a replica whose state the own Raft log can continue.
+
+    :param last_seq: the last sequence that needs no copying.
+    :raises Interrupted: there is none at present.
+    """
+    base, last_index = log_range
+    if peers.leader not in (0, peers.here):
+        server = peers.leader
+        answer = yield from peers.fetch(server, Kind.STATE, last_seq, _KEEP)
+        if answer.is_doubtful or State.decode(answer.body).position.index < base:
+            raise Interrupted(f"{peers.name(server)} is not ready")
+        return Donor(server, answer)
+    if not last_index:
+        raise Interrupted("no leader has added it to the group")
+    servers = peers.servers
+    found = yield from awaited(gatherResults([peers.send(each, Kind.STATE) for each in servers]))
+    answers = {server: piece for server, piece in zip(servers, found, strict=True) if piece}
+    states = {s: State.decode(p.body) for s, p in answers.items() if p.outcome == Outcome.FOUND}
+    usable = [server for server, state in states.items() if state.position.index >= base]
+    sound = [s for s in usable if s != peers.here and not answers[s].is_doubtful]
+    if sound:
+        server = max(sound, key=lambda each: states[each].position.index)
+        return Donor(server, (yield from peers.fetch(server, Kind.STATE, last_seq, _KEEP)))
+    if 2 * len(answers) <= len(servers) or not usable:
+        silent = peers.names(set(servers) - answers.keys())
+        raise Interrupted(f"no replica has a usable state{silent and f'; {silent} may have one'}")
+    newest = max(state.position.index for state in states.values())
+    able = [s for s in states if answers[s].is_doubtful and states[s].log_base <= newest]
+    first = max([*able, peers.here], key=lambda s: (s in able, _last_index(answers, s), s))
+    if first != peers.here:
+        raise Interrupted(f"all replicas are damaged, and {peers.name(first)} is repaired first")
+    server = max(
+        usable,
+        key=lambda s: (not states[s].doubts_consumers, states[s].position.index, s == peers.here),
+    )
+    answer = yield from peers.fetch(server, Kind.STATE, last_seq, _KEEP)
+    return Donor(server, answer, tuple(each for each in states if each != server))
+
+
+def _last_index(answers: dict[int, Piece], server: int) -> int:
+    return answers[server].last_index if server in answers else 0

@@ -1,0 +1,280 @@
+"""Answers the requests of replicas that copy the state of this one.
+
+Any replica is a source, also a follower and a damaged one. A leader's store shows changes that are
+not committed, so each answer waits until all that it has read is. The stream changes between the
+steps of an answer: see :mod:`pubsub.jetstream.replicas.transfer` for why that is harmless.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
+
+from twisted.internet.defer import fail, maybeDeferred
+
+from pubsub.consensus.interfaces import NoAnswer, server_of
+from pubsub.jetstream.names import is_record
+from pubsub.jetstream.replicas import pieces
+from pubsub.jetstream.replicas.pieces import NO_END, Keep, Kind, Outcome, Piece, Request, State
+from pubsub.jetstream.store.blocks import BLOCK
+from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.ranges import SequenceRanges
+from pubsub.steps import awaited
+from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+    from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
+    from pubsub.jetstream.store.interfaces import IReplicatedStream
+    from pubsub.steps import Slices, Steps
+
+__all__ = ["DOUBTED", "Source"]
+
+#: The beginning of the name of a record which says that a consumer's progress is damaged.
+DOUBTED = "server.doubted."
+#: The bytes of messages that are left when the log is kept: they take a fraction of a second.
+_NEAR = 8 * 1024 * 1024
+#: The number of reads after which a piece ends, so that it is answered in time.
+_MOST_READS = 64
+#: The number of requests that are answered at the same time: enough for four other replicas.
+_MOST_REQUESTS = 48
+#: The number of pending messages that are encoded, or applied, in one step.
+_PART = 1024
+#: Seconds after which the unfinished copy of consumers is given up.
+_SESSION = 30.0
+#: Seconds without a commit after which a leader stops waiting for one.
+_STUCK = 3.0
+
+
+class _Session:
+    """The copy of the consumers for one replica. Their dictionaries have no order to resume in."""
+
+    def __init__(self, token: int, store: IReplicatedStream, timer: IDelayedCall) -> None:
+        self.token, self.store, self.timer = token, store, timer
+        self.rest = _each_record(store)
+        #: the number of the piece in ``body``, which stays for a repeated request
+        self.number = 0
+        self.body = bytearray()
+        self.has_more = True
+
+
+def _each_record(store: IReplicatedStream) -> Iterator[bytes]:
+    for name, (_, kept) in store.consumers().items():
+        if getattr(kept, "damaged", False) and not is_record(name):
+            yield pieces.record(records.CONSUMER, name=DOUBTED + name, payload=b"{}")
+        for kind, payload, _ in kept.encode_state(_PART):  # type: ignore[attr-defined]
+            yield pieces.record(kind, name=name, payload=payload)
+
+
+def _lost(store: IReplicatedStream) -> list[tuple[int, int]]:
+    lost = store.lost
+    ranges = lost if isinstance(lost, SequenceRanges) else SequenceRanges((s, s) for s in lost)
+    return ranges.pairs()
+
+
+class Source:
+    """The side of one replica that others copy from.
+
+    :param stuck: called when a leader cannot answer because its group commits nothing. The group
+        may need the requester for that, so the leader has to give up its uncommitted changes.
+    :ivar has_diverged: whether the store is known to differ from that of a leader.
+    :ivar is_absent: whether the replica has files with messages, but no store at present.
+    """
+
+    def __init__(
+        self,
+        replica: IRecoveringReplica,
+        created: int,
+        clock: IReactorTime,
+        slices: Slices,
+        stuck: Callable[[], object],
+    ) -> None:
+        self._replica = replica
+        self._created = created
+        self._clock = clock
+        self._slices = slices
+        self._stuck = stuck
+        self.has_diverged = self.is_absent = False
+        self._sessions: dict[int, _Session] = {}
+        self._requests = self._waiting = 0
+        self._watchdog: IDelayedCall | None = None
+        self._stopped = False
+
+    def answer(self, requester: int, data: bytes) -> Deferred[bytes]:
+        """Answer a request of the replica with this id, or fail with ``NoAnswer``."""
+        if self._stopped or self._requests >= _MOST_REQUESTS:
+            return fail(NoAnswer("the replica is busy"))
+        self._requests += 1
+        return self._slices.begin(self._answer(requester, data))
+
+    def _answer(self, requester: int, data: bytes) -> Steps[bytes]:
+        try:
+            return (yield from self._piece(requester, Request.decode(data))).encode()
+        except pieces.BadPiece as error:
+            raise NoAnswer(str(error)) from None
+        finally:
+            self._requests -= 1
+
+    def _piece(self, requester: int, request: Request) -> Steps[Piece]:
+        store, group = self._replica.store, self._replica.group
+        is_busy = self._stopped or self.is_absent or self._replica.reopening
+        if request.created != self._created or group is None or is_busy:
+            raise NoAnswer("the replica is another one, or busy")
+        is_own = store is not None and store.group == group.id
+        if store is None or not is_own or (request.kind != Kind.MESSAGES and not store.applied):
+            return Piece(Outcome.LACKING, end=NO_END, last_index=group.log_range[1])
+        if request.kind == Kind.STATE:
+            piece = Piece(Outcome.FOUND, body=self._state(store, requester, request).encode())
+        elif request.kind == Kind.MESSAGES:
+            piece = yield from self._messages(store, request)
+        elif request.kind == Kind.PRESENT:
+            piece = yield from self._present(store, request)
+        else:
+            piece = yield from self._consumers(store, server_of(requester), request)
+        first_seq = min([store.first_seq, *(first for first, _ in _lost(store)[:1])])
+        yield from self._committed(store)
+        return piece._replace(
+            is_doubtful=bool(store.damage) or self.has_diverged,
+            until=max(store.applied.index if store.applied else 0, store.ahead_until),
+            first_seq=first_seq,
+            erased_at=store.erased_at,
+            last_index=group.log_range[1],
+        )
+
+    def _check(self, store: IReplicatedStream) -> None:
+        """Make sure that what was read of a store still counts."""
+        if self._stopped or self._replica.store is not store:
+            raise NoAnswer("the store was closed")
+
+    def _committed(self, store: IReplicatedStream) -> Steps[None]:
+        self._waiting += 1
+        try:
+            committed = maybeDeferred(self._replica.committed)
+            if not committed.called and self._watchdog is None:
+                self._watch(None)
+            yield from awaited(committed)
+        except Exception as error:  # noqa: BLE001  any reason means that the piece does not count
+            raise NoAnswer(f"the answer may not be committed: {error}") from None
+        finally:
+            self._waiting -= 1
+        self._check(store)
+
+    def _watch(self, before: int | None) -> None:
+        self._watchdog, store = None, self._replica.store
+        index = store.applied.index if store is not None and store.applied else 0
+        if self._waiting and index == before:
+            self._stuck()
+        elif self._waiting:
+            self._watchdog = self._clock.callLater(_STUCK, self._watch, index)
+
+    def _state(self, store: IReplicatedStream, requester: int, request: Request) -> State:
+        group, consumers = self._replica.group, store.consumers()
+        left = (store.last_seq - request.start) * store.size // max(store.messages, 1)
+        is_near = request.end == Keep.NEAR_THE_END and min(left, store.size) <= _NEAR
+        if is_kept := is_near or request.end == Keep.ALWAYS:
+            group.keep_log(requester)
+        return State(
+            store.applied,
+            is_kept,
+            bool(consumers),
+            any(getattr(kept, "damaged", False) for _, kept in consumers.values()),
+            group.log_range[0],
+            min([store.first_seq, *(first for first, _ in _lost(store)[:1])]),
+            store.last_seq,
+            store.last_time,
+            store.erased_at,
+            store.size,
+            store.config,
+        )
+
+    def _messages(self, store: IReplicatedStream, request: Request) -> Steps[Piece]:
+        seq, parts, room = request.start, [], request.size
+        if seq > store.last_seq:
+            return Piece(Outcome.LACKING, end=NO_END)
+        for _ in range(_MOST_READS):
+            try:
+                part, end = store.read_messages(seq, room, request.end)
+                if end == seq:
+                    yield from self._fetch(store, seq)
+            except StoreFailed:
+                if seq > request.start:
+                    break
+                last = next((last for first, last in _lost(store) if first <= seq <= last), 0)
+                return Piece(Outcome.LACKING if last else Outcome.UNAVAILABLE, end=last + 1)
+            parts.append(part)
+            seq, room = end, room - len(part)
+            if room <= 0 or seq >= min(request.end, store.last_seq + 1):
+                break
+            yield
+            self._check(store)
+        outcome = Outcome.FOUND if seq > request.start else Outcome.UNAVAILABLE
+        return Piece(outcome, end=seq, body=b"".join(parts))
+
+    def _fetch(self, store: IReplicatedStream, seq: int) -> Steps[None]:
+        fetching = store.fetch(seq) if IFetchingStreamStore.providedBy(store) else None
+        failure = None if fetching is None else (yield from awaited(fetching))
+        self._check(store)
+        if failure is not None:
+            raise failure
+
+    def _present(self, store: IReplicatedStream, request: Request) -> Steps[Piece]:
+        """List the sequences that have a message, or may have one."""
+        seq, blocks = request.start - request.start % BLOCK, list[bytes]()
+        # a later message is not missing, although a block that was listed before it lacks it
+        end = min(request.end, store.last_seq + 1)
+        while seq < end and len(blocks) < pieces.MOST_BLOCKS // 4:
+            lost = [pair for pair in _lost(store) if pair[1] >= seq]
+            bitmap = pieces.bitmap_of(store.present(seq // BLOCK))
+            for first, last in lost:
+                if first < seq + BLOCK:
+                    bitmap |= (2 << min(last - seq, BLOCK - 1)) - (1 << max(first - seq, 0))
+            if bitmap:
+                blocks.append(pieces.encode_block(seq // BLOCK, bitmap))
+                seq += BLOCK
+            else:
+                following = min([store.next_seq(None, seq) or NO_END, *(s for s, _ in lost[:1])])
+                seq = following - following % BLOCK
+            if bitmap != pieces.ALL:
+                yield
+                self._check(store)
+        return Piece(Outcome.FOUND, end=min(seq, end), body=b"".join(blocks))
+
+    def _consumers(self, store: IReplicatedStream, server: int, request: Request) -> Steps[Piece]:
+        token, number = request.start, request.end
+        session = self._sessions.get(server)
+        if session is None or session.token != token:
+            if number or len(self._sessions) >= _MOST_REQUESTS:
+                return Piece(Outcome.UNAVAILABLE)
+            self._forget(server)
+            timer = self._clock.callLater(_SESSION, self._forget, server)
+            session = self._sessions[server] = _Session(token, store, timer)
+        if session.store is not store or number - session.number not in (0, 1):
+            return Piece(Outcome.UNAVAILABLE)
+        session.timer.reset(_SESSION)
+        if number > session.number:
+            session.number, session.body = number, bytearray()
+        while session.has_more and len(session.body) < max(request.size, 1):
+            part = next(session.rest, b"")
+            session.body += part
+            session.has_more = bool(part)
+            yield
+            self._check(store)
+            if session.number != number:
+                raise NoAnswer("the request was repeated")
+        return Piece(Outcome.FOUND, end=session.has_more, body=bytes(session.body))
+
+    def _forget(self, server: int) -> None:
+        session = self._sessions.pop(server, None)
+        if session is not None and session.timer.active():
+            session.timer.cancel()
+
+    def stop(self) -> None:
+        """Answer no more."""
+        self._stopped = True
+        for server in [*self._sessions]:
+            self._forget(server)
+        if self._watchdog is not None:
+            self._watchdog.cancel()
+            self._watchdog = None
