@@ -134,12 +134,15 @@ cdef class RecordReader:
         wanted = max(wanted, size)
         self.length = self.used = 0
         files = self.log.files
+        held = self.log.held
+        data = None if held is None else held.read(place, wanted)
         try:
-            descriptor = files.descriptor(self.log.segments[place >> 32].path)
-            if files.disk.distant and files.disk.fetch(descriptor, wanted, offset) is not None:
-                # the Python code waits for it
-                return 0
-            data = files.disk.read(descriptor, wanted, offset)
+            if data is None:
+                descriptor = files.descriptor(self.log.segments[place >> 32].path)
+                if files.disk.distant and files.disk.fetch(descriptor, wanted, offset) is not None:
+                    # the Python code waits for it
+                    return 0
+                data = files.disk.read(descriptor, wanted, offset)
         except OSError:
             # The Python code repeats the read, and reports the error.
             return 0

@@ -76,6 +76,7 @@ class IReplicatedStream(IStreamStore):
         "int: the state may contain effects of the entries up to this index. It is exactly that "
         "of ``applied`` when that has reached this index."
     )
+    erased_at = Attribute("int: the index of the last entry that has erased a message; 0 if none")
     uncommitted = Attribute("int: the bytes of the commits that wait for their entries")
     damage = Attribute(
         "str: what is lost or cannot be trusted; ``''`` if nothing. A damaged message stays in a "
@@ -85,13 +86,19 @@ class IReplicatedStream(IStreamStore):
         "str: why applied entries cannot be written; ``''`` if they can. They stay in memory and "
         "are written as soon as possible, so the replica should apply no further ones meanwhile."
     )
+    former = Attribute(
+        "IReplicatedStream | None: the stream in memory that :meth:`follow` has replaced by this "
+        "empty one, until the first piece. It may be the last copy: see :meth:`drop_position`."
+    )
     observer = Attribute("IReplicaObserver | None: set by the owner; reopening keeps it")
 
-    def set_position(group: int, position: Position | None) -> Deferred[None]:
+    def set_position(group: int, position: Position | None, erased_at: int = 0) -> Deferred[None]:
         """Declare the state, with all changes so far, to be that of a position; not on a leader.
         Fires when that is durable, or fails with ``StoreFailed``.
 
-        :param position: ``None`` for a replica that joins: call this in the turn of ``create``.
+        :param position: ``None`` for a replica that catches up; after ``create``, call this in the
+            same turn.
+        :param erased_at: raises the attribute with this name.
         """
 
     def drop_position() -> Deferred[None]:
@@ -109,8 +116,8 @@ class IReplicatedStream(IStreamStore):
         """Apply the next committed entry, whose body may be empty. On the leader, the commits in
         it succeed. A follower does not sync. No error of the disk is raised.
 
-        :raises Diverged: nothing of the entry is written. Only ``follow``, ``close`` and
-            ``destroy`` may be called after that.
+        :raises Diverged: also if the index is not the next one. Nothing of the entry is written.
+            Only ``follow``, ``close`` and ``destroy`` may be called after that.
         """
 
     def follow() -> Deferred[IReplicatedStream]:
@@ -129,13 +136,18 @@ class IReplicatedStream(IStreamStore):
 
     # catching up
 
-    def read_messages(seq: int, size: int) -> tuple[bytes, int]:
-        """Encode the messages from a sequence on as a piece of about ``size`` bytes. The piece
-        ends before a message that is damaged, or has to be fetched.
+    def read_messages(seq: int, size: int, end: int | None = None) -> tuple[bytes, int]:
+        """Encode the messages from a sequence on, and below ``end``, as a piece of about ``size``
+        bytes. The piece ends before a message that is lost or has to be fetched, and when it has
+        taken a few milliseconds; it may be empty.
 
-        :return: the piece, and the sequence to continue with; ``last_seq + 1`` at the end.
-        :raises StoreFailed: the first message cannot be read.
+        :return: the piece, and the sequence to continue with; at most ``last_seq + 1``.
+        :raises StoreFailed: the first message is lost, or cannot be read.
         """
+
+    def present(number: int) -> bytes:
+        """Return a byte for each sequence of a block of the index: 1 if it has a message, else 0;
+        ``b""`` if none has."""
 
     def apply_piece(piece: bytes | memoryview, until: int) -> None:
         """Apply records of another replica to a follower, without a sync: a result of
@@ -157,12 +169,15 @@ class IReplicatingStore(IStore):
     ) -> IReplicatedStream:
         """Create a stream that will replace the one with its name. A restart deletes it."""
 
-    def swap(old: IReplicatedStream | None, new: IReplicatedStream) -> Deferred[IReplicatedStream]:
+    def swap(
+        old: IReplicatedStream | None, new: IReplicatedStream, keep: bool = True
+    ) -> Deferred[IReplicatedStream]:
         """Close both streams, put the old one aside, and open the new one in its place. A crash
         leaves one of them.
 
         :param old: ``None`` if the stream could not be opened: its files are put aside, too.
         :param new: a result of :meth:`create_beside`.
+        :param keep: false to delete the files of ``old``.
         """
 
     def put_aside(stream: IReplicatedStream) -> Deferred[str]:

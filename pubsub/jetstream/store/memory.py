@@ -10,13 +10,17 @@ from twisted.internet.defer import succeed
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
+from pubsub.jetstream.store import blocks, changes
+from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.index import MessageIndex
-from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
 from pubsub.jetstream.store.progress import KeptProgress
+from pubsub.jetstream.store.proposals import Proposal, Proposals, end_unknown
+from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.steps import Slices
 from pubsub.store_interfaces import (
     IConsumerStore,
-    IStore,
     IStoreBackend,
     IStreamStore,
     StoredMessage,
@@ -26,10 +30,13 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IReactorTime
 
+    from pubsub.consensus.interfaces import Position
+
 __all__ = ["MemoryBackend", "MemoryConsumer", "MemoryStore", "MemoryStream"]
 
 #: the bytes that nats-server counts for each message in addition to its text
 _OVERHEAD = 16
+_UNLIMITED = 2**30
 
 
 @implementer(IConsumerStore)
@@ -50,11 +57,28 @@ class MemoryConsumer(KeptProgress):
         self._forget()
 
 
-@implementer(IStreamStore)
-class MemoryStream(IndexedStream):
+class _Unproposed:
+    """The changes of a leader since its last commit, besides new messages.
+
+    :ivar state: the totals and the configuration after that commit.
+    :ivar records: those of consumers, and of erased messages.
+    """
+
+    def __init__(self, totals: changes.Totals, config: bytes) -> None:
+        self.state = totals, config
+        self.removed: list[int] = []
+        self.records = bytearray()
+        self.erases = False
+
+
+@implementer(IReplicatedStream)
+class MemoryStream(ReplicatedStream):
     """The messages of one stream, as Python objects."""
 
     lost: Sequence[int] = ()
+    damage = write_error = ""
+    #: ``None`` unless this is the leader of a group
+    _unproposed: _Unproposed | None = None
 
     def __init__(self, name: str, config: bytes, created: int, first_seq: int) -> None:
         self.name = name
@@ -63,7 +87,9 @@ class MemoryStream(IndexedStream):
         self.last_time = 0
         self._index = MessageIndex(first_seq)
         self._messages: dict[int, StoredMessage] = {}
-        self._consumers: dict[str, MemoryConsumer] = {}
+        self._consumers: dict[str, MemoryConsumer | FileConsumer] = {}
+        #: the consumers whose progress has changed since the last commit
+        self._progressed: dict[str, FileConsumer] = {}
 
     def discard_with(self, discard: Callable[[dict[Any, Any]], object]) -> None:
         """Call a function with large dictionaries that are not needed any more."""
@@ -87,19 +113,28 @@ class MemoryStream(IndexedStream):
         subject = self._index.remove(seq)
         if subject:
             del self._messages[seq]
+            if self._unproposed is not None and erase:
+                self._unproposed.erases = True
+                self._add_record(records.ERASED, b"", records.pack_ranges((seq,)))
+            elif self._unproposed is not None:
+                self._unproposed.removed.append(seq)
         return subject
 
     def remove_all(self, seqs: Sequence[int]) -> None:
         """Remove several messages, which are in the order of the stream."""
         self._index.remove_all(seqs)
-        for seq in seqs:
-            del self._messages[seq]
+        self._forget_all(seqs)
 
     def remove_each(self, seqs: Sequence[int], firsts: bool = True) -> None:
         """Do the same, see :meth:`IndexedStream.remove_each`."""
         self._forget_each(seqs, firsts)
+        self._forget_all(seqs)
+
+    def _forget_all(self, seqs: Sequence[int]) -> None:
         for seq in seqs:
             del self._messages[seq]
+        if self._unproposed is not None:
+            self._unproposed.removed += seqs
 
     def remove_before(self, seq: int) -> int:
         """Remove all messages below a sequence; return how many were removed."""
@@ -119,7 +154,11 @@ class MemoryStream(IndexedStream):
         self.config = config
 
     def commit(self) -> Deferred[None]:
-        """Do nothing, as memory is never durable."""
+        """Propose the changes of a leader. Otherwise do nothing, as memory is never durable."""
+        if self._proposals is not None:
+            return self._propose(self._proposals)
+        if self._progressed:
+            self._write_applied()
         return succeed(None)
 
     # reading
@@ -139,9 +178,17 @@ class MemoryStream(IndexedStream):
 
     # consumers
 
-    def add_consumer(self, name: str, config: bytes) -> MemoryConsumer:
+    def add_consumer(self, name: str, config: bytes) -> MemoryConsumer | FileConsumer:
         """Add a new consumer."""
-        consumer = MemoryConsumer(partial(self._forget, name), config)
+        consumer: MemoryConsumer | FileConsumer
+        # The stream may become a leader at any time, which needs the changes of its consumers. A
+        # subclass has commits of its own, so that nothing would ever take them.
+        if type(self) is MemoryStream:
+            consumer = FileConsumer(name, config, self._add_record, self._progressed, _never)
+            consumer.forget = partial(self._forget, name)
+            self._add_record(records.CONSUMER, name.encode(), config)
+        else:
+            consumer = MemoryConsumer(partial(self._forget, name), config)
         consumer.empty = self._index.discard
         self._consumers[name] = consumer
         return consumer
@@ -151,23 +198,131 @@ class MemoryStream(IndexedStream):
         if consumer is not None:
             consumer.free()
 
-    def consumers(self) -> Mapping[str, tuple[bytes, MemoryConsumer]]:
+    def consumers(self) -> Mapping[str, tuple[bytes, MemoryConsumer | FileConsumer]]:
         """The configuration and progress of each consumer."""
         return {name: (consumer.config, consumer) for name, consumer in self._consumers.items()}
+
+    def consumer(self, name: str) -> FileConsumer | None:
+        """The consumer with a name."""
+        consumer = self._consumers.get(name)
+        assert not isinstance(consumer, MemoryConsumer)
+        return consumer
+
+    # as a replica
+
+    def set_position(
+        self, group: int, position: Position | None, erased_at: int = 0
+    ) -> Deferred[None]:
+        """Declare the state to be that of a position."""
+        self._move_to(group, position, erased_at)
+        self._write_applied()
+        return succeed(None)
+
+    def drop_position(self) -> Deferred[None]:
+        """Become a single stream."""
+        waiting = self._step_down()
+        self._divergence = ""
+        self._move_to(0, None, 0)
+        for done in waiting:
+            done.callback(None)
+        return succeed(None)
+
+    def lead(self, propose: Callable[[bytes], object]) -> None:
+        """Become the leader."""
+        assert self.applied is not None
+        assert self._proposals is None
+        self._proposals = Proposals(propose, 0)
+        self._proposed = self.last_seq, self.messages
+        self._unproposed = _Unproposed(self._totals, self.config)
+
+    def _add_record(self, kind: int, name: bytes, payload: bytes) -> None:
+        if self._unproposed is not None:
+            records.add_record(self._unproposed.records, kind, 0, 0, 0, name, payload=payload)
+
+    def _propose(self, proposals: Proposals) -> Deferred[None]:
+        own, out = self._unproposed, bytearray()
+        assert own is not None
+        (before, config), now = own.state, self._totals
+        work = self._work_since_commit(self._progressed)
+        for name, consumer in self._progressed.items():
+            # a deleted consumer may still be in use
+            if self._consumers.get(name) is consumer:
+                consumer.write()
+        self._write_applied()
+        seqs = changes.existing(self._index, before.last_seq + 1, now.last_seq)
+        changes.encode_messages(self, seqs, out, _UNLIMITED, _UNLIMITED, blocks.BLOCK)
+        if now.last_seq > (seqs[-1] if seqs else before.last_seq):
+            records.add_record(out, records.SKIPPED, 0, now.last_seq, self.last_time)
+        if removed := [seq for seq in own.removed if seq >= now.first_seq]:
+            records.add_record(out, records.REMOVED, 0, 0, 0, payload=records.pack_ranges(removed))
+        out += own.records
+        if now.first_seq != before.first_seq:
+            records.add_record(out, records.FLOOR, 0, now.first_seq, 0)
+        if self.config != config:
+            payload = records.pack_stream(now.first_seq, self.last_time, self.config)
+            records.add_record(out, records.STREAM, 0, now.last_seq, 0, payload=payload)
+        if out:
+            proposals.add(Proposal(memoryview(out), now, work, own.erases))
+        self._unproposed = _Unproposed(now, self.config)
+        return proposals.wait()
+
+    def _write_applied(self) -> None:
+        for consumer in self._progressed.values():
+            consumer.forget_changes()
+        self._progressed.clear()
+
+    @property
+    def _has_own_changes(self) -> bool:
+        own = self._unproposed
+        is_changed = own is not None and (own.records or own.state != (self._totals, self.config))
+        return bool(is_changed or self._progressed)
+
+    def _step_down(self) -> list[Deferred[None]]:
+        """End the leadership; return the commits that are under way."""
+        proposals = self._proposals
+        if proposals is not None and (proposals.size or self._has_own_changes):
+            self._divergence = "the leadership has ended with uncommitted changes"
+        self._proposals = self._unproposed = None
+        return [] if proposals is None else proposals.abandon()
+
+    def follow(self) -> Deferred[IReplicatedStream]:
+        """Stop leading; the result is empty if this stream has changes that are not committed."""
+        waiting, result = self._step_down(), self
+        if self._divergence:
+            result = MemoryStream(self.name, self.config, self.created, 1)
+            result.discard_with(self._index.discard)
+            result.group, result.observer, result.former = self.group, self.observer, self
+        end_unknown(waiting)
+        return succeed(result)
+
+    def sync(self) -> Deferred[int]:
+        """Return the index of the last entry at once."""
+        return succeed(self.applied.index if self.applied else 0)
+
+    def peek(self, seq: int) -> StoredMessage | None:
+        """Load a message by its sequence."""
+        return self._messages.get(seq)
 
     # shutdown
 
     def close(self) -> Deferred[None]:
-        """Do nothing, as there are no files to close."""
+        """End the commits of a leader; there are no files to close."""
+        end_unknown(self._step_down())
         return succeed(None)
 
     def destroy(self) -> Deferred[None]:
         """Free the messages."""
+        end_unknown(self._step_down())
+        self._destroy_former()
         self.remove_before(self.last_seq + 1)
         return succeed(None)
 
 
-@implementer(IStore)
+def _never(undo: Callable[[], object]) -> None:
+    """Ignore how a change could be reverted."""
+
+
+@implementer(IReplicatingStore)
 class MemoryStore:
     """The store for all streams in memory.
 
@@ -190,6 +345,29 @@ class MemoryStore:
         if self._slices is not None:
             stream.discard_with(self._slices.empty)
         return stream
+
+    def create_beside(
+        self, account: str, name: str, config: bytes, created: int, first_seq: int
+    ) -> MemoryStream:
+        """Create a stream that will replace the one with its name."""
+        return self.create(account, name, config, created, first_seq)
+
+    def swap(
+        self, old: IReplicatedStream | None, new: IReplicatedStream, keep: bool = True
+    ) -> Deferred[IReplicatedStream]:
+        """Delete the old stream; the result is the new one."""
+        if old is not None:
+            new.observer = new.observer or old.observer
+            old.destroy()
+        return succeed(new)
+
+    def put_aside(self, stream: IReplicatedStream) -> Deferred[str]:
+        """Delete a stream, as there is no place to keep it."""
+        return stream.destroy().addCallback(lambda _: "")
+
+    def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
+        """Return the stream, unless it has changes that are not committed."""
+        return stream.follow()
 
     def free_bytes(self) -> int:
         """Unlimited: the server's limits apply instead."""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import records
-from pubsub.jetstream.store.files.consumers import apply_changes, decode_progress
+from pubsub.jetstream.store.files.consumers import apply_progress
 from pubsub.jetstream.store.progress import KeptProgress
 
 if TYPE_CHECKING:
@@ -198,8 +198,6 @@ def _apply(consumers: Consumers, record: Record) -> None:
     elif name not in consumers:
         # the entry of the consumer is damaged, or the checkpoint has not reached it
         return
-    elif record.kind == records.PROGRESS:
-        kept.replace(decode_progress(record.payload))
     else:
-        apply_changes(kept, record.payload)
+        apply_progress(kept, record.kind, record.payload)
     consumers[name] = (config, kept)

@@ -18,10 +18,11 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from zope.interface import implementer
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.runs import (
     LAST_IN_RUNS,
@@ -30,6 +31,7 @@ from pubsub.jetstream.store.files.runs import (
     each_acknowledged,
     each_delivered,
     last_acknowledged,
+    messages_in_runs,
     pending_runs,
 )
 from pubsub.jetstream.store.progress import KeptProgress
@@ -39,7 +41,8 @@ __all__ = [
     "MOST_ACKNOWLEDGED",
     "FileConsumer",
     "apply_changes",
-    "decode_progress",
+    "apply_progress",
+    "check_progress",
     "encode_progress",
 ]
 
@@ -54,6 +57,8 @@ PART = 1024
 _RUN = 32
 #: Lost changes are repeated unless they take this many bytes more than the complete progress.
 _SURPLUS = 4096
+#: The most messages in one entry of another replica; so many pending ones would take gigabytes.
+_MOST_MESSAGES = 1 << 24
 
 
 def _pack(numbers: list[int]) -> bytes:
@@ -73,20 +78,25 @@ def encode_progress(progress: ConsumerProgress) -> bytes:
     return _encode(progress.delivered, progress.ack_floor, runs)
 
 
-def decode_progress(payload: bytes) -> ConsumerProgress:
-    """Decode the complete progress of a consumer."""
+def check_progress(payload: bytes) -> None:
+    """Check the progress or the changes that another replica has encoded.
+
+    :raises ValueError: they are malformed.
+    """
     numbers = struct.unpack(f"<{len(payload) // 8}Q", payload)
-    each = [*each_delivered(numbers[5 : 5 + 4 * numbers[4]])]
-    return ConsumerProgress(
-        (numbers[0], numbers[1]),
-        (numbers[2], numbers[3]),
-        {
-            seq: PendingAck(consumer_seq, time)
-            for seq, consumer_seq, time, _ in each
-            if consumer_seq
-        },
-        {seq: count for seq, consumer_seq, _, count in each if count > 1 or not consumer_seq},
-    )
+    end = 5 + 4 * numbers[4] if len(numbers) >= 5 else 5
+    if end > len(numbers):
+        raise ValueError("the progress of a consumer is incomplete")
+    if messages_in_runs(numbers[5:end], numbers[end:]) > _MOST_MESSAGES:
+        raise ValueError("the progress of a consumer has too many messages")
+
+
+def apply_progress(kept: KeptProgress, kind: int, payload: bytes) -> None:
+    """Apply an entry with the complete progress of a consumer, or with changes. A consumer does not
+    record this as changes of its own."""
+    if kind == records.PROGRESS:
+        KeptProgress.replace(kept, ConsumerProgress())
+    apply_changes(kept, payload)
 
 
 def apply_changes(kept: KeptProgress, payload: bytes) -> None:
@@ -96,11 +106,15 @@ def apply_changes(kept: KeptProgress, payload: bytes) -> None:
     floor = numbers[2], numbers[3]
     for seq, consumer_seq, time, count in each_delivered(numbers[5:end]):
         if consumer_seq:
-            kept.delivered(consumer_seq, seq, time, count)
+            KeptProgress.delivered(kept, consumer_seq, seq, time, count)
         else:
-            kept.given_up(seq, count, floor)
-    kept.acknowledged(each_acknowledged(numbers[end:]), floor)
+            KeptProgress.given_up(kept, seq, count, floor)
+    KeptProgress.acknowledged(kept, each_acknowledged(numbers[end:]), floor)
     kept.set_delivered((numbers[0], numbers[1]))
+
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.jetstream.native.changes import apply_changes
 
 
 def _ranges(items: Mapping[int, Value]) -> Mapping[int, Mapping[int, Value]]:
@@ -170,6 +184,13 @@ class FileConsumer(KeptProgress):
         """The number of entries in the complete progress."""
         return len(self._pending) + len(self._redelivered)
 
+    @property
+    def unwritten(self) -> int:
+        """About the number of messages in the changes that :meth:`write` would add."""
+        if self._replaced:
+            return self.messages
+        return messages_in_runs(self._new, ()) + len(self._acknowledged)
+
     def delivered(self, consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Record a delivery that needs an acknowledgement."""
         if stream_seq in self._acknowledged or (
@@ -207,6 +228,11 @@ class FileConsumer(KeptProgress):
         super().replace(progress)
         self._replaced = True
         self._changed[self.name] = self
+
+    def apply(self, kind: int, payload: bytes) -> None:
+        """Apply an entry of another replica, and add it to the log."""
+        apply_progress(self, kind, payload)
+        self._add(kind, self.name.encode(), payload)
 
     def encode(self) -> bytes:
         """Encode the complete progress."""
@@ -278,6 +304,10 @@ class FileConsumer(KeptProgress):
         """Restore the state from the log."""
         self.config = config
         super().replace(progress)
+        self.forget_changes()
+
+    def forget_changes(self) -> None:
+        """Write none of the changes so far."""
         self.written()
         self._replaced = False
         self._new = []

@@ -8,6 +8,8 @@ While small writes follow each other quickly, the active segment is longer than 
 are written ahead. A sync that does not have to change the size of a file takes a third of the time,
 and much less if other programs write to the same file system.
 
+The log of a replica passes its writes to ``held``, which appends them to the files later.
+
 Each segment repeats the state of the stream and of its consumers (see ``checkpoint``). Then older
 segments are needed only for their messages, and can be removed when they have none.
 """
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.jetstream.store.files.disk import Disk, OpenFiles
+    from pubsub.jetstream.store.files.held import HeldWrites
     from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["Segment", "SegmentDamaged", "StreamLog", "SyncWork", "remove_segments", "segment_name"]
@@ -34,6 +37,8 @@ __all__ = ["Segment", "SegmentDamaged", "StreamLog", "SyncWork", "remove_segment
 #: The number of synced bytes after which the log records that they are on disk: recovery treats
 #: damage in that part differently (see ``recovery``).
 _MARK_AFTER = 4096
+#: The size of the entry that records how much is on disk.
+SMALL_MARK = records.FIXED + 8
 #: Data that is not synced yet is also kept in memory for the journal, up to this number of bytes.
 _MUCH = 32 * 1024
 #: The number of consecutive small writes after which zeros are written ahead, and how many at most.
@@ -54,7 +59,7 @@ class Segment:
     :ivar key: the segment number that the places of its messages contain.
     :ivar last_number: the number of the last segment that this one replaces, or its own.
     :ivar first_entry: the number of its first entry.
-    :ivar size: the number of written bytes.
+    :ivar size: the number of written bytes, with those that are held.
     :ivar state: the bytes of its checkpoint; 0 if unknown.
     :ivar zeroed: the end of the zeros that were written ahead; 0 if there are none.
     :ivar fixed: the number of bytes that cannot be reclaimed.
@@ -151,6 +156,7 @@ class StreamLog:
         self.synced = self._marked = self._written_mark = self.checkpoint = 0
         self.least_number = 1
         self.segment_synced: Callable[[], object] = lambda: None
+        self.held: HeldWrites | None = None
         self._named = False
         #: the segment whose last entry from before the start may not be on disk, until a sync
         self._inherited = ""
@@ -283,25 +289,41 @@ class StreamLog:
         if not self._buffer:
             return False
         active = self.active
-        new = not active.size
-        first = active.first_entry if new else records.unpack_record(self._buffer)[5]
+        first = records.unpack_record(self._buffer)[5] if active.size else active.first_entry
         assert not (first - self._written_entry) & records.ENTRY_BITS
-        descriptor = self.files.descriptor(active.path, create=new)
-        if new:
+        if self.held is not None:
+            self.held.hold()
+            return True
+        descriptor = self.append(active, self._buffer, active.size)
+        self._write_ahead(descriptor, len(self.take()))
+        return True
+
+    def take(self) -> bytearray:
+        """Empty the buffer, whose entries count as written."""
+        data, self._buffer = self._buffer, bytearray()
+        self.active.size += len(data)
+        self._written_entry, self._written_mark = self.entry, self._marked
+        return data
+
+    def append(self, segment: Segment, data: bytearray, offset: int) -> int:
+        """Write entries at the end of a file; return its descriptor.
+
+        :raises OSError: some of them may be in the file.
+        """
+        path = segment.path
+        descriptor = self.files.descriptor(path, create=not offset)
+        if not offset:
             self._new_names.append(self.directory)
-        written = self.files.disk.append(descriptor, self._buffer, active.size)
-        self._write_size += len(self._buffer)
+        written = self.files.disk.append(descriptor, data, offset)
+        self._write_size += len(data)
         if self._write_size <= _MUCH:
-            self._writes.append(Write(self.stream_id, active.number, *written))
+            self._writes.append(Write(self.stream_id, segment.number, *written))
         else:
             self._writes = []
-        active.size += len(self._buffer)
-        self._write_ahead(descriptor, len(self._buffer))
-        self._buffer = bytearray()
-        self._written_entry, self._written_mark = self.entry, self._marked
-        if active.path not in self._unsynced:
-            self._unsynced[active.path] = self.files.hold(active.path)
-        return True
+        if path not in self._unsynced:
+            # a replica syncs rarely, and must not keep one of the few descriptors so long
+            self._unsynced[path] = self.files.hold(path) if self.held is None else None
+        return descriptor
 
     def _write_ahead(self, descriptor: int, size: int) -> None:
         """Write zeros for later entries, after ``size`` bytes were written."""
@@ -337,6 +359,16 @@ class StreamLog:
         return len(self._buffer)
 
     @property
+    def buffer(self) -> bytearray:
+        """The entries to write. Later ones are added to the same object, up to the next write."""
+        return self._buffer
+
+    @property
+    def has_only_mark(self) -> bool:
+        """Whether the only entry to write is that of :meth:`mark`."""
+        return len(self._buffer) == SMALL_MARK and self._buffer[8] == records.SYNCED
+
+    @property
     def unmarked(self) -> int:
         """The number of synced bytes that the log does not record as synced yet."""
         return self.synced - self._marked
@@ -366,15 +398,23 @@ class StreamLog:
         active = self.active
         active.removals = [offset for offset in active.removals if offset < active.size]
         active.zeroed = 0
-        if active.size:
-            self.files.changed(active.path)
-            self.files.disk.truncate(self.files.descriptor(active.path), active.size)
-            return False
-        self.files.forget(active.path)
+        self.remove_remains(active, active.size)
+        if not active.size:
+            del self.segments[active.number]
+        return not active.size
+
+    def remove_remains(self, segment: Segment, size: int) -> None:
+        """Truncate a file after a failed write, or remove it if nothing is left.
+
+        :raises OSError: the remains may still be in the file.
+        """
+        if size:
+            self.files.changed(segment.path)
+            self.files.disk.truncate(self.files.descriptor(segment.path), size)
+            return
+        self.files.forget(segment.path)
         with contextlib.suppress(FileNotFoundError):
-            self.files.disk.remove(active.path)
-        del self.segments[active.number]
-        return True
+            self.files.disk.remove(segment.path)
 
     # ownership
 
@@ -422,7 +462,8 @@ class StreamLog:
         self._syncing, self._unsynced = self._unsynced, {}
         names, self._new_names = self._new_names, []
         self._named = bool(names)
-        self._sync_end = place_at(self.active.number, self.active.size)
+        held, active = self.held, self.active
+        self._sync_end = place_at(active.number, active.size) if held is None else held.end
         writes, self._writes, self._write_size = self._writes, [], 0
         inherited, self._inherited = self._inherited, ""
         if inherited:
@@ -457,13 +498,21 @@ class StreamLog:
         if offset >= segment.size:
             start = offset - segment.size
             return bytes(self._buffer[start : start + size])
-        return self.files.read(segment.path, size, offset, segment.size)
+        if self.held is None:
+            return self.files.read(segment.path, size, offset, segment.size)
+        data = self.held.read(place, size)
+        return data or self.files.read(segment.path, size, offset, self.held.first_offset(segment))
+
+    def is_open(self, segment: Segment) -> bool:
+        """Whether the file of a segment may lack some of its entries, or not exist."""
+        held = self.held
+        return segment is self.active or bool(held and held.first_offset(segment) < segment.size)
 
     def fetch(self, place: int, size: int) -> Deferred[StoreFailed | None] | None:
         """Begin to fetch an entry and those after it from a distant archive; ``None`` if it can be
         read at once."""
         disk, segment = self.files.disk, self.segments[segment_of(place)]
-        if not disk.distant or segment is self.active:
+        if not disk.distant or self.is_open(segment):
             return None
         descriptor = self.files.descriptor(segment.path)
         return disk.fetch(descriptor, max(size, MOST_AT_ONCE), offset_of(place))
@@ -471,7 +520,7 @@ class StreamLog:
     def time_of(self, place: int, seq: int) -> int:
         """The time of a message, if it is known without reading the message; otherwise 0."""
         segment = self.segments[segment_of(place)]
-        if segment is self.active:
+        if self.is_open(segment):
             return 0
         try:
             return self.files.disk.time_of(self.files.descriptor(segment.path), seq)

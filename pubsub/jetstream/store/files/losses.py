@@ -28,6 +28,7 @@ class Losses:
     :ivar last_seq: the highest sequence that this damage concerns.
     :ivar unreadable: why a segment could not be read the last time, by its path.
     :ivar changed: called after each change of these.
+    :ivar found: called when damage is found in the open stream.
     """
 
     _log = Logger()
@@ -38,6 +39,7 @@ class Losses:
         self.last_seq = 0
         self.unreadable: dict[str, str] = {}
         self.changed: Callable[[], object] = lambda: None
+        self.found: Callable[[], object] = lambda: None
         #: the segments whose damage was logged since the start: one fault can hit many messages
         self._logged: set[str] = set()
 
@@ -59,6 +61,7 @@ class Losses:
             finding.log()
         self.add(finding.text, last_seq)
         self.changed()
+        self.found()
 
     def read_failed(self, path: str, error: OSError) -> None:
         """Report a segment that cannot be read. That is no loss: the next attempt may succeed."""

@@ -5,7 +5,8 @@ the CRC-32 of these lines. Earlier versions of the server refuse later formats:
 
 1. has plain files only;
 2. may have files that consist of frames;
-3. has a ``manifest``, the line ``frames`` and the checksum.
+3. has a ``manifest``, the line ``frames`` and the checksum;
+4. may have replicas of streams. A store keeps format 3 until it gets the first one.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Marker"]
 
-VERSION = 3
+VERSION, _WITHOUT_REPLICAS = 4, 3
 _OPEN, _CLOSED = b"open  \n", b"closed\n"
 _FRAMES, _ENCRYPTED = b"frames\n", b"encrypted\n"
 _FORMAT = re.compile(rb"pubsub store ([0-9]+)\n")
@@ -38,6 +39,7 @@ class Marker:
     :ivar crashed: whether the last server ended without closing the store, or after a failed sync.
     :ivar framed: whether files may consist of frames.
     :ivar encrypted: whether files may be encrypted.
+    :ivar replicated: whether logs may have the positions of replicas.
     :raises StoreFailed: another server uses the store, or it is of a newer version.
     """
 
@@ -69,6 +71,7 @@ class Marker:
         self.crashed = _OPEN in lines
         self.framed = self.version == 2 or _FRAMES in lines
         self.encrypted = _ENCRYPTED in lines
+        self.replicated = self.version > _WITHOUT_REPLICAS
         if found == self._encode(closed=not self.crashed):
             return
         if _WITHOUT_CHECKSUM.fullmatch(found):
@@ -81,7 +84,8 @@ class Marker:
             self.encrypted = "keys" in names
 
     def _encode(self, *, closed: bool) -> bytes:
-        text = b"pubsub store %d\n" % VERSION + (_CLOSED if closed else _OPEN)
+        version = VERSION if self.replicated else _WITHOUT_REPLICAS
+        text = b"pubsub store %d\n" % version + (_CLOSED if closed else _OPEN)
         text += _FRAMES * self.framed + _ENCRYPTED * self.encrypted
         return text + b"%08x\n" % crc32(text)
 
@@ -99,6 +103,16 @@ class Marker:
         """Record that files may consist of frames, and return when that is on disk."""
         self.framed = True
         self.write()
+
+    def use_replicas(self) -> None:
+        """Record that there may be replicas, and return when that is on disk."""
+        if not self.replicated:
+            self.replicated = True
+            try:
+                self.write()
+            except OSError:
+                self.replicated = False
+                raise
 
     def release(self) -> None:
         """Unlock the store."""

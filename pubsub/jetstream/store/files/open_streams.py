@@ -74,6 +74,13 @@ class OpenStreams:
         self._streams.pop(log, None)
         self._damaged.pop(log, None)
 
+    def known(self, stream: FileStream) -> KnownStream | None:
+        """Record the end of a closed stream; return what the manifest says about it."""
+        if stream.log in self._streams:
+            self._note(stream)
+        known = self._manifest.streams.get(stream.log.stream_id)
+        return known if known and known.end else None
+
     def note_ends(self, streams: Iterable[Committed]) -> None:
         """Record how much of some logs is on disk."""
         self._slices.run(self._note_in_steps([*streams]))

@@ -40,6 +40,11 @@ class SequenceRanges(Sequence[int]):
         edges = self._edges
         return [(start, end - 1) for start, end in zip(edges[::2], edges[1::2], strict=True)]
 
+    def first_from(self, seq: int) -> int | None:
+        """The first of the sequences that is at least ``seq``."""
+        at = bisect_right(self._edges, seq)
+        return seq if at % 2 else next(iter(self._edges[at : at + 1]), None)
+
     def __contains__(self, seq: object) -> bool:
         return isinstance(seq, int) and bisect_right(self._edges, seq) % 2 == 1
 

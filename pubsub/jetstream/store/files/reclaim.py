@@ -87,7 +87,7 @@ def join_segments(
     out = bytearray(header)
     moved: list[tuple[int, int]] = []
     older: dict[int, list[tuple[int, int]]] = {records.ERASED: [], records.REMOVED: []}
-    base = -1
+    base, position = -1, b""
     for segment in run:
         path = segment.path
         descriptor = disk.open(path)
@@ -115,6 +115,9 @@ def join_segments(
                 # messages up to here are in older segments
                 base = seq + 1
                 out += entry
+            elif kind == records.APPLIED:
+                # it may end the replication that an older segment records
+                position = entry
             elif kind in (records.REMOVED, records.ERASED):
                 ranges = records.unpack_ranges(entry[records.FIXED :])
                 older[kind] += [
@@ -124,6 +127,7 @@ def join_segments(
             count += 1
             if not count % _REST_AFTER:
                 disk.rest()
+    out += position
     parsed = records.parse_header(header)
     assert parsed is not None
     number, removals = parsed.end_entry - 1, []

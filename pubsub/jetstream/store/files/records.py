@@ -91,6 +91,9 @@ SYNCED = 11
 #: The next entries belong together, and count only if all of them are undamaged: ``time`` is their
 #: size in bytes, ``sequence`` their CRC-32.
 GROUP = 12
+#: The position of a replica, after the entries that lead to it; see ``positions``.
+APPLIED = 13
+OF_CONSUMERS = (CONSUMER, CONSUMER_REMOVED, PROGRESS, PROGRESS_CHANGED)
 #: The kinds of entries at the beginning of a segment: the state of the stream. An entry of the kind
 #: STREAM is the first and the last one.
 STATE = (STREAM, CONSUMER, PROGRESS)
@@ -100,6 +103,8 @@ HAS_HEADERS = 1
 ALL_SYNCED = 2
 #: In entries of the kind STREAM: see :mod:`pubsub.jetstream.store.files.checkpoint`.
 CHECKPOINT_BEGINS, CHECKPOINT_ENDS = 4, 8
+#: In entries of the kind APPLIED: more commits of the same entry of the group follow.
+CONTINUED = 4
 
 #: the size of a record without its text
 FIXED = 32
@@ -117,7 +122,7 @@ _length = struct.Struct("<I")
 _stream = struct.Struct("<QQ")
 #: Matches the possible start of a record: a known kind and flag, a sequence below 2**48. The
 #: lookahead also finds overlapping candidates.
-_candidate = re.compile(rb"(?s)(?=.{8}[\x01-\x0c][\x00-\x0b].{12}\x00\x00.{8})")
+_candidate = re.compile(rb"(?s)(?=.{8}[\x01-\x0d][\x00-\x0b].{12}\x00\x00.{8})")
 
 
 #: length, checksum, kind, flags, length of the subject, entry, sequence, time
@@ -247,7 +252,7 @@ def ends_joined(record: Record) -> bool:
     return record.kind == SKIPPED and bool(record.flags & CHECKPOINT_ENDS)
 
 
-def record_size(data: bytes, at: int) -> int:
+def record_size(data: bytes | bytearray | memoryview, at: int) -> int:
     """The length of the record at an offset."""
     length: int = _length.unpack_from(data, at)[0]
     return length

@@ -507,6 +507,23 @@ class _Reader:
             return False
         return known is None or first not in SequenceRanges(known.description.lost)
 
+    def cut_entry(self) -> bool:
+        """Truncate the log of a replica after its last position, if a crash has left only a part
+        of what follows; return whether it has. The state has that part, and must be read again."""
+        contents = self.contents
+        if not contents.position.standing.group or contents.missing or not contents.segments:
+            return False
+        last = contents.segments[max(contents.segments)]
+        end = max(contents.position.end, place_at(last.number, records.HEADER_SIZE))
+        if end >= place_at(last.number, last.size) or not contents.position.end:
+            return False
+        if self._was_synced(last, self.read(last), offset_of(end), []):
+            return False
+        if any(finding.place >= end for finding in self._damage):
+            return False
+        self._cut(last, b"", offset_of(end), False, [])
+        return True
+
     def finish(self) -> None:
         """Complete the state, and compare it with the manifest."""
         contents, known = self.contents, self.evidence.known
@@ -675,6 +692,8 @@ def read_log(
         replaced = segment.last_number
     if not has_valid_hints or reader.needs_segments:
         return read_log(files, directory, stream_id, segments, synced, False, evidence, findings)
+    if segments is None and reader.cut_entry():
+        return read_log(files, directory, stream_id, segments, synced, hints, evidence, findings)
     reader.finish()
     contents.was_synced = reader.synced > 0
     if segments is None and contents.name and contents.segments:

@@ -19,6 +19,7 @@ from pubsub.jetstream.store.files.checkpoint import RecoveredConsumers
 from pubsub.jetstream.store.files.erase import Erased
 from pubsub.jetstream.store.files.losses import Losses
 from pubsub.jetstream.store.files.placed import PlacedIndex, place_at
+from pubsub.jetstream.store.files.positions import RecoveredPosition
 
 if COMPILED:
     from pubsub.jetstream.native.replay import apply_messages
@@ -50,6 +51,7 @@ class Contents:
         self.config = b""
         self.created = self.last_time = 0
         self.consumers = RecoveredConsumers()
+        self.position = RecoveredPosition()
         self.segments: dict[int, Segment] = {}
         self.entry = 0
         self.losses = Losses()
@@ -97,6 +99,10 @@ class Contents:
             self.synced = place_at(seq, record.time)
             if place == self.synced:
                 self.marked = place + size + records.UNCOUNTED
+            if place == self.position.end:
+                self.position.end += size + records.UNCOUNTED
+        elif kind == records.APPLIED:
+            self.position.apply(record, place + size + records.UNCOUNTED)
         elif kind != records.GROUP:
             self.consumers.apply(record)
 

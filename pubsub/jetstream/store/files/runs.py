@@ -10,7 +10,7 @@ import struct
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, count, groupby, repeat
-from operator import sub
+from operator import rshift, sub
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
@@ -25,6 +25,7 @@ __all__ = [
     "each_acknowledged",
     "each_delivered",
     "last_acknowledged",
+    "messages_in_runs",
     "pending_runs",
 ]
 
@@ -109,6 +110,13 @@ def each_acknowledged(numbers: Iterable[int]) -> Iterator[int]:
     for number in numbers:
         first = number & (1 << _MORE_ACKNOWLEDGED) - 1
         yield from range(first, first + (number >> _MORE_ACKNOWLEDGED) + 1)
+
+
+def messages_in_runs(delivered: Sequence[int], acknowledged: Sequence[int]) -> int:
+    """The number of messages in runs of deliveries and of acknowledgements."""
+    more: int = sum(map(rshift, delivered[3::4], repeat(_MORE_DELIVERED)))
+    more += sum(map(rshift, acknowledged, repeat(_MORE_ACKNOWLEDGED)))
+    return len(delivered) // 4 + len(acknowledged) + more
 
 
 def last_acknowledged(numbers: Sequence[int]) -> int:

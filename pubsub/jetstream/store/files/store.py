@@ -7,6 +7,7 @@
     streams/ACCOUNT/NAME.ID/00000001.log    the log of a stream, see ``log``
     journal/00000001.journal                recent writes of the streams, see ``journal``
     journal-00000001                        shows that this journal must exist
+    building/NAME.ID/                       a replica that will replace a damaged one
     deleted/ID/                             a deleted stream, until its files are removed
     lost+found/                             replaced streams, and acknowledged damage
 
@@ -27,6 +28,7 @@ from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import unquote
 from zlib import crc32
 
+from twisted.internet.defer import Deferred, DeferredList, inlineCallbacks
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
 from twisted.plugin import IPlugin
@@ -57,6 +59,7 @@ from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.files.unencrypted import find_unencrypted
 from pubsub.jetstream.store.files.unsalted import add_salt
+from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore, OutcomeUnknown
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import (
     ICompressingStore,
@@ -72,7 +75,8 @@ from pubsub.store_interfaces import (
 )
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
+    from collections.abc import Generator
+
     from twisted.internet.interfaces import IReactorTime
     from twisted.python.failure import Failure
 
@@ -149,7 +153,7 @@ def _remove_directory(disk: Disk, path: str) -> None:
     disk.sync_directory(os.path.dirname(path))
 
 
-@implementer(IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore)
+@implementer(IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore, IReplicatingStore)
 class FileStore:
     """The store for all streams in a directory.
 
@@ -198,6 +202,9 @@ class FileStore:
         self._streams = f"{directory}/streams"
         self._trash = f"{directory}/deleted"
         self._lost = f"{directory}/lost+found"
+        self._building = f"{directory}/building"
+        #: fire when streams are not being opened or moved any more; ``None`` once the store closes
+        self._moving: set[Deferred[None]] | None = set()
         try:
             self._marker = Marker(disk, directory, self._findings)
             try:
@@ -272,6 +279,8 @@ class FileStore:
         """Recover the existing streams; :meth:`problems` names those that cannot be opened."""
         disk, manifest = self._disk, self._manifest
         deleted = self._find_deleted()
+        if disk.is_directory(self._building):
+            _remove_files(self._framed, self._building)
         directories = self._find_streams()
         by_id = {_id_of(directory): directory for directory in directories}
         is_missing = not manifest.exists and self._marker.version not in (1, 2)
@@ -435,11 +444,15 @@ class FileStore:
 
     def _choose(self, found: dict[str, Contents]) -> dict[str, Contents]:
         """Keep the latest of the streams with one name: a crash has interrupted the deletion of the
-        others, or they were repaired. Of copies, keep the one at its original place."""
+        others, or they were repaired. Of replicas, keep the better one; of copies, the one at its
+        original place."""
 
-        def rank(directory: str) -> tuple[int, bool]:
+        def rank(directory: str) -> tuple[int, bool, int, bool]:
             each = found[directory]
-            return each.created, directory == self._path(each.account, each.name, _id_of(directory))
+            applied = each.position.standing.applied
+            is_whole, index = (not each.losses.text, applied.index) if applied else (False, 0)
+            is_original = directory == self._path(each.account, each.name, _id_of(directory))
+            return each.created, is_whole, index, is_original
 
         latest = {(found[each].account, found[each].name): each for each in sorted(found, key=rank)}
         current = {path: found[path] for path in sorted(latest.values())}
@@ -478,7 +491,13 @@ class FileStore:
         log.least_number = contents.new_segment
         if not contents.consumers.in_checkpoint:
             log.checkpoint = log.active.number
-        stream = FileStream(log, self._group, contents, self._remove, self._kept)
+        if contents.position.end:
+            # the marker may have been damaged; nothing else depends on it here
+            with contextlib.suppress(OSError):
+                self.expect_replicas()
+        # the group knows the sequences of a replica
+        contents.has_unknown_end &= not contents.position.standing.group
+        stream = FileStream(log, self._group, contents, self, self._kept)
         self._open.add(stream)
         if contents.new_segment or (
             self._framed.active and not self._framed.grows(log.active.path)
@@ -494,7 +513,7 @@ class FileStore:
             stream.skip(UNKNOWN_SEQUENCES)
         if contents.new_segment or contents.has_unknown_end:
             # a disk that fails is reported by the group commit
-            stream.commit().addErrback(lambda failure: failure.trap(StoreFailed))
+            stream.commit().addErrback(lambda failure: failure.trap(StoreFailed, OutcomeUnknown))
         return stream
 
     def _put_aside(self, directory: str) -> None:
@@ -562,28 +581,31 @@ class FileStore:
         """Create a stream without messages."""
         stream_id = self._new_id()
         directory = self._path(account, name, stream_id)
-        parent = os.path.dirname(directory)
         for other, problem in self._problems.items():
             # a directory may have only the beginning of a name
             is_same = (problem.account, problem.stream) == (account, name)
             if problem.unopened and (is_same or other[:-16] == directory[:-16]):
                 raise StoreFailed(problem.text)
-        log = StreamLog(self._files, directory, stream_id)
+        stream = self._create(directory, Description(account, name, created, config), first_seq)
+        self._open.add(stream)
+        return stream
+
+    def _create(self, directory: str, description: Description, first_seq: int) -> FileStream:
+        parent = os.path.dirname(directory)
+        log = StreamLog(self._files, directory, _id_of(directory))
         try:
             if not self._disk.is_directory(parent):
                 self._disk.make_directory(parent)
             self._disk.make_directory(directory)
         except OSError as error:
             raise store_failed(f"make {directory}", error) from error
-        log.directory_made(self._streams)
+        log.directory_made(os.path.dirname(parent))
         log.directory_made(parent)
         contents = Contents()
         contents.index = PlacedIndex(first_seq)
-        contents.account, contents.name = account, name
-        contents.config, contents.created = config, created
-        stream = FileStream(log, self._group, contents, self._remove, self._kept)
+        contents.account, contents.name, contents.created, contents.config = description[:4]
+        stream = FileStream(log, self._group, contents, self, self._kept)
         stream.begin()
-        self._open.add(stream)
         return stream
 
     def compress(self, stream: IStreamStore, enabled: bool) -> None:
@@ -591,7 +613,8 @@ class FileStore:
         assert isinstance(stream, FileStream)
         stream.compress(enabled)
 
-    def _remove(self, log: StreamLog) -> Deferred[None]:
+    def remove_log(self, log: StreamLog) -> Deferred[None]:
+        """Delete the files of a closed stream."""
         self._open.remove(log)
         removed = self._in_thread(self._remove_in_thread, log.directory, log.stream_id)
         return removed.addErrback(_failed_to_remove, log.directory).addCallback(lambda _: None)
@@ -607,6 +630,152 @@ class FileStore:
         with contextlib.suppress(FileNotFoundError):
             _remove_directory(self._framed, f"{self._trash}/{stream_id.hex()}")
 
+    # replicas
+
+    def expect_replicas(self) -> None:
+        """Record durably that logs may have positions, so that earlier versions refuse the store.
+
+        :raises OSError: that cannot be written.
+        """
+        self._marker.use_replicas()
+
+    def create_beside(
+        self, account: str, name: str, config: bytes, created: int, first_seq: int
+    ) -> FileStream:
+        """Create a stream that will replace the one with its name."""
+        directory = f"{self._building}/{quote(name)}.{self._new_id().hex()}"
+        return self._create(directory, Description(account, name, created, config), first_seq)
+
+    def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
+        """Close a stream, and read it again in a thread."""
+        assert isinstance(stream, FileStream)
+        return self._move(self._reopen, stream)
+
+    def swap(
+        self, old: IReplicatedStream | None, new: IReplicatedStream, keep: bool = True
+    ) -> Deferred[IReplicatedStream]:
+        """Close both streams, put the old one aside, and open the new one in its place."""
+        return self._move(self._swap, old, new, keep)
+
+    def put_aside(self, stream: IReplicatedStream) -> Deferred[str]:
+        """Close a stream, and move its files to ``lost+found``; the result is their path."""
+        return self._move(self._retire, stream)
+
+    @inlineCallbacks
+    def _move(
+        self, work: Callable[..., Generator[Any, Any, Any]], *arguments: object
+    ) -> Generator[Any, Any, Any]:
+        """Do work for which :meth:`close` waits, since its threads change files."""
+        moving: set[Deferred[None]] | None = self._moving
+        if moving is None:
+            raise StoreFailed(f"the store in {self._directory} is closed")
+        done: Deferred[None] = Deferred()
+        moving.add(done)
+        try:
+            return (yield from work(*arguments))
+        except OSError as error:
+            raise store_failed(f"open or move a stream in {self._directory}", error) from error
+        finally:
+            moving.remove(done)
+            done.callback(None)
+
+    def _reopen(self, old: FileStream, directory: str = "") -> Generator[Any, Any, FileStream]:
+        """Open the files of a stream again, which may have been moved to another directory."""
+        with contextlib.suppress(StoreFailed):
+            yield old.close()
+        directory = directory or old.log.directory
+        evidence = Evidence(self._open.known(old), old.log.directory not in self._group.failed)
+        findings = FileFindings()
+        try:
+            contents = yield self._in_thread(self._read_again, directory, evidence, findings)
+        finally:
+            for finding in findings.take():
+                finding.log()
+        if self._moving is None:
+            raise StoreFailed(f"the store in {self._directory} is closed")
+        contents.losses.text = contents.losses.text.replace(DIRECTORY, directory)
+        self._open.remove(old.log)
+        stream = self._open_stream(directory, contents)
+        stream.replace(old)
+        old.free()
+        return stream
+
+    def _read_again(self, directory: str, evidence: Evidence, findings: FileFindings) -> Contents:
+        """Read the log of a stream that was closed. Runs in a thread."""
+        files, stream_id = OpenFiles(self._framed), _id_of(directory)
+        try:
+            if self._framed.active:
+                self._framed.redo(directory)
+            finish_erasing(self._disk, directory, crc32(stream_id))
+            contents = read_log(files, directory, stream_id, evidence=evidence, findings=findings)
+            if not contents.name or not contents.segments:
+                findings.add(Fault.STREAM_WITHOUT_ENTRIES, directory)
+            if not evidence.closed:
+                write_again(files, contents)
+                sync_paths(self._disk, [segment.path for segment in unsynced(contents)])
+                self._disk.sync_directory(directory)
+        finally:
+            files.close()
+        return contents
+
+    def _swap(
+        self, old: FileStream | None, new: FileStream, keep: bool
+    ) -> Generator[Any, Any, FileStream]:
+        yield new.close()
+        if new.damage or new.write_error:
+            raise StoreFailed(new.damage or new.write_error)
+        if old is not None:
+            with contextlib.suppress(StoreFailed):
+                yield old.close()
+        # a journal finds its files by their paths
+        yield self._group.forget_journal()
+        directory = self._path(new.account, new.name, new.log.stream_id)
+        # until the old stream is gone, a start chooses one of both
+        yield self._in_thread(self._move_in, new.log.directory, directory)
+        if old is not None:
+            new.observer = new.observer or old.observer
+            yield from self._retire(old) if keep else (old.destroy(),)
+        for path, problem in [*self._problems.items()]:
+            if (problem.account, problem.stream) == (new.account, new.name):
+                yield self._in_thread(self._move_out, path)
+                del self._problems[path]
+        return (yield from self._reopen(new, directory))
+
+    def _move_in(self, source: str, directory: str) -> None:
+        """Give a complete stream its place. Runs in a thread."""
+        parent = os.path.dirname(directory)
+        with contextlib.suppress(FileExistsError):
+            self._disk.make_directory(parent)
+        self._disk.sync_directory(self._streams)
+        self._framed.rename(source, directory)
+        self._disk.sync_directory(parent)
+        self._disk.sync_directory(self._building)
+
+    def _retire(self, stream: FileStream) -> Generator[Any, Any, str]:
+        with contextlib.suppress(StoreFailed):
+            yield stream.close()
+        # otherwise only the journal has the last writes; one that stays is logged
+        yield self._group.forget_journal().addErrback(lambda _: None)
+        self._open.remove(stream.log)
+        path: str = yield self._in_thread(self._move_out, stream.log.directory)
+        stream.free()
+        return path
+
+    def _move_out(self, directory: str) -> str:
+        """Move a stream to ``lost+found`` if it exists; return its path there. Runs in a thread."""
+        # in this order, a crash cannot make the stream look missing
+        if self._manifest.discard(_id_of(directory)):
+            self._manifest.write(sync=True)
+        if not self._disk.is_directory(directory):
+            return ""
+        path = self._move_to_lost(directory)
+        self._disk.sync_directory(self._lost)
+        self._disk.sync_directory(os.path.dirname(directory))
+        Finding(Fault.STREAM_SUPERSEDED, directory, path).log()
+        return path
+
+    # the whole store
+
     def is_full(self) -> bool:
         """Whether messages have to be refused."""
         reserve = self._group.reserve
@@ -618,8 +787,10 @@ class FileStore:
 
     def close(self) -> Deferred[None]:
         """Close all files and unlock the directory; all streams are closed."""
+        moving, self._moving = list(self._moving or ()), None
+        idle: Deferred[Any] = DeferredList(moving)
         # a journal that cannot be removed is replayed by the next start
-        return self._group.forget_journal().addBoth(self._close)
+        return idle.addCallback(lambda _: self._group.forget_journal()).addBoth(self._close)
 
     def _close(self, _: object) -> None:
         self._group.stop()

@@ -1,6 +1,7 @@
 """One stream in files: combines the index, the log, and the progress of consumers.
 
-This is one file because a commit writes the changes of all three together, or reverts them all.
+This is one file because a commit writes the changes of all three together, or reverts them all,
+or proposes them as an entry of a group (see ``held``).
 """
 
 from __future__ import annotations
@@ -8,9 +9,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn, Protocol
 
-from twisted.internet.defer import inlineCallbacks, succeed
+from twisted.internet.defer import fail, inlineCallbacks, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -19,16 +20,20 @@ from pubsub.jetstream.store.files.checkpoint import Checkpoints
 from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.erase import Erased, Eraser
+from pubsub.jetstream.store.files.held import HeldWrites
 from pubsub.jetstream.store.files.hint_writer import HintWriter
-from pubsub.jetstream.store.files.log import Segment, StreamLog
+from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
+from pubsub.jetstream.store.files.positions import Standing
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
-from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.store.interfaces import IReplicatedStream, OutcomeUnknown
+from pubsub.jetstream.store.proposals import Proposal, Proposals, end_unknown
+from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
@@ -38,6 +43,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
+    from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.store.files.commit import GroupCommit
 
 __all__ = ["FileStream"]
@@ -49,35 +55,47 @@ RECLAIM_AFTER = 64 * 1024
 _SHORT_SEGMENT = 16 * 1024
 #: How often a write gets space from the reserve: other programs may be faster to take it.
 _ATTEMPTS = 3
-#: The size of the entry that records how much is on disk.
-SMALL_MARK = records.FIXED + 8
 #: A place after every possible entry.
 _END = 2**63
 
 
-@implementer(IFetchingStreamStore)
-class FileStream(IndexedStream):
+class Home(Protocol):
+    """What a stream needs from its store."""
+
+    def remove_log(self, log: StreamLog) -> Deferred[None]:
+        """Delete the files of a log."""
+
+    def expect_replicas(self) -> None:
+        """Record durably that logs may have positions; raises ``OSError``."""
+
+    def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
+        """Close a stream, and read it again."""
+
+
+@implementer(IFetchingStreamStore, IReplicatedStream)
+class FileStream(ReplicatedStream):
     """The messages and consumers of one stream in files.
 
     :param contents: the state from the log.
-    :param remove: deletes the files of a log.
     :param kept: the bytes that are not moved to an archive.
     """
 
     _log = Logger()
+    #: whether the state of a replica differs from its files, in a way that no entry mends
+    _must_reopen = False
 
     def __init__(
         self,
         log: StreamLog,
         group: GroupCommit,
         contents: Contents,
-        remove: Callable[[StreamLog], Deferred[None]],
+        home: Home,
         kept: int = 0,
     ) -> None:
         self.log = log
         self._group = group
         self._reserve = group.reserve
-        self._remove = remove
+        self._home = home
         self._index: PlacedIndex
         self._consumers: dict[str, FileConsumer] = {}
         self._changed: dict[str, FileConsumer] = {}
@@ -117,6 +135,10 @@ class FileStream(IndexedStream):
         )
         self._adopt(contents)
         eraser.erase(contents.erased)
+        losses.found = self._damage_found
+        if contents.position.standing.group:
+            self.group, self.applied, self.ahead_until, self.erased_at = contents.position.standing
+            self._hold_writes()
         if log.segments:
             # the last run may have ended before it had reclaimed the space of its removals
             stored = sum(each.size for each in log.segments.values())
@@ -235,6 +257,8 @@ class FileStream(IndexedStream):
 
     def commit(self) -> Deferred[None]:
         """Make all earlier changes durable."""
+        if self.log.held is not None:
+            return self._commit_replica(self.log.held)
         if self._failure is None:
             self._write()
         if self._failure is not None:
@@ -505,6 +529,10 @@ class FileStream(IndexedStream):
         self._broken = True
         self._checkpoints.stop()
         self._upkeep.halt()
+        if self.log.held is not None:
+            self.log.held.sync_failed(failure)
+            self._damage_found()
+            return
         for consumer in self._consumers.values():
             consumer.keeps_lost_changes = False
         segments = self.log.synced_segments()
@@ -557,10 +585,30 @@ class FileStream(IndexedStream):
             self.losses.readable(self.log.path_of(found[1]))
         record = records.read_record(data, 0, self.log.salt)
         if record is None or record.seq != seq:
-            self._index.remove(seq)
+            # a replica keeps the message: the others have it, and a leader must not pass it over
+            if not self.group:
+                self._index.remove(seq)
             self.losses.message_damaged(seq, self.log.path_of(found[1]), offset_of(found[1]))
-            return self.load(seq)
+            raise StoreFailed(f"message {seq} of stream {self.name} is damaged")
         return StoredMessage(seq, record.time, record.subject, record.headers, record.payload)
+
+    def peek(self, seq: int) -> StoredMessage | None:
+        """Load an existing message; ``None``, without a report, if it cannot be read at once."""
+        size = self._index.size_at(seq) + records.UNCOUNTED
+        try:
+            data = b"" if self._is_distant(seq) else self.log.read(self._index.place_of(seq), size)
+        except OSError:
+            return None
+        record = records.read_record(data, 0, self.log.salt)
+        if record is None or record.seq != seq:
+            return None
+        return StoredMessage(seq, record.time, record.subject, record.headers, record.payload)
+
+    def _is_distant(self, seq: int) -> bool:
+        return self.fetch(seq) is not None
+
+    def _first_lost(self, seq: int) -> int | None:
+        return self.losses.lost.first_from(seq)
 
     def fetch(self, seq: int) -> Deferred[StoreFailed | None] | None:
         """Begin to fetch a message from a distant archive."""
@@ -621,12 +669,212 @@ class FileStream(IndexedStream):
         """The configuration and progress of each consumer."""
         return {name: (consumer.config, consumer) for name, consumer in self._consumers.items()}
 
+    def consumer(self, name: str) -> FileConsumer | None:
+        """The consumer with a name."""
+        return self._consumers.get(name)
+
+    # as a replica
+
+    @property
+    def standing(self) -> Standing:
+        """The position, as the log records it."""
+        return Standing(self.group, self.applied, self.ahead_until, self.erased_at)
+
+    @property
+    def damage(self) -> str:
+        """What is lost or cannot be trusted."""
+        is_broken = self._broken and self.group
+        return self.losses.text or (str(self._failure) if is_broken else "")
+
+    @property
+    def write_error(self) -> str:
+        """Why applied entries cannot be written."""
+        return "" if self.log.held is None else self.log.held.error
+
+    @property
+    def _has_own_changes(self) -> bool:
+        return self.log.has_entries or self._floor_rose or bool(self._removed or self._changed)
+
+    def _hold_writes(self) -> HeldWrites:
+        if self.log.held is None:
+            self.log.shorten()
+            self.log.held = HeldWrites(self, self._group, self._write_error_changed)
+        return self.log.held
+
+    def _write_error_changed(self) -> None:
+        if self.observer is not None:
+            self.observer.stalled()
+
+    def _damage_found(self) -> None:
+        if self.group:
+            self._must_reopen = True
+            if self._proposals is not None:
+                self._proposals.is_stopped = True
+            if self.observer is not None:
+                self.observer.damaged()
+
+    def _diverge(self, reason: str) -> NoReturn:
+        self._stop_writing()
+        super()._diverge(reason)
+
+    def _stop_writing(self) -> None:
+        """Let nothing write the present state, which is not committed."""
+        self._failure = self._failure or StoreFailed(f"{self.log.directory} has to be read again")
+        self._must_reopen = True
+        self._checkpoints.stop()
+        self._upkeep.halt()
+
+    def set_position(
+        self, group: int, position: Position | None, erased_at: int = 0
+    ) -> Deferred[None]:
+        """Declare the state to be that of a position."""
+        if self._failure is not None:
+            return fail(self._failure)
+        try:
+            self._home.expect_replicas()
+        except OSError as error:
+            return fail(store_failed(f"replicate {self.log.directory}", error))
+        self._move_to(group, position, erased_at)
+        return self._write_position(self._hold_writes())
+
+    def drop_position(self) -> Deferred[None]:
+        """Become a single stream."""
+        held = self.log.held
+        if held is None or self._failure is not None:
+            return succeed(None) if held is None else fail(self._failure)
+        proposals, self._proposals = self._proposals, None
+        self._move_to(0, None, 0)
+        held.release_all()
+        for done in proposals.abandon() if proposals is not None else ():
+            held.sync().addErrback(_unknown).chainDeferred(done)
+        written = self._write_position(held)
+        if held.is_empty:
+            self._end_holding(held)
+        return written
+
+    def _write_position(self, held: HeldWrites) -> Deferred[None]:
+        self._write()
+        held.record_position()
+        return fail(StoreFailed(held.error)) if held.error else held.sync()
+
+    def _end_holding(self, held: HeldWrites) -> None:
+        held.close()
+        self.log.held = None
+
+    def lead(self, propose: Callable[[bytes], object]) -> None:
+        """Become the leader."""
+        assert self.applied is not None
+        assert self._proposals is None
+        self._proposals = Proposals(propose, self.log.salt)
+        self._proposals.is_stopped = self._must_reopen
+        self._proposed = self.last_seq, self.messages
+
+    def _commit_replica(self, held: HeldWrites) -> Deferred[None]:
+        proposals, log = self._proposals, self.log
+        if proposals is None:
+            return self._commit_locally(held)
+        if self._failure is not None:
+            proposals.is_stopped = True
+            return proposals.wait()
+        work = self._work_since_commit(self._changed)
+        self._add_changes()
+        # what the write adds is about these files only: a step of a checkpoint, and the position
+        buffer, size, erases = log.buffer, log.buffered, bool(self._erased)
+        segment = log.active.number
+        held.commit += bool(size)
+        self._write()
+        if size:
+            entry = Proposal(memoryview(buffer)[:size], self._totals, work, erases)
+            entry.last, entry.segment = held.commit, segment
+            proposals.add(entry)
+        return proposals.wait()
+
+    def _commit_locally(self, held: HeldWrites) -> Deferred[None]:
+        if self._failure is not None:
+            return fail(OutcomeUnknown(str(self._failure)))
+        if not self.group and held.is_empty:
+            self._end_holding(held)
+            return self.commit()
+        self._write()
+        if held.is_empty and self.log.is_synced:
+            return succeed(None)
+        return held.sync().addErrback(_unknown)
+
+    def _advance(self, position: Position) -> None:
+        assert self.applied is not None
+        if position.members != self.applied.members:
+            self._hold_writes().members_change(self.applied)
+        self.applied = position
+
+    def _write_applied(self) -> None:
+        self._write()
+
+    def _write_committed(self, entry: Proposal, before: Position | None) -> None:
+        self._hold_writes().release(entry.last, before)
+
+    def follow(self) -> Deferred[IReplicatedStream]:
+        """Stop leading; the result has exactly the applied entries."""
+        waiting = self._step_down()
+        is_exact = not (self._must_reopen or self._closed)
+        result: Deferred[Any] = succeed(self) if is_exact else self._home.reopen(self)
+        end_unknown(waiting)
+        return result
+
+    def _step_down(self) -> list[Deferred[None]]:
+        """End the leadership; return the commits that are under way."""
+        proposals, self._proposals = self._proposals, None
+        if proposals is None:
+            return []
+        if proposals.size or self._has_own_changes:
+            self._stop_writing()
+        return proposals.abandon()
+
+    def sync(self) -> Deferred[int]:
+        """Make the written entries durable; the result is the index of the last one."""
+        held = self.log.held
+        if held is None:
+            return fail(StoreFailed(f"{self.log.directory} is not replicated"))
+        if held.is_broken:
+            return held.sync().addCallback(lambda _: 0)
+        if not self._has_changes:
+            held.record_position()
+        index = held.written.index if held.written else 0
+        done = succeed(None) if self.log.is_synced else self._group.sync(self)
+        return done.addCallback(lambda _: index)
+
+    def replace(self, old: FileStream) -> None:
+        """Take the place of a closed stream with the same files."""
+        self.observer = old.observer
+        self.compress(old._packer.compressed)
+        held, known = old.log.held, self.standing
+        # the files lack only entries without changes
+        if held is not None and held.is_complete and held.written == known.applied:
+            self.applied = old.applied
+
     # shutdown
 
     def close(self) -> Deferred[None]:
-        """Commit all changes, overwrite erased messages, and close the files."""
+        """Commit all changes, overwrite erased messages, and close the files. A leader drops what
+        is not committed."""
+        if self._closed:
+            return succeed(None)
         self._checkpoints.stop()
-        return self._upkeep.close(self._commit_durably).addBoth(self._end)
+        if self.log.held is None:
+            return self._upkeep.close(self._commit_durably).addBoth(self._end)
+        waiting = self._step_down()
+        closed = self._upkeep.close(partial(self._close_replica, self.log.held)).addBoth(self._end)
+        end_unknown(waiting)
+        return closed
+
+    def _close_replica(self, held: HeldWrites) -> Deferred[None]:
+        if self._failure is None:
+            self._write()
+            held.record_position()
+        if self._failure is not None or held.error:
+            self._stop_writing()
+            held.close()
+        # a sync after a failed one would succeed without the lost data
+        return succeed(None) if self._broken or self.log.is_synced else self._group.sync(self)
 
     def _commit_durably(self) -> Deferred[None]:
         """Commit, and wait for the disk even with a sync interval."""
@@ -637,6 +885,8 @@ class FileStream(IndexedStream):
     def _end(self, result: Failure | None) -> Failure | None:
         self.settle()
         self._closed = True
+        if self.log.held is not None:
+            self.log.held.close()
         self.log.close()
         self._group.troubles.pop(self.log, None)
         return result
@@ -646,15 +896,25 @@ class FileStream(IndexedStream):
         self._packer.deleted = True
         return self.close().addBoth(self._destroy)
 
-    def _destroy(self, _: object) -> Deferred[None]:
+    def free(self) -> None:
+        """Give up the memory of a closed stream in steps, and its share of the reserve."""
         self._index.clear()
         self._index.keep()
         for consumer in self._consumers.values():
             consumer.free()
         self._reserve.cover(self.log, None)
+
+    def _destroy(self, _: object) -> Deferred[None]:
+        self.free()
         self._packer.remove_upload()
         if self._eraser.segments():
             # The files go anyway, but a journal would stay. One that cannot be removed is logged.
             forgotten = self._group.forget_journal(erase=True)
-            return forgotten.addBoth(lambda _: self._remove(self.log))
-        return self._remove(self.log)
+            return forgotten.addBoth(lambda _: self._home.remove_log(self.log))
+        return self._home.remove_log(self.log)
+
+
+def _unknown(failure: Failure) -> NoReturn:
+    """A replica does not revert the changes that it could not sync."""
+    failure.trap(StoreFailed)
+    raise OutcomeUnknown(failure.getErrorMessage())

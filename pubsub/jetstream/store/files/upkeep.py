@@ -206,8 +206,9 @@ class SegmentUpkeep:
     # the steps of a job
 
     def sync(self) -> Deferred[None]:
-        """Wait until all writes so far are durable."""
-        return self._step(self._group.sync(self._stream))
+        """Wait until all writes so far are durable; those of a replica, committed first."""
+        held = self._stream.log.held
+        return self._step(self._group.sync(self._stream) if held is None else held.sync())
 
     def change(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """Call a function in a thread; it may change the files of the job's segments."""

@@ -6,8 +6,15 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
+from zope.interface import implementer_only
 
 from pubsub.jetstream.store.files.store import FileStore
+from pubsub.store_interfaces import (
+    ICompressingStore,
+    IMeasuredStore,
+    IReportingStore,
+    IReservingStore,
+)
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -18,11 +25,12 @@ if TYPE_CHECKING:
 __all__ = ["DatabaseStore"]
 
 
+@implementer_only(IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore)
 class DatabaseStore(FileStore):
     """A file store that closes only when its threads have nothing to do.
 
     Closing takes locks that they hold during a sync. If that hangs, the reactor must not wait for
-    them: only the reactor can interrupt it.
+    them: only the reactor can interrupt it. Its streams cannot be replicas.
     """
 
     def __init__(

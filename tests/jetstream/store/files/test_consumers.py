@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
+from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.consumers import (
     FileConsumer,
     apply_changes,
-    decode_progress,
+    apply_progress,
     encode_progress,
 )
 from pubsub.jetstream.store.progress import KeptProgress
@@ -22,6 +23,13 @@ from tests.jetstream.store.stores import Files
 from tests.thorough import rounds
 
 PROGRESS = ConsumerProgress((9, 7), (4, 3), {5: PendingAck(8, 100), 6: PendingAck(9, 101)}, {5: 3})
+
+
+def decode_progress(payload: bytes) -> ConsumerProgress:
+    kept = KeptProgress()
+    kept.delivered(20, 20, 5, 2)
+    apply_progress(kept, records.PROGRESS, payload)
+    return kept.progress()
 
 
 def test_progress_is_encoded_as_numbers() -> None:

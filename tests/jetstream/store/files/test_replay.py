@@ -239,7 +239,8 @@ def test_the_control_has_every_kind_of_entry() -> None:
     kinds = [
         kind for kind in range(256) if records._candidate.match(start + bytes([kind]) + start * 3)
     ]
-    assert sorted(NEEDED) == kinds
+    # ``test_held.py`` has the control for the entries of replicas
+    assert sorted([*NEEDED, records.APPLIED]) == kinds
 
 
 @pytest.mark.parametrize("kind", NEEDED)
