@@ -182,6 +182,7 @@ class Recovery:
     # the loop
 
     def _resign(self) -> None:
+        """Be busy for a moment: the replica drops its uncommitted changes, and can answer."""
         if self._replica.group.leads and not self.busy:
             self._log.warn(
                 "Stream {account} > {stream} has no quorum until a replica has caught up",
@@ -207,7 +208,7 @@ class Recovery:
 
     def _work(self) -> Steps[None]:
         delay = _SOON
-        while self._is_behind or self._fault or self._is_unready():
+        while self._is_behind or self._fault:
             try:
                 yield from self._watched(self._attempt())
                 delay = _SOON
@@ -243,18 +244,13 @@ class Recovery:
         self._timer = self._clock.callLater(seconds, over.callback, None)
         return over
 
-    def _is_unready(self) -> bool:
-        group = self._replica.group
-        return group is not None and bool(group.leads or self._replica.reopening)
-
     def _attempt(self) -> Steps[None]:
-        while self._is_unready():
+        while self._replica.reopening:
             yield self._sleep(_SOON)
         # the replica has no store for a moment while it is replaced
         yield self._replacing.run(lambda: None)
         try:
-            if self._is_behind or self._fault:
-                yield from self._copy()
+            yield from self._copy()
         except MustRebuild as error:
             self.rebuild(str(error), keep=error.keep)
             yield self._replacing.run(self._drop_copy)

@@ -41,11 +41,13 @@ def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Ste
     """
     base, last_index = log_range
     if peers.leader not in (0, peers.here):
-        server = peers.leader
-        answer = yield from peers.fetch(server, Kind.STATE, last_seq, _KEEP)
-        if answer.is_doubtful or State.decode(answer.body).position.index < base:
-            raise Interrupted(f"{peers.name(server)} is not ready")
-        return Donor(server, answer)
+        leader = peers.leader
+        answer = yield from awaited(peers.send(leader, Kind.STATE, last_seq, _KEEP))
+        if answer is None:
+            raise Interrupted(f"{peers.name(leader)} does not answer")
+        is_sound = answer.outcome == Outcome.FOUND and not answer.is_doubtful
+        if is_sound and State.decode(answer.body).position.index >= base:
+            return Donor(leader, answer)
     if not last_index:
         raise Interrupted("no leader has added it to the group")
     servers = peers.servers

@@ -74,6 +74,14 @@ def _lost(store: IReplicatedStream) -> list[tuple[int, int]]:
     return ranges.pairs()
 
 
+def _refusal(store: IReplicatedStream, seq: int) -> Piece:
+    """Explain why the first message at or after a sequence cannot be read."""
+    first, last = next((pair for pair in _lost(store) if pair[1] >= seq), (0, 0))
+    if not first or seq <= store.next_seq(None, seq) < first:
+        return Piece(Outcome.UNAVAILABLE)
+    return Piece(Outcome.FOUND, end=first) if first > seq else Piece(Outcome.LACKING, end=last + 1)
+
+
 class Source:
     """The side of one replica that others copy from.
 
@@ -201,8 +209,7 @@ class Source:
             except StoreFailed:
                 if seq > request.start:
                     break
-                last = next((last for first, last in _lost(store) if first <= seq <= last), 0)
-                return Piece(Outcome.LACKING if last else Outcome.UNAVAILABLE, end=last + 1)
+                return _refusal(store, seq)
             parts.append(part)
             seq, room = end, room - len(part)
             if room <= 0 or seq >= min(request.end, store.last_seq + 1):
