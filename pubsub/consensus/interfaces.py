@@ -84,6 +84,7 @@ class LoggedGroup(NamedTuple):
     """What the Raft log has of one replica.
 
     :ivar base: the index and term of the entry before the first of ``entries``.
+    :ivar restoring: whether the state machine may have been replaced by one ahead of the log.
     """
 
     replica: int
@@ -92,23 +93,27 @@ class LoggedGroup(NamedTuple):
     commit: int
     base: tuple[int, int]
     entries: Sequence[LoggedEntry]
+    restoring: bool = False
 
 
 class IRaftLog(Interface):
     """The terms, votes and entries of all groups of a server, in the order of the calls."""
 
     identity = Attribute("int: a random number that ends when the log is lost or damaged")
-    recovered = Attribute("dict[int, LoggedGroup]: the groups at the start; the host pops them")
+    recovered = Attribute(
+        "dict[int, LoggedGroup]: the groups that are not open; the host pops those that it opens, "
+        "and puts back those that it closes"
+    )
     crowded = Attribute(
-        "Callable[[Collection[int]], object]: set by the host; called with the groups whose "
-        "entries keep the oldest file, when the log should shrink"
+        "Callable[[Mapping[int, int]], object]: set by the host; called when the log should "
+        "shrink, with the index up to which each group should release its entries"
     )
 
     def add(group: int, replica: int, index: int, term: int) -> None:
         """Begin a replica whose entries follow this one; forget an earlier one of the group."""
 
-    def write_state(group: int, term: int, vote: int, commit: int) -> None:
-        """Record the term, the vote and the commit index."""
+    def write_state(group: int, term: int, vote: int, commit: int, restoring: bool = False) -> None:
+        """Record these fields of :class:`LoggedGroup`."""
 
     def append(group: int, entry: LoggedEntry, body: bytes | memoryview) -> None:
         """Add an entry. It replaces the one with its index, and all later ones."""
@@ -175,8 +180,9 @@ class IStateMachine(Interface):
         """Answer a request of another replica."""
 
     def ended(reason: str) -> None:
-        """The group is closed, as this replica cannot go on: it is not a member any more
-        (``reason`` is empty), the engine has failed, or its log lacks what it had confirmed."""
+        """The group is closed, as this replica cannot go on. With an empty ``reason``, it is not a
+        member any more, nor wanted. Otherwise it may be opened again: after a failure of the engine
+        or the machine with its id, and with a new one if its log lacks what it had confirmed."""
 
 
 class IGroup(Interface):
@@ -189,6 +195,8 @@ class IGroup(Interface):
     leads = Attribute("bool: true between the machine's ``lead`` and ``follow``")
     term = Attribute("int: the current term")
     applied = Attribute("Position: the last entry that the machine was given")
+    log_range = Attribute("tuple[int, int]: the index before the log's first entry, and its last")
+    members = Attribute("Members: the voters and learners at ``applied``")
     is_current = Attribute("bool: whether it is a voter that has a leader and its commits")
     is_settled = Attribute("bool: whether the members are the wanted ones, and all of them vote")
 
@@ -216,20 +224,24 @@ class IGroup(Interface):
         whether that succeeded."""
 
     def decline(declines: bool) -> None:
-        """Vote and store entries, but do not lead; or lead again when elected."""
+        """Vote and store entries, but do not lead; or lead again when elected. A leader hands over
+        as soon as a voter is current, and ``leads`` stays true until then."""
 
     def pause(paused: bool) -> None:
-        """Vote and store entries, but apply none; or go on."""
+        """Vote and store entries up to a bound, but apply none and decline to lead; or go on."""
 
     def request(server: int, request: bytes) -> Deferred[bytes]:
-        """Ask the machine of the replica on another server. Fails with NoAnswer."""
+        """Ask the machine of the replica on another server, whatever the roles of both are. It may
+        get the request twice. Fails with NoAnswer."""
 
     def keep_log(replica: int) -> Position:
         """Keep the entries after ``applied`` for a replica that catches up, for a bounded time
         and size; return ``applied``."""
 
     def restored(position: Position) -> None:
-        """The machine has durably replaced its state by that of this committed position."""
+        """The machine has durably replaced its state by that of this committed position, after
+        ``catch_up`` or while paused. The entries after it are applied next. If the log begins
+        later, ``catch_up`` is called again."""
 
     def erase() -> Deferred[None]:
         """Sync the machine, and overwrite the applied entries in the log."""
@@ -246,9 +258,13 @@ class IHost(Interface):
 
     server = Attribute("int: the key of this server")
     groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
+    problem = Attribute("str | None: why the log cannot be written at present")
 
     def found(
-        group: int, machine: IStateMachine, store: Callable[[Position], Deferred[object]]
+        group: int,
+        machine: IStateMachine,
+        store: Callable[[Position], Deferred[object]],
+        durable: bool = True,
     ) -> Deferred[IGroup]:
         """Begin a new group whose only voter is this replica, with the machine's present state.
 
@@ -258,12 +274,19 @@ class IHost(Interface):
     def open(
         group: int, machine: IStateMachine, applied: Position | None, durable: bool = True
     ) -> IGroup:
-        """Continue the replica in the log. If the log has none, or does not connect to
-        ``applied``, begin one with a new id, which joins as a learner.
+        """Continue the replica in the log. If the log has none, or lacks entries that the machine
+        has applied, begin one with a new id, which joins as a learner. If the log begins after
+        ``applied``, the replica keeps its id and votes, and its machine has to catch up.
 
         :param applied: the position of the machine; ``None`` if it has no state.
         :param durable: false to keep the replica's log in memory.
         """
+
+    def closed_groups() -> Collection[int]:
+        """The groups in the log that are not open."""
+
+    def forget(group: int) -> None:
+        """Remove a replica that is not open from the log, which ends its id."""
 
     def received(frame: bytes) -> None:
         """Take a frame of another server."""

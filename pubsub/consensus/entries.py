@@ -1,0 +1,142 @@
+"""The part of the Raft log that belongs to one replica."""
+
+from __future__ import annotations
+
+from array import array
+from typing import Final
+
+from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry, LoggedGroup
+
+#: what an entry counts for beside its body, so that bounds on bytes also bound tiny entries
+_OVERHEAD: Final = 512
+#: Bodies are in memory from their arrival until they are applied, up to twice what a stream's
+#: leader leaves uncommitted. The others are read from the log.
+_CACHED: Final = 16 << 20
+
+
+def body_size(entry: LoggedEntry) -> int:
+    """Changes of members, and the first entries of leaders, have no body."""
+    return 0 if entry.kind else int.from_bytes(entry.data, "little")
+
+
+class GroupLog:
+    """Writes to the log of the server, and knows all that it has written but the bodies."""
+
+    def __init__(self, log: IRaftLog, group: int, logged: LoggedGroup) -> None:
+        self.log, self.group, self.replica = log, group, logged.replica
+        self.term, self.vote, self.commit = logged.term, logged.vote, logged.commit
+        self.restoring = logged.restoring
+        self.base, self._base_term = logged.base
+        self.entries = list(logged.entries)
+        #: the running sum of the entries' weights at ``base``, and after each entry
+        self._sums = array("Q", [0])
+        for entry in self.entries:
+            self._sums.append(self._sums[-1] + body_size(entry) + _OVERHEAD)
+        #: by index; each belongs to the entry in ``entries``
+        self._bodies: dict[int, bytes] = {}
+        self._cached = 0
+        # A crash keeps the beginning of what was written, which may lack the last state.
+        self._raise_term(self.term_at(self.last))
+
+    @classmethod
+    def begin(cls, log: IRaftLog, group: int, replica: int, index: int, term: int) -> GroupLog:
+        """Add a replica whose entries follow a committed one."""
+        log.add(group, replica, index, term)
+        log.write_state(group, term, 0, index)
+        return cls(log, group, LoggedGroup(replica, term, 0, index, (index, term), ()))
+
+    def describe(self) -> LoggedGroup:
+        """What a later opening begins with."""
+        base = self.base, self._base_term
+        return LoggedGroup(
+            self.replica, self.term, self.vote, self.commit, base, self.entries, self.restoring
+        )
+
+    @property
+    def last(self) -> int:
+        """The index of the last entry."""
+        return self.base + len(self.entries)
+
+    def term_at(self, index: int) -> int:
+        """0 outside the log."""
+        if self.base < index <= self.last:
+            return self.entries[index - self.base - 1].term
+        return self._base_term if index == self.base else 0
+
+    def weight(self, after: int, until: int) -> int:
+        """The bytes that the entries between two indexes count for."""
+        count = len(self.entries)
+        start, end = (min(max(index - self.base, 0), count) for index in (after, until))
+        return self._sums[end] - self._sums[start]
+
+    def write_state(self, term: int, vote: int, commit: int) -> None:
+        """Record the engine's state."""
+        self.term, self.vote, self.commit = term, vote, commit
+        self.log.write_state(self.group, term, vote, commit, self.restoring)
+
+    def set_restoring(self, restoring: bool) -> None:
+        """Record whether the machine may get ahead of the log."""
+        self.restoring = restoring
+        self.write_state(self.term, self.vote, self.commit)
+
+    def append(self, entry: LoggedEntry, body: bytes) -> None:
+        """Add an entry. It replaces the one with its index, and all later ones."""
+        entries, sums = self.entries, self._sums
+        place = entry.index - self.base - 1
+        if place < len(entries):
+            for replaced in entries[place:]:
+                self._cached -= len(self._bodies.pop(replaced.index, b""))
+            del entries[place:], sums[place + 1 :]
+        entries.append(entry)
+        sums.append(sums[-1] + len(body) + _OVERHEAD)
+        if self._cached < _CACHED and not self.restoring:
+            self._bodies[entry.index] = body
+            self._cached += len(body)
+        self.log.append(self.group, entry, body)
+
+    def body(self, index: int) -> bytes:
+        """The body of an entry in the log.
+
+        :raises LogFailed: it is damaged or missing.
+        """
+        body = self._bodies.get(index)
+        if body is None:
+            entry = self.entries[index - self.base - 1]
+            size = body_size(entry)
+            body = self.log.body(self.group, index, entry.term) if size else b""
+            if body is None or len(body) != size:
+                raise LogFailed(f"entry {index} is missing")
+        return body
+
+    def take(self, index: int) -> bytes:
+        """Like :meth:`body`, for an entry that is being applied."""
+        body = self._bodies.pop(index, None)
+        if body is None:
+            return self.body(index)
+        self._cached -= len(body)
+        return body
+
+    def drop_bodies(self) -> None:
+        """Read all bodies from the log from now on."""
+        self._bodies.clear()
+        self._cached = 0
+
+    def release(self, index: int) -> None:
+        """Forget the entries up to an applied one."""
+        count, term = index - self.base, self.term_at(index)
+        del self.entries[:count], self._sums[:count]
+        self.base, self._base_term = index, term
+        self.log.release(self.group, index, term)
+
+    def reset(self, index: int, term: int) -> None:
+        """Forget all entries, and go on after a committed one."""
+        self.entries, self._sums = [], array("Q", [0])
+        self.base, self._base_term = index, term
+        self.drop_bodies()
+        self.log.reset(self.group, index, term)
+        self._raise_term(term)
+        self.write_state(self.term, self.vote, index)
+
+    def _raise_term(self, term: int) -> None:
+        if term > self.term:
+            self.term, self.vote = term, 0

@@ -1,0 +1,526 @@
+"""One replica of one group: its proposals, its roles, and the calls to its state machine.
+
+The engine's events only change fields here. The machine is called afterwards, from ``attend``, so
+it may call any method of the group, and each of those only queues work for the next turn.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Final
+
+from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from pubsub.consensus.compaction import LogCompaction
+from pubsub.consensus.entries import GroupLog
+from pubsub.consensus.interfaces import (
+    Follower,
+    IGroup,
+    IStateMachine,
+    LogFailed,
+    LoggedEntry,
+    NotLeader,
+    Position,
+    server_of,
+)
+from pubsub.consensus.library import Command, Condition, Event
+from pubsub.consensus.limits import MAX_BODY
+from pubsub.consensus.members import FollowerProgress, Members, Membership, decode_members
+from pubsub.consensus.reads import PendingReads, refuse_reads
+
+if TYPE_CHECKING:
+    from pubsub.consensus.host import RaftHost
+
+_STATE: Final = struct.Struct("<4Q")
+#: replica, and the fields of :class:`FollowerProgress`
+_PROGRESS: Final = struct.Struct("<QQ????B")
+#: the ticks after which a read, a handover or a call of ``catch_up`` is repeated
+_RETRY_TICKS: Final = 3
+#: what applying an entry takes of a turn's budget beside its bytes
+_ENTRY_COST: Final = 8 << 10
+
+
+@implementer(IGroup)
+class RaftGroup:
+    """See :class:`~pubsub.consensus.interfaces.IGroup`."""
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        host: RaftHost,
+        entries: GroupLog,
+        machine: IStateMachine,
+        applied: Position,
+        durable: bool,
+    ) -> None:
+        self._host, self._entries, self._machine = host, entries, machine
+        self.id, self.replica, self.is_durable = entries.group, entries.replica, durable
+        self.leader, self.leader_changed, self.term = 0, host.clock.seconds(), entries.term
+        self.applied = applied
+        #: of the present opening in the engine
+        self.handle = 0
+        self.is_closed = False
+        self.membership = Membership(host, self)
+        self.compaction = LogCompaction(host, self, entries, machine)
+
+        #: ``leads`` lags behind the engine: it is true from ``lead`` to ``follow``, for this term.
+        self.leads = False
+        self._leading_term = 0
+        #: the bodies that were proposed in that term, and are not in the log yet
+        self._proposed: deque[bytes] = deque()
+        #: Entries up to this index may be applied, and these of them change the members.
+        self._committed = 0
+        self._changes: dict[int, bytes] = {}
+        self._declines = self._is_paused = False
+        #: The log begins after ``applied``, or the leader's log begins after this one.
+        self._is_cut_off = self._is_behind = False
+        #: whether the log has durably noted that the machine may get ahead of it
+        self._may_restore = False
+        self._reads = PendingReads(host.random.getrandbits(62))
+        #: the result, the server and the last tick of each transfer
+        self._transfers: list[tuple[Deferred[bool], int, int]] = []
+
+        self._needs_review = False
+        #: the ticks of the next review, the last question for reads, and the last ``catch_up``
+        self._reminder = self._read_tick = 0
+        self._catch_up_tick = -_RETRY_TICKS
+        #: what the machine knows: the leader, the members, and whether they are the wanted ones
+        self._shown = 0, applied.members, False
+        self._start(applied)
+
+    def _start(self, applied: Position) -> None:
+        """Open the replica in the engine, in place of an earlier opening."""
+        host, entries = self._host, self._entries
+        self._is_cut_off, self._is_behind = applied.index < entries.base, False
+        self.applied, self._committed = applied, max(applied.index, entries.base)
+        self._changes.clear()
+        entries.drop_bodies()
+        self.compaction.drop_holds()
+        self._set_restoring(self._is_cut_off or self._is_paused)
+        handle = self.handle = host.register(self)
+        commit = max(min(entries.commit, entries.last), self._committed)
+        state = _STATE.pack(entries.term, entries.vote, entries.base, entries.term_at(entries.base))
+        host.command(Command.OPEN, handle, self.id, self.replica, commit, self.is_durable, state)
+        for index, term, kind, data in entries.entries:
+            host.command(Command.LOAD, handle, index, term, 0, kind, data)
+        members = b"" if self._is_cut_off else applied.members
+        host.command(
+            Command.START,
+            handle,
+            self._committed,
+            self.leader,
+            self._condition,
+            self._is_cut_off,
+            members,
+        )
+        self._set_leader(0, entries.term)
+
+    # What the machine calls
+
+    @property
+    def members(self) -> Members:
+        """The voters and learners at ``applied``."""
+        return decode_members(self.applied.members)
+
+    @property
+    def log_range(self) -> tuple[int, int]:
+        """The index before the first entry of the log, and that of the last."""
+        return self._entries.base, self._entries.last
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the members are the wanted ones, and all of them vote."""
+        return self.membership.is_settled
+
+    @property
+    def is_current(self) -> bool:
+        """Whether it is a voter that has a leader and its commits."""
+        return (
+            self.leader != 0
+            and self._is_applying
+            and self.applied.term == self.term
+            and self.replica in self.members.voters
+            and self.applied.index >= self._host.status(self)[0] - self._tolerance()
+        )
+
+    def _tolerance(self) -> int:
+        """Committed entries that are here and only wait for their sync do not make it stale."""
+        return self._entries.last - self._committed if self._host.problem is None else 0
+
+    def followers(self) -> Sequence[Follower]:
+        """Describe the other members."""
+        members, progress = self.members, self.progress()
+        return [
+            Follower(
+                replica,
+                is_voter=replica not in members.learners,
+                is_current=replica in progress and progress[replica].is_current,
+                lag=max(self._committed - progress[replica].match, 0) if replica in progress else 0,
+                silence=self._host.silence(server_of(replica)),
+            )
+            for replica in members.replicas
+            if replica != self.replica
+        ]
+
+    def want(self, servers: Collection[int]) -> None:
+        """Set the servers that should have the voters."""
+        self.membership.want(servers)
+        self.review_soon()
+
+    def propose(self, body: bytes) -> None:
+        """Propose an entry."""
+        if not self.leads:
+            raise NotLeader("this replica does not lead")
+        if not 0 < len(body) <= MAX_BODY:
+            raise ValueError(f"an entry cannot have {len(body)} bytes")
+        self._proposed.append(body)
+        self._host.command(Command.PROPOSE, self.handle, self._leading_term, len(body))
+
+    def read(self) -> Deferred[None]:
+        """Fire when all that was committed before the call is applied."""
+        # A machine that has yet to be told of its deposition must not read as a follower.
+        if not self.leader or (self.leads and not self._still_leads):
+            return fail(NotLeader("the group has no leader"))
+        result: Deferred[None] = Deferred()
+        if self._reads.add(self._host.turns, result):
+            self._request_read_index()
+        return result
+
+    def transfer(self, server: int = 0) -> Deferred[bool]:
+        """Hand the leadership to a current voter."""
+        if not self.is_elected or server == self._host.server:
+            return succeed(self.is_elected)
+        if not self.hand_over([server] if server else ()):
+            return succeed(False)
+        # The engine waits that long for the entries under way, and again for the successor.
+        ticks = 2 * self._host.limits.election + 2
+        result: Deferred[bool] = Deferred()
+        self._transfers.append((result, server, self._host.ticks + ticks))
+        self.review_soon()
+        return result
+
+    def decline(self, declines: bool) -> None:
+        """Do not lead, or do so again."""
+        self._set_condition(declines, self._is_paused)
+
+    def pause(self, paused: bool) -> None:
+        """Apply no entries, or go on."""
+        self._set_condition(self._declines, paused)
+
+    def request(self, server: int, request: bytes) -> Deferred[bytes]:
+        """Ask the machine of the replica on another server."""
+        return self._host.requests.send(self, server, request)
+
+    def keep_log(self, replica: int) -> Position:
+        """Keep the entries after ``applied`` for a replica that catches up."""
+        self.compaction.keep(replica, self.applied.index)
+        return self.applied
+
+    def restored(self, position: Position) -> None:
+        """Go on from the machine's new state."""
+        if self.is_closed:
+            return
+        decode_members(position.members)
+        entries = self._entries
+        if position.index >= entries.base and entries.term_at(position.index) != position.term:
+            entries.reset(position.index, position.term)
+        self._host.count("restores")
+        self._start(position)
+
+    def erase(self) -> Deferred[None]:
+        """Sync the machine, and overwrite the applied entries in the log."""
+        return self.compaction.erase()
+
+    def close(self, forget: bool = False) -> None:
+        """Stop; the machine is not called any more."""
+        if not self.is_closed:
+            self.is_closed, self.leads = True, False
+            self._proposed.clear()
+            self._entries.drop_bodies()
+            self._set_leader(0, self.term)
+            self._host.unregister(self)
+            self._entries.log.recovered[self.id] = self._entries.describe()
+            transfers, self._transfers = self._transfers, []
+            for result, _, _ in transfers:
+                self._host.call_soon(result.callback, False)
+        logged = self._entries.log.recovered.get(self.id)
+        if forget and logged is not None and logged.replica == self.replica:
+            self._host.forget(self.id)
+
+    # What the other parts of the host call
+
+    @property
+    def is_elected(self) -> bool:
+        """Whether the engine leads, which the machine may not do yet, or not at all."""
+        return self.leader == self.replica
+
+    def progress(self) -> dict[int, FollowerProgress]:
+        """Empty unless elected."""
+        data = self._host.status(self)[1] if self.is_elected else b""
+        return {row[0]: FollowerProgress(*row[1:]) for row in _PROGRESS.iter_unpack(data)}
+
+    def hand_over(self, servers: Collection[int] = ()) -> bool:
+        """Begin a transfer to the best voter, on these servers if any; tell if there is one."""
+        voters, wanted = self.members.voters, self.membership.wanted
+        ranks = {
+            # Equal voters share the groups of a server that hands over all.
+            replica: (server_of(replica) in wanted, each.match, self._host.random.random())
+            for replica, each in self.progress().items()
+            if each.is_current and each.condition == Condition.FIT and replica in voters
+            if not servers or server_of(replica) in servers
+        }
+        if ranks:
+            successor = max(ranks, key=ranks.__getitem__)
+            self._host.command(Command.HAND_OVER, self.handle, self.term, successor)
+        return bool(ranks)
+
+    def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
+        """Pass on the request of another replica."""
+        self.compaction.renew(replica)
+        return maybeDeferred(self._machine.answer, replica, request)
+
+    def takes_entries(self) -> bool:
+        """A follower bounds its memory and its log by ignoring appends; the leader then stops."""
+        return self.applied.index == self._committed or (
+            self._entries.weight(self.applied.index, self._committed) <= self._host.limits.backlog
+        )
+
+    def bodies(self, first: int, count: int) -> list[bytes] | None:
+        """The bodies for an append; None if they are gone."""
+        entries = self._entries
+        if count and first <= entries.base:
+            return None
+        index = first
+        try:
+            bodies = []
+            for index in range(first, first + count):
+                bodies.append(entries.body(index))
+        except LogFailed as error:
+            self._log.error(
+                "Entry {index} of group {group:x} cannot be read from the Raft log: {error}",
+                index=index,
+                group=self.id,
+                error=error,
+            )
+            if index > self.applied.index:
+                self._host.call_soon(self.end, f"the Raft log is damaged: {error}", True)
+            else:
+                self._host.call_soon(self.compaction.abandon, index)
+            return None
+        return bodies
+
+    def review_soon(self) -> None:
+        """Look at roles, members and pending work in the next turn."""
+        self._needs_review = True
+        self._host.attend_soon(self)
+
+    def remind(self, ticks: int) -> None:
+        """Review the group after this many ticks, or earlier."""
+        due = self._host.ticks + max(ticks, 1)
+        if not self._host.ticks < self._reminder <= due:
+            self._reminder = due
+            self._host.remind(self, due)
+
+    def end(self, reason: str, forget: bool) -> None:
+        """Close the group, and tell the machine why."""
+        if self.is_closed:
+            return
+        if reason:
+            self._host.count("failures")
+            self._log.error(
+                "The replica of group {group:x} has stopped: {reason}", group=self.id, reason=reason
+            )
+        self.close(forget)
+        self._machine.ended(reason)
+
+    # The events of the engine
+
+    def append(self, entry: LoggedEntry, body: bytes | None) -> int:
+        """Log an entry, whose body is the next proposal if it is None; return its size."""
+        if body is None:
+            body = self._proposed.popleft()
+        entries = self._entries
+        entries.append(entry, body)
+        most = self._host.limits.entries
+        if not entry.index % (most // 4 or 1) and len(entries.entries) > most // 2:
+            self.compaction.shrink(entry.index - most // 2)
+        return len(body)
+
+    def commit(self, index: int) -> None:
+        """The entries up to this one are committed, and synced here."""
+        self._committed = index
+
+    def handle_event(self, kind: int, flag: int, a: int, b: int, c: int, data: bytes) -> None:
+        """Take one of the events that do not come with each entry."""
+        if kind == Event.READ:
+            self._reads.confirm(a, b)
+            self._host.attend_soon(self)
+        elif kind == Event.STATE:
+            self._entries.write_state(a, b, c)
+            if self.is_durable:
+                self._host.sync_later()
+        elif kind == Event.ROLE:
+            self._set_leader(a, b)
+        elif kind == Event.MEMBERS:
+            self._changes[a] = data
+        elif kind == Event.FAULT:
+            reason = data.decode(errors="replace")
+            self._host.call_soon(self.end, reason if flag else f"Raft has failed: {reason}", flag)
+        else:
+            self._is_behind = self._is_behind or kind == Event.BEHIND
+            self.review_soon()
+
+    def _set_leader(self, leader: int, term: int) -> None:
+        if (leader, term) != (self.leader, self.term) and self._reads.batches:
+            self._host.call_soon(refuse_reads, self._reads.take())
+        if leader != self.leader:
+            self.leader_changed = self._host.clock.seconds()
+            if leader:
+                self._host.count("leader_changes")
+        self.leader, self.term = leader, term
+        self.review_soon()
+
+    # What follows from them
+
+    def attend(self, budget: int) -> int:
+        """Call the machine with all that is new; return what is left of the turn's budget."""
+        entries, machine = self._entries, self._machine
+        while self.applied.index < self._committed and self._is_applying:
+            if budget <= 0:
+                self._host.attend_soon(self)
+                break
+            index, term, members = self.applied
+            entry = entries.entries[index - entries.base]
+            if self.leads and entry.term != self._leading_term:
+                self._follow()
+                continue
+            try:
+                body = entries.take(entry.index)
+            except LogFailed as error:
+                self.end(f"the Raft log is damaged: {error}", True)
+                break
+            if entry.kind or entry.term != term:
+                members, self._needs_review = self._changes.pop(entry.index, members), True
+            self.applied = Position(entry.index, entry.term, members)
+            machine.apply(self.applied, body)
+            budget -= len(body) + _ENTRY_COST
+        if self._reads.batches:
+            self._reads.finish(self.applied.index)
+        if self._needs_review:
+            self._needs_review = False
+            budget -= 2 * _ENTRY_COST
+            # Each step may call the machine, which may close the group.
+            for step in self._review_role, self._review_members, self._review_work:
+                if not self.is_closed:
+                    step()
+        return budget
+
+    @property
+    def _is_applying(self) -> bool:
+        return not (self._is_paused or self._is_cut_off or self.is_closed)
+
+    @property
+    def _still_leads(self) -> bool:
+        return self.is_elected and self.term == self._leading_term
+
+    @property
+    def _condition(self) -> int:
+        if self._is_paused:
+            return Condition.STALLED
+        return Condition.DECLINING if self._declines else Condition.FIT
+
+    def _set_condition(self, declines: bool, paused: bool) -> None:
+        if (declines, paused) != (self._declines, self._is_paused) and not self.is_closed:
+            self._declines, self._is_paused = declines, paused
+            self._set_restoring(paused or self._is_cut_off or self._may_restore)
+            self._host.command(Command.CONDITION, self.handle, flag=self._condition)
+            self.review_soon()
+
+    def _set_restoring(self, restoring: bool) -> None:
+        """A machine that is ahead of the log shows that the log has lost entries, and maybe votes,
+        unless the log has noted that a state may be fetched."""
+        if not restoring:
+            self._may_restore = False
+        if restoring != self._entries.restoring:
+            self._entries.set_restoring(restoring)
+            if restoring and self.is_durable:
+                self._host.sync_soon()
+
+    def _follow(self) -> None:
+        self.leads = False
+        self._proposed.clear()
+        self._machine.follow()
+
+    def _review_role(self) -> None:
+        if self.leads and not self._still_leads:
+            self._follow()
+        if not self.is_elected:
+            return
+        if self._condition != Condition.FIT or (self.is_durable and self._host.problem):
+            self.hand_over()
+            self.remind(_RETRY_TICKS)
+        elif not self.leads and self.applied.term == self.term:
+            self.leads, self._leading_term = True, self.term
+            self._machine.lead()
+
+    def _review_members(self) -> None:
+        if self.membership.is_dismissed(self._committed):
+            self.end("", True)
+            return
+        self.membership.review()
+        shown = self.leader, self.applied.members, self.is_settled
+        if shown != self._shown:
+            self._shown = shown
+            self._machine.changed()
+
+    def _review_work(self) -> None:
+        if self._reads.is_unconfirmed:
+            if self._host.ticks - self._read_tick >= _RETRY_TICKS:
+                self._request_read_index()
+            self.remind(_RETRY_TICKS)
+        if self._transfers:
+            self._review_transfers()
+        if not self.is_closed:
+            self.compaction.review(self._is_applying)
+        if (self._is_behind or self._is_cut_off) and not self.is_closed:
+            self._catch_up()
+
+    def _request_read_index(self) -> None:
+        self._read_tick = self._host.ticks
+        self._host.command(Command.READ, self.handle, self._reads.number)
+        if not self.is_elected:
+            # A leader repeats its heartbeats by itself.
+            self.remind(_RETRY_TICKS)
+
+    def _review_transfers(self) -> None:
+        succeeded = self.leader != 0 and not self.is_elected
+        transfers, self._transfers = self._transfers, []
+        for result, server, deadline in transfers:
+            if succeeded or self._host.ticks >= deadline:
+                hit = succeeded and server in (0, server_of(self.leader))
+                self._host.call_soon(result.callback, hit)
+            else:
+                self._transfers.append((result, server, deadline))
+                self.remind(deadline - self._host.ticks)
+
+    def _catch_up(self) -> None:
+        if self._is_cut_off:
+            self.remind(_RETRY_TICKS)
+        if self._host.ticks - self._catch_up_tick < _RETRY_TICKS:
+            self._is_behind = False
+        elif self._may_restore:
+            self._is_behind, self._catch_up_tick = False, self._host.ticks
+            self._machine.catch_up()
+        else:
+            self._set_restoring(True)
+            self._entries.log.sync().addCallbacks(self._restoring_noted, lambda failure: None)
+
+    def _restoring_noted(self, _: None) -> None:
+        # The host reports a failure of the log, and the leader's next heartbeat repeats the try.
+        self._may_restore = self._entries.restoring
+        self.review_soon()

@@ -1,0 +1,584 @@
+"""All Raft groups of one server, and the turns in which they advance together.
+
+A turn is one call of the engine with all commands and frames since the last one. Its events go to
+the log and the other servers first, so that a leader's own sync runs beside those of its followers.
+State machines are called last, and within a budget.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Iterable, Mapping
+from random import Random
+from typing import Any, Final
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from pubsub.consensus.compaction import SyncSlots
+from pubsub.consensus.entries import GroupLog
+from pubsub.consensus.frames import (
+    APPEND_HEAD,
+    CALL,
+    MEMBERSHIP,
+    BadFrame,
+    Buffer,
+    RecordKind,
+    decode_frame,
+)
+from pubsub.consensus.group import RaftGroup
+from pubsub.consensus.interfaces import (
+    ConsensusError,
+    IGroup,
+    IHost,
+    INetwork,
+    IRaftLog,
+    IStateMachine,
+    LoggedEntry,
+    Position,
+    server_of,
+)
+from pubsub.consensus.library import RECORD, Command, Event, RaftEngine, Reach
+from pubsub.consensus.limits import TICK, HostLimits
+from pubsub.consensus.members import Members, decode_members
+from pubsub.consensus.memory import MemoryRaftLog
+from pubsub.consensus.peers import RaftPeer
+from pubsub.consensus.requests import ReplicaRequests
+
+_FLUSH: Final = RECORD.pack(Command.FLUSH, 0, 0, 0, 0, 0, 0)
+#: the bytes that state machines get before the reactor has its turn: a few milliseconds
+_BUDGET: Final = 4 << 20
+#: The turns in a row, when one causes the next. So a proposal from ``apply`` leaves at once.
+_TURNS: Final = 3
+#: Seconds; followers learn a commit index after one or two of these, unless entries bring it.
+_LATER: Final = 0.005
+#: the ticks after which a failed sync is repeated, and what needs none gets one
+_SYNC_TICKS: Final = 10
+#: Servers that take no part in any group are forgotten after a silence of this many ticks. That is
+#: also the least time between two warnings about frames.
+_MINUTE: Final = 600
+#: far more than any cluster has
+_MAX_PEERS: Final = 1024
+_COUNTERS: Final = (
+    *("frames_sent", "frames_received", "frames_refused", "bytes_sent", "bytes_received", "gaps"),
+    *("entries", "syncs", "releases", "restores", "leader_changes", "failures"),
+)
+
+
+@implementer(IHost)
+class RaftHost:
+    """See :class:`~pubsub.consensus.interfaces.IHost`. The first group loads the engine, and raises
+    :class:`~pubsub.consensus.library.EngineUnavailable` if that fails.
+
+    :param server: the key of this server.
+    :param random: the source of all ids and jitter. Its seed must differ at each start.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        server: int,
+        log: IRaftLog,
+        network: INetwork,
+        clock: IReactorTime,
+        random: Random,
+        limits: HostLimits | None = None,
+    ) -> None:
+        self.server, self.clock, self.random = server, clock, random
+        self.limits = limits or HostLimits()
+        self._network, self._disk_log = network, log
+        self._memory_log = MemoryRaftLog(log.identity, self.limits.memory_log)
+        log.crowded = self._memory_log.crowded = self._crowded
+        self.engine: RaftEngine | None = None
+        self.groups: dict[int, RaftGroup] = {}
+        self.problem: str | None = None
+        self.ticks = self.turns = 0
+        self.requests = ReplicaRequests(self)
+        self.sync_slots = SyncSlots()
+        self._handles: dict[int, RaftGroup] = {}
+        self._last_handle = 0
+        self._peers: dict[int, RaftPeer] = {}
+        self._counts = Counter(dict.fromkeys(_COUNTERS, 0))
+        self._warned = -_MINUTE
+        self._is_closed = self._is_turning = False
+
+        # The work for the next turn. Dictionaries are sets that keep their order.
+        self._commands: list[Buffer] = []
+        self._frames: list[bytes] = []
+        self.sending: dict[RaftPeer, None] = {}
+        self._attending: dict[RaftGroup, None] = {}
+        self._calls: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
+        self._reminders: dict[int, list[RaftGroup]] = {}
+        self._turn_call: IDelayedCall | None = None
+        self._tick_call: IDelayedCall | None = None
+        self._later_call: IDelayedCall | None = None
+
+        #: the engine's number of the last sync that it has asked for, and whether one is to start
+        self._sync_number = 0
+        self._must_sync = False
+        #: the tick at which one starts in any case; 0 for never
+        self._sync_tick = 0
+        #: the bytes of all bodies given to the disk's log, and of those that are synced
+        self._written = self._synced = 0
+
+    # IHost
+
+    def found(
+        self,
+        group: int,
+        machine: IStateMachine,
+        store: Callable[[Position], Deferred[object]],
+        durable: bool = True,
+    ) -> Deferred[IGroup]:
+        """Begin a new group whose only voter is this replica."""
+
+        async def found() -> IGroup:
+            log = self._prepare(group, durable)
+            entries = GroupLog.begin(log, group, self._draw_id(), 1, 1)
+            log.recovered[group] = entries.describe()
+            position = Position(1, 1, Members((entries.replica,)).encode())
+            # A machine with a position whose log is missing could never get a leader.
+            await log.sync()
+            await store(position)
+            return self.open(group, machine, position, durable)
+
+        return Deferred.fromCoroutine(found())
+
+    def open(
+        self, group: int, machine: IStateMachine, applied: Position | None, durable: bool = True
+    ) -> RaftGroup:
+        """Continue the replica in the log, or begin one that joins."""
+        log = self._prepare(group, durable)
+        index, term, members = applied = applied or Position(0, 0, b"")
+        decode_members(members)
+        logged = log.recovered.pop(group, None)
+        entries = None if logged is None else GroupLog(log, group, logged)
+        if entries is not None and server_of(entries.replica) != self.server:
+            entries = None
+        elif entries is not None and index >= entries.base and entries.term_at(index) != term:
+            if entries.restoring:
+                entries.reset(index, term)
+            else:
+                self._log.warn(
+                    "The Raft log of group {group:x} lacks entry {index}, which was applied. "
+                    "The replica joins anew.",
+                    group=group,
+                    index=index,
+                )
+                entries = None
+        if entries is None:
+            entries = GroupLog.begin(log, group, self._draw_id(), index, term)
+        opened = self.groups[group] = RaftGroup(self, entries, machine, applied, durable)
+        return opened
+
+    def closed_groups(self) -> Collection[int]:
+        """The groups in the log that are not open."""
+        return [*self._disk_log.recovered, *self._memory_log.recovered]
+
+    def forget(self, group: int) -> None:
+        """Remove a replica that is not open from the log."""
+        for log in self._disk_log, self._memory_log:
+            if log.recovered.pop(group, None) is not None and not self._is_closed:
+                log.remove(group)
+                self.sync_later()
+
+    def received(self, frame: bytes) -> None:
+        """Take a frame of another server."""
+        if self.engine is not None and not self._is_closed:
+            self._frames.append(frame)
+            self._run()
+
+    def disconnected(self, server: int) -> None:
+        """The connection to a server has closed."""
+        if (peer := self._peers.get(server)) is not None:
+            peer.lose(Reach.CLOSED)
+
+    def silence(self, server: int) -> float | None:
+        """Seconds since a server was heard; ``None`` if it is not reachable."""
+        if server == self.server:
+            return 0.0
+        peer = self._peers.get(server)
+        if peer is None or peer.reach != Reach.REACHABLE or peer.last_time is None:
+            return None
+        return max(self.clock.seconds() - peer.last_time, 0.0)
+
+    def statistics(self) -> Mapping[str, int]:
+        """Counters since the start, and four present amounts."""
+        return {
+            **self._counts,
+            "groups": len(self.groups),
+            "leaderships": sum(group.leads for group in self.groups.values()),
+            "unsynced_bytes": self._written - self._synced,
+            "queued_bytes": sum(peer.queued for peer in self._peers.values()),
+        }
+
+    def close(self) -> Deferred[None]:
+        """Close all groups, and the log."""
+        for group in list(self.groups.values()):
+            group.close()
+        # The other servers learn that the groups are gone, and elect at once.
+        self._run()
+        self._is_closed = True
+        for call in self._turn_call, self._tick_call, self._later_call:
+            if call is not None and call.active():
+                call.cancel()
+        for peer in list(self._peers.values()):
+            self.requests.abandon(peer)
+        self._make_calls()
+        if self.engine is not None:
+            self.engine.close()
+        self._memory_log.close()
+        return self._disk_log.close()
+
+    def _prepare(self, group: int, durable: bool) -> IRaftLog:
+        if self._is_closed or group in self.groups:
+            raise ConsensusError(f"group {group:x} is open already, or the host is closed")
+        if self.engine is None:
+            self.engine = RaftEngine(self.random.getrandbits(64), self.limits.election)
+            self._tick_call = self.clock.callLater(TICK, self._tick)
+        return self._disk_log if durable else self._memory_log
+
+    def _draw_id(self) -> int:
+        # Raft reserves the two highest numbers.
+        return self.server << 32 | self.random.randrange(1, (1 << 32) - 2)
+
+    # What groups and peers call
+
+    def register(self, group: RaftGroup) -> int:
+        """Give a group a new handle; the events for its earlier one are dropped."""
+        self._handles.pop(group.handle, None)
+        self._last_handle += 1
+        self._handles[self._last_handle] = group
+        return self._last_handle
+
+    def unregister(self, group: RaftGroup) -> None:
+        """Remove a group that has closed."""
+        del self.groups[group.id], self._handles[group.handle]
+        self.command(Command.CLOSE, group.handle)
+
+    def command(
+        self,
+        kind: int,
+        handle: int = 0,
+        a: int = 0,
+        b: int = 0,
+        c: int = 0,
+        flag: int = 0,
+        data: Buffer = b"",
+    ) -> None:
+        """Queue a command for the engine."""
+        self._commands += RECORD.pack(kind, flag, len(data), handle, a, b, c), data
+        if not self._is_turning:
+            self.schedule()
+
+    def status(self, group: RaftGroup) -> tuple[int, bytes]:
+        """The number and the data of ``Event.STATUS``, at once."""
+        assert self.engine is not None
+        event = self.engine.call(RECORD.pack(Command.STATUS, 0, 0, group.handle, 0, 0, 0))
+        if not event:
+            return 0, b""
+        _, _, size, _, commit, _, _ = RECORD.unpack_from(event)
+        return commit, event[RECORD.size : RECORD.size + size]
+
+    def peer(self, server: int) -> RaftPeer:
+        """The link to a server, which is made when it is first needed."""
+        peer = self._peers.get(server)
+        if peer is None:
+            peer = self._peers[server] = RaftPeer(self, server)
+            # The engine may remember a server that was forgotten here.
+            self.report(peer)
+        return peer
+
+    def watch(self, servers: Iterable[int]) -> None:
+        """Exchange heartbeats with these servers."""
+        for server in sorted(servers):
+            if server != self.server:
+                self.peer(server)
+
+    def report(self, peer: RaftPeer) -> None:
+        """The reach of a server has changed, or frames from it were lost."""
+        self.command(Command.SERVER, 0, peer.server, flag=peer.reach)
+        if peer.reach != Reach.REACHABLE:
+            self.call_soon(self.requests.abandon, peer)
+
+    def send_frame(self, server: int, frame: bytes) -> None:
+        """Pass a frame to the network."""
+        self._counts["frames_sent"] += 1
+        self._counts["bytes_sent"] += len(frame)
+        self._network.send(server, frame)
+
+    def count(self, name: str) -> None:
+        """Add one to a counter of :meth:`statistics`."""
+        self._counts[name] += 1
+
+    def attend_soon(self, group: RaftGroup) -> None:
+        """Let a group call its machine in the next turn."""
+        self._attending[group] = None
+        self.schedule()
+
+    def call_soon(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Call what may reach a state machine, when the events of a turn are handled."""
+        self._calls.append((function, arguments))
+        self.schedule()
+
+    def remind(self, group: RaftGroup, tick: int) -> None:
+        """Review a group at this tick."""
+        self._reminders.setdefault(tick, []).append(group)
+
+    def sync_soon(self) -> None:
+        """Sync the log in the next turn."""
+        self._must_sync = True
+        self.schedule()
+
+    def sync_later(self) -> None:
+        """Nothing waits for what was written, but it should not stay in memory for good."""
+        self._sync_tick = self._sync_tick or self.ticks + _SYNC_TICKS
+
+    def schedule(self) -> None:
+        """Have a turn soon."""
+        if self._turn_call is None and not self._is_turning and not self._is_closed:
+            self._turn_call = self.clock.callLater(0, self._scheduled)
+
+    # Turns
+
+    def _scheduled(self) -> None:
+        self._turn_call = None
+        self._run()
+
+    def _run(self, kind: int = 0, a: int = 0) -> None:
+        """Have a turn now, with one more command; or after the turn that is running."""
+        if kind:
+            self._commands.append(RECORD.pack(kind, 0, 0, 0, a, 0, 0))
+        if self._is_turning or self._is_closed:
+            return
+        self._is_turning = True
+        budget = _BUDGET
+        try:
+            for _ in range(_TURNS):
+                budget = self._turn(budget)
+                if not self._has_work():
+                    return
+        except Exception:  # noqa: BLE001 - the other groups go on
+            self._log.failure("A turn of the Raft groups has failed")
+        finally:
+            self._is_turning = False
+        self.schedule()
+
+    def _has_work(self) -> bool:
+        return not self._is_closed and bool(
+            self._commands
+            or self._attending
+            or self.sending
+            or self._frames
+            or self._calls
+            or self._must_sync
+        )
+
+    def _turn(self, budget: int) -> int:
+        # Frames come after all other commands, so none reaches an opening that is about to end.
+        sources: list[memoryview] = []
+        if self._frames:
+            frames, self._frames = self._frames, []
+            for frame in frames:
+                try:
+                    self._receive(frame, sources)
+                except BadFrame as error:
+                    self._refuse(str(error))
+        if self._commands and self.engine is not None:
+            commands, self._commands = self._commands, []
+            commands.append(_FLUSH)
+            self.turns += 1
+            self._handle(self.engine.call(b"".join(commands)), sources)
+        if self.sending:
+            sending, self.sending = self.sending, {}
+            for peer in sending:
+                peer.flush()
+        if self._must_sync:
+            self._sync()
+        if self._calls:
+            self._make_calls()
+        attending = self._attending
+        while attending and budget > 0:
+            group = next(iter(attending))
+            del attending[group]
+            try:
+                budget = group.attend(budget)
+            except Exception as error:  # noqa: BLE001 - the other groups go on
+                self._log.failure("The state machine of group {group:x} has failed", group=group.id)
+                self.call_soon(group.end, f"its state machine has failed: {error!r}", False)
+                group.pause(True)
+        return budget
+
+    def _make_calls(self) -> None:
+        while self._calls:
+            function, arguments = self._calls.popleft()
+            try:
+                function(*arguments)
+            except Exception:  # noqa: BLE001 - the other groups go on
+                self._log.failure("A call to a state machine has failed")
+
+    def _receive(self, frame: bytes, sources: list[memoryview]) -> None:
+        """Turn a frame into commands, and note where the bodies of its entries are."""
+        (sender, receiver, deaf, position, confirmed), data = decode_frame(frame)
+        if receiver != self.server or sender in (0, self.server):
+            raise BadFrame("a frame is for another server, or two servers have the same name")
+        if sender not in self._peers and len(self._peers) >= _MAX_PEERS:
+            raise BadFrame("frames come from too many servers")
+        self._counts["frames_received"] += 1
+        self._counts["bytes_received"] += len(frame)
+        peer = self.peer(sender)
+        for kind, record in peer.receive(deaf, position, confirmed, data):
+            if kind == RecordKind.MESSAGES:
+                self.command(Command.MESSAGES, 0, sender, data=record)
+            elif kind == RecordKind.APPEND and len(record) >= APPEND_HEAD.size:
+                group_id, size = APPEND_HEAD.unpack_from(record)
+                group = self.groups.get(group_id)
+                if group is None or self._takes_entries(group):
+                    head, bodies = (
+                        record[: APPEND_HEAD.size + size],
+                        record[APPEND_HEAD.size + size :],
+                    )
+                    sources.append(bodies)
+                    self.command(Command.APPEND, 0, sender, len(sources), len(bodies), data=head)
+            elif RecordKind.REQUEST <= kind <= RecordKind.REFUSAL and len(record) >= CALL.size:
+                self.call_soon(self.requests.receive, peer, kind, record)
+            elif kind in (RecordKind.ANNOUNCEMENT, RecordKind.DISMISSAL) and (
+                len(record) == MEMBERSHIP.size
+            ):
+                group_id, replica, index = MEMBERSHIP.unpack(record)
+                if (group := self.groups.get(group_id)) is not None:
+                    group.membership.receive(sender, kind, replica, index)
+                    group.review_soon()
+            else:
+                raise BadFrame(f"a record of kind {kind} has {len(record)} bytes")
+
+    def _takes_entries(self, group: RaftGroup) -> bool:
+        if group.is_durable and (
+            self.problem is not None or self._written - self._synced > self.limits.unsynced
+        ):
+            return False
+        return group.takes_entries()
+
+    def _refuse(self, reason: str) -> None:
+        self._counts["frames_refused"] += 1
+        if self.ticks - self._warned >= _MINUTE:
+            self._warned = self.ticks
+            self._log.warn("Replication ignores bad input: {reason}", reason=reason)
+
+    def _handle(self, events: bytes, sources: list[memoryview]) -> None:
+        handles, unpack, end, total = self._handles, RECORD.unpack_from, 0, len(events)
+        while end < total:
+            kind, flag, size, handle, a, b, c = unpack(events, end)
+            end += RECORD.size + size
+            data = events[end - size : end]
+            group = handles.get(handle)
+            if kind == Event.APPEND:
+                peer = self.peer(a >> 32)
+                bodies = None if group is None else group.bodies(b, a & 0xFFFFFFFF)
+                if bodies is None:
+                    peer.refund(c)
+                else:
+                    peer.send(RecordKind.APPEND, (data, *bodies), c)
+            elif kind == Event.MESSAGES:
+                self.peer(a).send_urgent(RecordKind.MESSAGES, data)
+            elif kind == Event.SYNC:
+                self._sync_number, self._must_sync = a, True
+            elif group is None:
+                if kind == Event.LATER:
+                    self._later_call = self.clock.callLater(_LATER, self._run, Command.LATER)
+                elif kind == Event.REFUSED:
+                    self._refuse(data.decode(errors="replace"))
+            elif kind == Event.ENTRY:
+                body: bytes | None = None
+                if flag or not data:
+                    body = b""
+                elif c:
+                    start = c & 0xFFFFFFFF
+                    stop = start + int.from_bytes(data, "little")
+                    body = bytes(sources[(c >> 32) - 1][start:stop])
+                size = group.append(LoggedEntry(a, b, flag, data), body)
+                self._counts["entries"] += 1
+                if group.is_durable:
+                    self._written += size
+            elif kind == Event.COMMITTED:
+                group.commit(a)
+                self._attending[group] = None
+            else:
+                group.handle_event(kind, flag, a, b, c, data)
+
+    # The log
+
+    def _sync(self) -> None:
+        self._must_sync, self._sync_tick = False, 0
+        self._counts["syncs"] += 1
+        self._disk_log.sync().addBoth(self._sync_ended, self._sync_number, self._written)
+
+    def _sync_ended(self, result: Failure | None, number: int, written: int) -> None:
+        if self._is_closed:
+            return
+        if result is not None:
+            self._set_problem(result.getErrorMessage() or "the Raft log has failed")
+            self.sync_later()
+            return
+        self._synced = written
+        if self.problem is not None:
+            self._set_problem(None)
+        self._run(Command.SYNCED, number)
+
+    def _set_problem(self, problem: str | None) -> None:
+        changed = (problem is None) != (self.problem is None)
+        self.problem = problem
+        if not changed:
+            return
+        if problem is None:
+            self._log.info("The Raft log can be written again")
+        else:
+            self._log.error(
+                "The Raft log cannot be written, so this server confirms no entries and hands "
+                "over its leaderships: {problem}",
+                problem=problem,
+            )
+        self.command(Command.FAILING, flag=problem is not None)
+        for group in self.groups.values():
+            if group.is_elected:
+                group.review_soon()
+
+    def _crowded(self, indexes: Mapping[int, int]) -> None:
+        for group_id, index in indexes.items():
+            if (group := self.groups.get(group_id)) is not None:
+                group.compaction.shrink(index)
+
+    # Time
+
+    def _tick(self) -> None:
+        self.ticks += 1
+        self._tick_call = self.clock.callLater(TICK, self._tick)
+        # What follows is the beginning of this tick's turn.
+        self._is_turning = True
+        try:
+            for peer in self._peers.values():
+                peer.tick()
+            for group in self._reminders.pop(self.ticks, ()):
+                group.review_soon()
+            self.sync_slots.offer()
+            self.call_soon(self.requests.tick)
+            if 0 < self._sync_tick <= self.ticks:
+                self._must_sync = True
+            if not self.ticks % _MINUTE:
+                self._forget_peers()
+        finally:
+            self._is_turning = False
+        self._run(Command.TICK)
+
+    def _forget_peers(self) -> None:
+        silent = {key for key, peer in self._peers.items() if self.ticks - peer.last_tick > _MINUTE}
+        for group in self.groups.values():
+            if not silent:
+                return
+            silent -= {*group.membership.wanted, *map(server_of, group.members.replicas)}
+        for server in sorted(silent):
+            self._peers.pop(server).return_credit()

@@ -1,0 +1,243 @@
+"""The other servers: frames to and from each, the bound on those under way, and who is in reach.
+
+One heartbeat for each pair of servers watches for all their groups. A server is in reach while
+frames pass both ways. Positions count the bytes of records, from a random start, so a receiver
+notices each loss and each restart; it asks for nothing again, as Raft does that.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from pubsub.consensus.frames import (
+    FRAGMENT_HEAD,
+    OVERHEAD,
+    RECORD_HEAD,
+    BadFrame,
+    Buffer,
+    RecordKind,
+    decode_records,
+    encode_frame,
+)
+from pubsub.consensus.library import Command, Reach
+from pubsub.consensus.limits import MAX_BODY
+
+if TYPE_CHECKING:
+    from pubsub.consensus.host import RaftHost
+
+#: A frame leaves after this many ticks without one: a fifth of the time that makes a server silent.
+_HEARTBEAT_TICKS: Final = 3
+#: The engine gets its credit back in portions of this size, a quarter of all that it has.
+_CREDIT_PORTION: Final = 512 << 10
+#: a body and the heads before it
+_MAX_RECORD: Final = MAX_BODY + (64 << 10)
+#: Positions start below half of this, so they never get here.
+_MAX_POSITION: Final = 1 << 63
+
+
+class RaftPeer:
+    """The link to one other server."""
+
+    def __init__(self, host: RaftHost, server: int) -> None:
+        self._host, self.server = host, server
+        #: A new server has the benefit of the doubt.
+        self.reach: int = Reach.REACHABLE
+        #: the tick and the time of its last frame
+        self.last_tick = host.ticks
+        self.last_time: float | None = None
+        self._deaf = False
+        self._sent_tick = host.ticks - _HEARTBEAT_TICKS
+        #: whether a frame is to leave even without records
+        self._owes_frame = False
+
+        #: The positions of what was sent and confirmed. They differ by at most the window.
+        self._sent = self._confirmed = host.random.getrandbits(62)
+        #: the positions of what was received, and of what was reported so
+        self._received = self._reported = 0
+        #: Records, each with its size and its cost in the engine's credit. Urgent ones are small,
+        #: and overtake the others; they are dropped when the window is full.
+        self._urgent: deque[tuple[int, int, Sequence[Buffer]]] = deque()
+        self._ordered: deque[tuple[int, int, Sequence[Buffer]]] = deque()
+        #: the bytes in ``_ordered``
+        self.queued = 0
+        self._credit = 0
+        self._fragments = bytearray()
+
+    def send_urgent(self, kind: int, data: bytes) -> None:
+        """Queue a small record, which may overtake others."""
+        if self.reach == Reach.REACHABLE:
+            head = RECORD_HEAD.pack(kind, len(data))
+            self._urgent.append((len(head) + len(data), 0, (head, data)))
+            self._host.sending[self] = None
+
+    def send(self, kind: int, parts: Sequence[Buffer], cost: int = 0) -> None:
+        """Queue a record of any size behind the earlier ones."""
+        if self.reach != Reach.REACHABLE:
+            self.refund(cost)
+            return
+        size = sum(map(len, parts))
+        parts = RECORD_HEAD.pack(kind, size), *parts
+        size += RECORD_HEAD.size
+        if size <= self._host.limits.frame - OVERHEAD:
+            self._ordered.append((size, cost, parts))
+            self.queued += size
+        else:
+            self._queue_fragments(parts, size, cost)
+        self._host.sending[self] = None
+
+    def _queue_fragments(self, parts: Sequence[Buffer], total: int, cost: int) -> None:
+        room = self._host.limits.frame - OVERHEAD - RECORD_HEAD.size - FRAGMENT_HEAD.size
+        offset = 0
+        for part in map(memoryview, parts):
+            for start in range(0, len(part), room):
+                piece = part[start : start + room]
+                head = RECORD_HEAD.pack(RecordKind.FRAGMENT, FRAGMENT_HEAD.size + len(piece))
+                head += FRAGMENT_HEAD.pack(total, offset)
+                offset += len(piece)
+                size = len(head) + len(piece)
+                self._ordered.append((size, cost if offset == total else 0, (head, piece)))
+                self.queued += size
+
+    def refund(self, cost: int) -> None:
+        """An append of the engine takes no memory here any more."""
+        self._credit += cost
+        if self._credit >= _CREDIT_PORTION:
+            self.return_credit()
+
+    def return_credit(self) -> None:
+        """Give the engine back all that was refunded."""
+        self._host.command(Command.CREDIT, 0, self.server, self._credit)
+        self._credit = 0
+
+    def flush(self) -> None:
+        """Send frames as far as the window allows."""
+        host, urgent, ordered = self._host, self._urgent, self._ordered
+        limits = host.limits
+        while True:
+            parts: list[Buffer] = []
+            size, room = 0, limits.frame - OVERHEAD
+            free = limits.window - (self._sent - self._confirmed)
+            while urgent and (not size or size + urgent[0][0] <= room):
+                length, _, record = urgent.popleft()
+                if size + length <= free:
+                    size += length
+                    parts += record
+                else:
+                    # The receiver sees a gap.
+                    self._sent += 1
+            # An eighth of the window is left for urgent records.
+            room = min(room, free - limits.window // 8)
+            while ordered and size + ordered[0][0] <= room:
+                length, cost, record = ordered.popleft()
+                size += length
+                parts += record
+                self.queued -= length
+                self.refund(cost)
+            if not size and not self._owes_frame:
+                return
+            frame = encode_frame(
+                host.server, self.server, self._deaf, self._sent, self._received, parts
+            )
+            self._sent += size
+            self._reported, self._sent_tick, self._owes_frame = self._received, host.ticks, False
+            host.send_frame(self.server, frame)
+            if not urgent and not ordered:
+                return
+
+    def receive(
+        self, deaf: bool, position: int, confirmed: int, data: memoryview
+    ) -> list[tuple[int, memoryview]]:
+        """Take the fields of a frame, and return its whole records.
+
+        :raises BadFrame: it is malformed.
+        """
+        host = self._host
+        if position >= _MAX_POSITION:
+            raise BadFrame("a frame has an impossible position")
+        records = decode_records(data)
+        self.last_tick, self.last_time = host.ticks, host.clock.seconds()
+        if position != self._received or deaf or self.reach != Reach.REACHABLE:
+            self._resume(deaf, position)
+        self._received = position + len(data)
+        if self._confirmed < confirmed <= self._sent:
+            self._confirmed = confirmed
+            if self._ordered:
+                host.sending[self] = None
+        if self._received - self._reported > host.limits.window // 8:
+            self._owe_frame()
+        for kind, _ in records:
+            if kind == RecordKind.FRAGMENT:
+                return self._assemble(records)
+        return records
+
+    def _resume(self, deaf: bool, position: int) -> None:
+        """Handle a frame that does not simply continue the earlier ones."""
+        if position != self._received:
+            self._fragments = bytearray()
+            self._host.count("gaps")
+        if self._deaf or (self.reach != Reach.REACHABLE and not deaf):
+            # The other server waits to learn that it is heard.
+            self._owe_frame()
+        self._deaf = False
+        if not deaf:
+            self._set_reach(Reach.REACHABLE)
+        elif self.reach != Reach.CLOSED:
+            # It has not heard this server for as long as an election takes.
+            self._set_reach(Reach.CLOSED)
+
+    def _assemble(self, records: list[tuple[int, memoryview]]) -> list[tuple[int, memoryview]]:
+        whole = []
+        for kind, data in records:
+            if kind != RecordKind.FRAGMENT:
+                whole.append((kind, data))
+                continue
+            if len(data) < FRAGMENT_HEAD.size:
+                raise BadFrame("a fragment is cut off")
+            total, offset = FRAGMENT_HEAD.unpack_from(data)
+            piece = data[FRAGMENT_HEAD.size :]
+            if not offset + len(piece) <= total <= _MAX_RECORD:
+                raise BadFrame("a fragment has an impossible size")
+            if offset != len(self._fragments):
+                self._fragments = bytearray()
+            if offset == len(self._fragments):
+                self._fragments += piece
+                if len(self._fragments) == total:
+                    joined, self._fragments = self._fragments, bytearray()
+                    whole += decode_records(memoryview(joined))
+        return whole
+
+    @property
+    def is_transferring(self) -> bool:
+        """Whether a record is on its way that may delay those behind it."""
+        return bool(self._fragments or self._ordered)
+
+    def tick(self) -> None:
+        """Notice a silence, and send a heartbeat if one is due."""
+        ticks = self._host.ticks
+        if not self._deaf and ticks - self.last_tick > self._host.limits.election:
+            self.lose(Reach.SILENT)
+        if ticks - self._sent_tick >= _HEARTBEAT_TICKS:
+            self._owe_frame()
+
+    def lose(self, reach: int) -> None:
+        """The server is out of reach until it is heard again."""
+        self._deaf = True
+        self._fragments = bytearray()
+        self._set_reach(max(reach, self.reach))
+
+    def _set_reach(self, reach: int) -> None:
+        if reach != Reach.REACHABLE:
+            self.refund(sum(cost for _, cost, _ in self._ordered))
+            self._urgent.clear()
+            self._ordered.clear()
+            self.queued = 0
+            # The engine drops messages from now on, which the other server has to see as a gap.
+            self._sent += 1
+        self.reach = reach
+        self._host.report(self)
+
+    def _owe_frame(self) -> None:
+        self._owes_frame = True
+        self._host.sending[self] = None
