@@ -10,6 +10,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_acks
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ACK_FLOW_CONTROL, ACK_NONE, ALL
 from pubsub.jetstream.consumers.consumer import Consumer
+from pubsub.jetstream.consumers.pullers import Pullers
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.limits import API_LEVEL
@@ -71,6 +72,7 @@ class HostedStream:
         self._inbox = inbox
         self._advisories = advisories
         self._direct = DirectGet(stream.context)
+        self._pullers = Pullers(stream.context)
         self._direct_sids: list[bytes] = []
         self._mirror_sids: list[bytes] = []
         self._sids: dict[str, list[bytes]] = {}
@@ -95,6 +97,7 @@ class HostedStream:
             yield from stream.recall()
             yield from consumers
         yield from self.listen()
+        yield from self._pullers.notify()
         # a crash may leave messages without the removal of those that they replaced
         yield from stream.retention.apply_limits()
 
@@ -218,6 +221,8 @@ class HostedStream:
             progress,
         )
         self.consumers[name] = consumer
+        if self.stream.context.replication is not None:
+            consumer.sender.pulls.added = self._pullers.add
         self._subscribe(consumer)
         return consumer
 
@@ -297,6 +302,7 @@ class HostedStream:
         """Commit all that other replicas need, as the stream will be replicated."""
         stored = self.stream.store.consumers()
         for name, consumer in self.consumers.items():
+            consumer.sender.pulls.added = self._pullers.add
             if name not in stored:
                 consumer.keep_in_stream()
         self.origins.store_positions()
@@ -322,6 +328,7 @@ class HostedStream:
 
     def _close(self) -> None:
         self.origins.close()
+        self._pullers.stop()
         self._sink.close()
         _leave(self._client, self._direct_sids)
         _leave(self._client, self._mirror_sids)

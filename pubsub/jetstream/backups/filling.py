@@ -283,7 +283,7 @@ class StreamFiller:
         seqs = (fields.get(mark) or as_json_object(given).get(mark) for mark in MARKS)
         marks = [seq if type(seq) is int and 0 <= seq <= MAX_SEQ else 0 for seq in seqs]
         consumer = store.add_consumer(
-            name, go_json(ConsumerRecord(moment, config, *marks).to_json())
+            name, go_json(ConsumerRecord(moment, config, marks[0], marks[1]).to_json())
         )
         yield from store_progress(fields.get("state") or {}, pending, consumer, self._commit, again)
         if config.opt_start_seq > store.last_seq + 1 and not consumer.progress().delivered[0]:

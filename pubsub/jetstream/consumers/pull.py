@@ -100,6 +100,7 @@ class PullRequests:
 
     :param last: returns the consumer sequence and stream sequence of the last delivery.
     :ivar last_active: when a client was last active, in seconds of the reactor's clock.
+    :ivar added: called with each request that begins to wait, if it is set.
     """
 
     def __init__(
@@ -117,6 +118,7 @@ class PullRequests:
         self._last = last
         self._pinned = pinned
         self._waiting = WaitingPulls()
+        self.added: Callable[[WaitingPull], object] | None = None
         self._chosen: WaitingPull | None = None
         #: the requests that get the messages of the current batch
         self._targets: list[WaitingPull] = []
@@ -152,6 +154,8 @@ class PullRequests:
         waiting = WaitingPull(reply, body, self.last_active)
         self._waiting.add(waiting, self._rank(waiting))
         self._search = None
+        if self.added is not None:
+            self.added(waiting)
 
     def _rank(self, waiting: WaitingPull) -> int:
         if self.config.priority_policy != PRIORITIZED:

@@ -62,7 +62,7 @@ __all__ = ["NO_QUORUM", "Replica", "ReplicaSite"]
 
 #: Seconds without a leader after which a group has lost its quorum, as in nats-server.
 NO_QUORUM = 10.0
-#: Seconds until a failed transfer is repeated, or a replica that has ended begins again.
+#: Seconds until a replica that has ended begins again.
 _RETRY = 1.0
 #: Seconds that a stopping server takes to hand a stream over. The others may be stopping, too.
 _FAREWELL = 1.0
@@ -136,8 +136,6 @@ class Replica:
         self._early: list[bytes] | None = None
         #: the number of requested transfers under way, and of streams that still have subjects
         self._transfers = self._releases = 0
-        #: the number of attempts to give way
-        self._attempts = 0
         self._is_founding = self._is_retired = self._is_closed = self._is_destroyed = False
         self._is_updating = self._is_outdated = False
         #: why the store has to be rebuilt, why the stream cannot start, why the group has ended
@@ -255,7 +253,9 @@ class Replica:
             group.want(self.servers)
         self.recovery.check()
         # a founder may have been elected before it got its group
-        self.lead() if group.leads else self.changed()
+        if group.leads:
+            self.lead()
+        self.changed()
 
     def serve(self, account: JetStreamAccount | None, *, founding: bool = False) -> None:
         """Set the account that runs the stream while this replica leads.
@@ -342,6 +342,7 @@ class Replica:
 
     def adopt(self, store: IReplicatedStream | None) -> None:
         """Use a store that catching up has created or rebuilt."""
+        self._unstartable = ""
         self._adopt(store)
 
     def recovery_changed(self) -> None:
@@ -407,7 +408,7 @@ class Replica:
         elif self._leaderless is None:
             self._leaderless = self.site.clock.seconds()
             self._later(NO_QUORUM, self._lost_quorum)
-        if self._group is not None and self._group.is_current:
+        if (self.is_removed or self._ended) and self._group is not None and self._group.is_current:
             self.is_removed, self._ended = False, ""
         self._later(0, self._notify)
         self._update()
@@ -464,11 +465,14 @@ class Replica:
 
     @property
     def _declines(self) -> bool:
-        """Whether another replica should lead."""
+        """Whether another replica should lead. The group then hands over by itself, so a stream has
+        to be drained before."""
+        if self._leadership is not None:
+            return False
         if self._is_retired or self._unstartable or (self._is_unfit and not self.reopening):
             return True
         # If no server has the account, one leads all the same, so that the members can change.
-        return self.account is None and not self.leads and self.leaderless < NO_QUORUM
+        return self.account is None and self.leaderless < NO_QUORUM
 
     @property
     def _may_run(self) -> bool:
@@ -516,29 +520,6 @@ class Replica:
             self._switches = switches
             group.pause(switches[0])
             group.decline(switches[1])
-        if self._should_give_way:
-            self._later(0, self._give_way)
-
-    @property
-    def _should_give_way(self) -> bool:
-        return self.leads and not self._transfers and (self._declines or self.account is None)
-
-    def _give_way(self) -> None:
-        """Hand the leadership to a replica that can run the stream. Each is asked in turn."""
-
-        def again(_: bool) -> None:
-            self._cancel(self._give_way)
-            self._later(_RETRY if self._is_unfit else NO_QUORUM, self._give_way)
-
-        if self._should_give_way:
-            others = self._successors()
-            self._attempts += 1
-            self.step_down(others[self._attempts % len(others)] if others else 0).addCallback(again)
-
-    def _successors(self) -> list[int]:
-        """The servers with current voters, if this replica leads."""
-        followers = self._group.followers() if self._group is not None and self.leads else ()
-        return [server_of(each.replica) for each in followers if each.is_voter and each.is_current]
 
     def _promote(self) -> None:
         account, store = self.account, self.store
@@ -634,7 +615,8 @@ class Replica:
 
     def _stopped(self) -> Deferred[None]:
         """Fires when no stream runs on the store, and it is not being reopened."""
-        self._waiting.append(done := Deferred())
+        done: Deferred[None] = Deferred()
+        self._waiting.append(done)
         self._update()
         return done
 
@@ -644,7 +626,8 @@ class Replica:
 
         :param server: its key; by default the best one.
         """
-        able = self._successors()
+        followers = self._group.followers() if self._group is not None and self.leads else ()
+        able = {server_of(each.replica) for each in followers if each.is_voter and each.is_current}
         return self._transfer(server) if able and server in (0, *able) else succeed(False)
 
     @inlineCallbacks

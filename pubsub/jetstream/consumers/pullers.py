@@ -1,0 +1,92 @@
+"""Lets the next leader of a stream tell clients that their pull requests are gone.
+
+Requests wait only in the memory of the leader. If that crashes, a client would wait until its
+request expires, which usually takes half a minute. So a record
+(:func:`pubsub.jetstream.names.is_record`) has the reply subjects of the requests that have waited
+for a while, and of the clients that repeat theirs. It is written seldom, and no client waits for
+it; one that gets the status without a waiting request only asks again.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from pubsub.jetstream.status import status
+from pubsub.steps import for_each
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall
+
+    from pubsub.jetstream.consumers.waiting import WaitingPull
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.steps import Steps
+    from pubsub.store_interfaces import IConsumerStore
+
+__all__ = ["Pullers"]
+
+_NAME = "server.pulls"
+#: Seconds from a request with a new reply subject until the record is written.
+_DELAY = 0.25
+#: Seconds for which a reply subject that was used twice stays, after its last request.
+_REPEATS = 10.0
+#: The most reply subjects, and the longest one: a record has at most 128 kB.
+_MOST, _LONGEST = 1024, 127
+
+
+class _Latest(NamedTuple):
+    """The last request with a reply subject, and until when to expect another one."""
+
+    pull: WaitingPull
+    until: float
+
+
+class Pullers:
+    """The clients that pull from the consumers of one replicated stream."""
+
+    def __init__(self, stream: StreamContext) -> None:
+        self._stream = stream
+        self._latest: dict[bytes, _Latest] = {}
+        self._stored: set[bytes] = set()
+        self._record: IConsumerStore | None = None
+        self._timer: IDelayedCall | None = None
+
+    def add(self, pull: WaitingPull) -> None:
+        """A request has begun to wait."""
+        reply, clock = pull.reply, self._stream.clock
+        if reply in self._latest:
+            self._latest[reply] = _Latest(pull, clock.seconds() + _REPEATS)
+        elif len(self._latest) < _MOST and len(reply) <= _LONGEST:
+            self._latest[reply] = _Latest(pull, 0.0)
+        if self._timer is None and reply not in self._stored:
+            self._timer = clock.callLater(_DELAY, self._write)
+
+    def _write(self) -> None:
+        stream, now, self._timer = self._stream, self._stream.clock.seconds(), None
+        self._latest = {
+            reply: latest
+            for reply, latest in self._latest.items()
+            if latest.pull.owner is not None or latest.until > now
+        }
+        if stream.replication is None or self._latest.keys() <= self._stored:
+            return
+        self._stored, subjects = {*self._latest}, b" ".join(self._latest)
+        if self._record is None and (known := stream.store.consumers().get(_NAME)):
+            self._record = known[1]
+        if self._record is None:
+            self._record = stream.store.add_consumer(_NAME, subjects)
+        else:
+            self._record.update(subjects)
+        stream.commits.touched()
+
+    def notify(self) -> Steps[None]:
+        """Tell the clients of the last leader, in steps. The consumers are subscribed by now."""
+        stream, headers = self._stream, status(409, "Leadership Change")
+        known = stream.store.consumers().get(_NAME) if stream.replication is not None else None
+        replies = [each for each in known[0].split() if each not in self._latest] if known else ()
+        yield from for_each(replies, lambda each: stream.outlet.publish(each, b"", headers=headers))
+
+    def stop(self) -> None:
+        """Stop the timer."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
