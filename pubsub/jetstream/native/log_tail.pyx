@@ -95,10 +95,11 @@ cdef class MemoryTail(LogTail):
         """Store a message. If it is not added to the index, the next one overwrites it."""
         cdef const char* payload = record.headers + record.hlen
         seq = record.seq
-        self.messages[seq] = StoredMessage(
+        # the constructor of a named tuple is Python code
+        self.messages[seq] = tuple.__new__(StoredMessage, (
             seq, record.time, record.subject[:record.slen], record.headers[:record.hlen],
             payload[:record.plen],
-        )
+        ))
         return 0
 
     cdef void append(self, Record* record) noexcept:

@@ -39,9 +39,9 @@ __all__ = ["Applier", "Totals", "encode_entry", "encode_messages", "existing", "
 VERSION = 1
 HEADER_SIZE = 48
 _fields = struct.Struct("<III4Q")
-#: Up to this number of sequences, the oldest messages are removed one by one. ``remove_before``
-#: takes a Python call for each remaining message if these are few.
-_FEW = 2 * blocks.BLOCK
+#: Messages are removed one by one, by compiled code, up to this number of blocks of the index.
+#: ``remove_before`` is for more: it takes a Python call for each remaining message if they are few.
+_FEW = 4
 
 
 class Totals(NamedTuple):
@@ -155,15 +155,18 @@ class Applier:
         return found
 
     def _remove(self, seqs: list[int]) -> None:
-        if COMPILED and len(seqs) <= _FEW:
+        if COMPILED and len(seqs) <= _FEW * blocks.BLOCK:
             self._store.remove_each(seqs, firsts=False)
         else:
             self._store.remove_all(seqs)
 
     def _raise_floor(self, seq: int) -> None:
         store = self._store
-        if store.first_seq < seq <= min(store.last_seq, store.first_seq + _FEW):
-            self._remove(existing(store.message_index, store.first_seq, seq - 1))
+        for _ in range(_FEW):
+            if not store.first_seq < seq <= store.last_seq:
+                break
+            end = min(seq, store.first_seq + blocks.BLOCK)
+            self._remove(existing(store.message_index, store.first_seq, end - 1))
         store.remove_before(seq)
 
     def _apply_to_consumer(self, record: Record) -> None:

@@ -145,7 +145,11 @@ class MemoryStream(ReplicatedStream):
             self._messages = {each: before[each] for each in kept}
             self._index.discard(before)
         else:
-            for each in range(first, self.first_seq):
+            gone: Iterable[int] = range(first, self.first_seq)
+            if self.first_seq - first > len(before):
+                # a gap between sequences can be huge
+                gone = [each for each in before if each < seq]
+            for each in gone:
                 before.pop(each, None)
         return removed
 

@@ -10,6 +10,7 @@ NAME       COMMIT
 =========  ========  ==========================================================================
 file-1     f4834144  plain; its checksums have no salt
 file-2     d7895325  encrypted
+file-3     267cea3c  plain, with a manifest
 keys-1     09fdc4bc  got its key when its oldest segments were in an archive: they stay plain
 journal-1  09fdc4bc  after a power failure: the last commits are only in the journal
 archive-1  09fdc4bc  compressed, with the oldest segments in an archive
@@ -71,7 +72,7 @@ def publish(clock, streams, seqs):
 
 def write(name, root):
     """Write the store."""
-    module = "stream" if name.startswith("file") else "rollover"
+    module = "stream" if name in ("file-1", "file-2") else "rollover"
     sizes = importlib.import_module(f"pubsub.jetstream.store.files.{module}")
     if name != "journal-1":
         sizes.SMALLEST_SEGMENT = sizes.LARGEST_SEGMENT = 1200

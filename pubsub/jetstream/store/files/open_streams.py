@@ -28,6 +28,7 @@ __all__ = ["DIRECTORY", "OpenStreams"]
 DIRECTORY = "{directory}"
 #: The number of streams in one step: half a millisecond.
 _TOGETHER = 100
+_FROM_PEERS = "this replica needs a copy from the other ones"
 
 
 def _synced_end(log: StreamLog) -> int:
@@ -170,7 +171,8 @@ class OpenStreams:
             losses = stream.losses
             if losses.text:
                 advice = "acknowledge this with pubsub-admin repair, or purge the stream up to"
-                text = f"{losses.text} (lost: {len(losses.lost)}); {advice} {losses.last_seq + 1}"
+                advice = _FROM_PEERS if stream.group else f"{advice} {losses.last_seq + 1}"
+                text = f"{losses.text} (lost: {len(losses.lost)}); {advice}"
                 yield StoreProblem(text, stream.account, stream.name)
             for text in losses.unreadable.values():
                 yield StoreProblem(text, stream.account, stream.name)

@@ -148,6 +148,12 @@ class Contents:
         self.entry, self.last_time = entry, time
         return at
 
+    def apply_position(self, data: bytes, at: int, place: int, salt: int) -> None:
+        """Apply the last position that the compiled ``apply_messages`` has passed."""
+        record = records.read_record(data, at, salt)
+        assert record is not None
+        self.position.apply(record, place + at + records.record_size(data, at))
+
     def _pass(self, seq: int) -> None:
         """Skip to a sequence: all sequences up to this one have been used."""
         last = self.index.last_seq

@@ -734,8 +734,9 @@ class FileStream(ReplicatedStream):
             self._home.expect_replicas()
         except OSError as error:
             return fail(store_failed(f"replicate {self.log.directory}", error))
+        held = self._hold_writes()
         self._move_to(group, position, erased_at)
-        return self._write_position(self._hold_writes())
+        return self._write_position(held)
 
     def drop_position(self) -> Deferred[None]:
         """Become a single stream."""

@@ -11,12 +11,14 @@ import pytest
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoredMessage
 from tests.jetstream.store.files.damaged import Directory, cut
 from tests.jetstream.store.model import messages_of
+from tests.jetstream.store.replicas import FIRST, GROUP
 
 STORES = Path(__file__).parents[3] / "testdata/stores"
 CREATED = 1_767_000_000_000_000_000
 FORMATS = {
     "file-1": {},
     "file-2": {"encrypted": True},
+    "file-3": {},
     "keys-1": {"encrypted": True, "archive": True},
     "journal-1": {},
     "archive-1": {"archive": True, "compressed": True},
@@ -70,6 +72,24 @@ def test_store_opens_whole_and_goes_on(name: str, gets_key: bool, tmp_path: Path
             store.commit(each)
         store.work()
         end()
+    assert store.admin("verify") == 0
+
+
+@pytest.mark.parametrize("name", ["file-1", "file-2", "file-3", "archive-1"])
+def test_stream_becomes_a_replica_in_place(name: str, tmp_path: Path) -> None:
+    store = unpack(name, tmp_path)
+    store.start()
+    store.work()
+    marker = store.path / "pubsub-store"
+    assert marker.read_bytes().startswith(b"pubsub store 3\n")
+    before = {path: path.read_bytes() for path in store.segments("A")}
+    store.clock.finish(store.streams["A"].set_position(GROUP, FIRST))
+    assert all(path.read_bytes().startswith(data) for path, data in before.items())
+    store.restart()
+    check(store, "A", 40)
+    assert store.streams["A"].applied == FIRST
+    store.stop()
+    assert marker.read_bytes().startswith(b"pubsub store 4\n")
     assert store.admin("verify") == 0
 
 

@@ -1,0 +1,328 @@
+"""The files of a replica have whole, committed entries only, whatever happens to the disk."""
+
+from __future__ import annotations
+
+import errno
+from typing import Any
+
+import pytest
+
+from pubsub.jetstream.store.files import records, recovery
+from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.interfaces import OutcomeUnknown
+from pubsub.store_interfaces import StoreFailed
+from tests.jetstream.store.disk import SmallDisk
+from tests.jetstream.store.interleavings import use_small_segments
+from tests.jetstream.store.replicas import FIRST, GROUP, Group, Member, results_of, state_of
+from tests.jetstream.store.stores import CREATED, CompressedFiles, Files
+
+
+@pytest.fixture
+def group() -> Group:
+    return Group(Files(), Files())
+
+
+def publish(stream: Any, count: int = 1, size: int = 60) -> None:
+    for _ in range(count):
+        stream.append(CREATED, b"a", b"", (b"message %d;" % (stream.last_seq + 1)).ljust(size))
+
+
+def bytes_of(member: Member) -> bytes:
+    return b"".join(bytes(file.data) for file in member.home.disk.tree.values() if file)
+
+
+def damage(member: Member, text: bytes) -> None:
+    for path, file in member.home.disk.tree.items():
+        if file and path.endswith(".log") and text in file.data:
+            file.data[file.data.index(text)] ^= 1
+
+
+def fail_calls(member: Member, name: str) -> None:
+    def fail(called: str, path: str) -> None:
+        if called == name and path.endswith(".log"):
+            raise OSError(errno.EIO, "Input/output error")
+
+    member.home.disk.on_call = fail
+
+
+def test_leader_reads_what_it_has_not_written(
+    group: Group, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_small_segments(monkeypatch)
+    publish(group.stream, 2)
+    group.commit()
+    for _ in range(20):
+        publish(group.stream, 3)
+        group.stream.commit()
+    group.leader.work()
+    assert len(group.stream.log.segments) > 2
+    assert b"message 3;" not in bytes_of(group.leader)
+    state = state_of(group.stream)
+    # with compiled code, this needs no ``load``
+    monkeypatch.setattr(type(group.stream), "load", None)
+    piece, seq = group.stream.read_messages(1, 10**6)
+    assert (len(state.messages), seq) == (62, 63)
+    assert all(each.payload in piece for each in state.messages.values())
+    group.commit()
+    assert b"message 62;" in bytes_of(group.leader)
+
+
+def test_entries_are_not_synced_until_the_log_asks_or_time_passes(group: Group) -> None:
+    follower, calls = group.members[1], []
+    follower.home.disk.on_call = lambda name, path: calls.append(name)
+    publish(group.stream)
+    group.commit()
+    assert calls == ["write"]
+    group.add(members=b"three")
+    group.apply(follower)
+    assert follower.settle(follower.stream.sync()) == group.last.index
+    follower.home.crash(0)
+    assert follower.stream.applied == group.last
+    assert not group.stream.log.is_synced
+    group.leader.home.clock.advance(10)
+    assert group.stream.log.is_synced
+
+
+def test_sync_of_a_leader_does_not_wait_for_the_group(group: Group) -> None:
+    publish(group.stream)
+    group.commit()
+    publish(group.stream)
+    group.stream.commit()
+    assert group.leader.settle(group.stream.sync()) == group.last.index
+
+
+@pytest.mark.parametrize("control", [False, True])
+def test_crash_leaves_whole_entries(
+    group: Group, control: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Also those with several commits. The control does not cut the log."""
+    if control:
+        monkeypatch.setattr(recovery._Reader, "cut_entry", lambda self: False)
+    states, follower = {1: state_of(group.stream)}, group.members[1]
+    path, start = group.stream.log.active.path, group.stream.log.active.size
+    kept = group.stream.add_consumer("C", b"{}")
+    for seq in range(1, 8):
+        publish(group.stream, 2, 0)
+        kept.delivered(seq, seq, 5, 1)
+        group.stream.commit()
+    while group.proposed:
+        group.add(group.proposed.pop(0))
+        group.apply(group.leader)
+        group.apply(follower)
+        states[group.last.index] = state_of(follower.stream)
+    found, are_whole = set(), True
+    for size in range(start, group.stream.log.active.size + 23, 23):
+        copy = group.leader.home.copy()
+        copy.disk.kill()
+        copy.disk.file(path).truncate(size)
+        copy.restart()
+        stream = copy.streams["S"]
+        found.add(stream.applied.index)
+        are_whole &= (state_of(stream), stream.damage) == (states[stream.applied.index], "")
+    assert (found, are_whole) == ({*states}, not control)
+
+
+def test_members_that_change_behind_held_writes_are_not_lost(group: Group) -> None:
+    publish(group.stream)
+    group.stream.commit()
+    group.add(members=b"longer than the members for which there was room")
+    group.apply(group.leader)
+    group.commit()
+    state, home = state_of(group.stream), group.leader.home
+    home.disk.kill()
+    home.restart()
+    assert (group.stream.applied, group.stream.ahead_until) == (FIRST, 3)
+    group.apply(group.leader)
+    assert (group.stream.applied, state_of(group.stream)) == (group.last, state)
+
+
+def test_reopened_leader_has_the_position_of_entries_without_changes(group: Group) -> None:
+    group.stream.add_consumer("C", b"{}")
+    group.commit()
+    state = state_of(group.stream)
+    group.stream.consumers()["C"][1].delivered(1, 1, 5, 1)
+    group.add(term=2)
+    group.apply(group.leader)
+    group.leader.follow()
+    assert (group.stream.applied, state_of(group.stream)) == (group.last, state)
+
+
+def test_upkeep_goes_on_while_entries_are_always_under_way(monkeypatch: pytest.MonkeyPatch) -> None:
+    use_small_segments(monkeypatch)
+    group = Group(CompressedFiles(), CompressedFiles())
+    stream = group.stream
+    for number in range(40):
+        stream.add_consumer(f"C{number}", b"")
+    for _ in range(400):
+        publish(stream, 3, 300)
+        stream.remove(stream.last_seq - 1, erase=stream.last_seq == 30)
+        stream.remove_before(stream.last_seq - 400)
+        stream.commit()
+        while len(group.proposed) > 2:
+            group.add(group.proposed.pop(0))
+        for member in group.members:
+            group.apply(member)
+            member.work()
+        if stream.last_seq == 90:
+            assert not any(each.stream._eraser.segments() for each in group.members)
+    assert stream.uncommitted
+    for member in group.members:
+        segments = member.stream.log.in_order()
+        assert sum(each.size for each in segments) < 3 * stream.size
+        assert segments[0].last_seq > 600
+        assert sum(each.hinted for each in segments) >= len(segments) - 3 > 0
+
+
+def test_erased_message_is_overwritten_on_all_replicas_when_that_is_committed(group: Group) -> None:
+    publish(group.stream, 3)
+    group.commit()
+    group.stream.remove(2, erase=True)
+    group.stream.commit()
+    group.leader.work()
+    assert b"message 2;" in bytes_of(group.leader)
+    group.commit()
+    assert [b"message 2;" in bytes_of(each) for each in group.members] == [False, False]
+
+
+def test_single_stream_stays_one_when_the_end_of_its_replication_is_joined(
+    group: Group, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_small_segments(monkeypatch)
+    stream, member = group.stream, group.leader
+    publish(stream, 40)
+    group.commit()
+    member.settle(stream.drop_position())
+    for _ in range(3):
+        publish(stream, 40)
+        stream.remove_all(range(stream.last_seq - 38, stream.last_seq + 1))
+        member.settle(stream.commit())
+    assert any(each.key != each.number for each in stream.log.segments.values())
+    for path in [path for path in member.home.disk.tree if path.endswith(".hint")]:
+        member.home.disk.remove(path)
+    member.home.reopen()
+    assert (member.stream.group, member.stream.messages) == (0, 43)
+
+
+# errors of the disk
+
+
+@pytest.mark.parametrize("number", [0, 1])
+def test_failed_write_is_no_error_of_the_commit_and_is_repeated(group: Group, number: int) -> None:
+    member = group.members[number]
+    fail_calls(member, "write")
+    for _ in range(2):
+        publish(group.stream)
+        group.commit()
+    assert (member.observer.events, member.stream.messages) == (["stalled"], 2)
+    assert "Input/output error" in member.stream.write_error
+    assert [each.text for each in member.home.store.problems()] == [member.stream.write_error]
+    assert member.settle(member.stream.sync()) == FIRST.index
+    member.home.disk.on_call = lambda name, path: None
+    member.home.clock.advance(1)
+    assert (member.observer.events, member.home.store.problems()) == (["stalled"] * 2, [])
+    member.home.reopen()
+    assert (member.stream.applied, len(state_of(member.stream).messages)) == (group.last, 2)
+
+
+def test_replica_that_stops_with_a_write_error_continues_from_the_log(group: Group) -> None:
+    follower = group.members[1]
+    follower.home.disk.free = 20
+    publish(group.stream, 2)
+    group.commit()
+    assert follower.settle(follower.stream.close()) is None
+    follower.home.disk.free = 2**40
+    follower.home.reopen()
+    assert (follower.stream.applied, follower.stream.damage) == (FIRST, "")
+    group.apply(follower)
+    assert state_of(follower.stream) == state_of(group.stream)
+
+
+def test_full_disks_take_the_entries_under_way_and_a_purge() -> None:
+    class Small(Files):
+        disk: Disk  # type: ignore[assignment]
+
+        def open(self) -> None:
+            self.disk = SmallDisk(1_000_000)
+            super().open()
+
+    group = Group(Small(), Small())
+    while not group.leader.home.store.is_full():
+        publish(group.stream, 20, 1000)
+        group.commit()
+    group.stream.remove_before(group.stream.last_seq + 1)
+    group.commit()
+    for member in group.members:
+        member.home.clock.pump([1, 1])
+        assert (member.observer.events, member.home.store.is_full()) == ([], False)
+
+
+def test_failed_sync_stops_the_leader_until_it_is_read_again(group: Group) -> None:
+    publish(group.stream)
+    group.commit()
+    state, leader = state_of(group.stream), group.leader
+    fail_calls(leader, "sync")
+    assert leader.settle(group.stream.sync()).check(StoreFailed)
+    leader.home.disk.on_call = lambda name, path: None
+    assert leader.settle(group.stream.sync()).check(StoreFailed)
+    assert (sorted(leader.observer.events), bool(group.stream.damage)) == (
+        ["damaged", "stalled"],
+        True,
+    )
+    publish(group.stream)
+    results = results_of(group.stream.commit())
+    leader.follow()
+    assert (results[0].check(OutcomeUnknown), group.proposed) == (OutcomeUnknown, [])
+    assert (group.stream.damage, leader.home.store.problems()) == ("", [])
+    leader.home.crash(0)
+    assert (group.stream.applied, state_of(group.stream)) == (group.last, state)
+
+
+# damage
+
+
+def test_leader_does_not_pass_a_damaged_message_over(group: Group) -> None:
+    publish(group.stream, 3)
+    group.commit()
+    damage(group.leader, b"message 2;")
+    for read in (lambda: group.stream.load(2), lambda: group.stream.next_message(None, 2)):
+        with pytest.raises(StoreFailed, match="damaged"):
+            read()
+    assert (group.stream.messages, group.leader.observer.events[0]) == (3, "damaged")
+    assert "copy from the other" in group.leader.home.store.problems()[0].text
+    group.stream.remove(2)
+    results = results_of(group.stream.commit())
+    assert (results, group.proposed) == ([], [])
+    group.leader.follow()
+    assert ([*group.stream.lost], group.stream.applied) == ([2], group.last)
+    assert "is damaged" in group.stream.damage
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_piece_ends_before_a_damaged_message(group: Group, restarts: bool) -> None:
+    publish(group.stream, 3)
+    group.commit()
+    member = group.members[1]
+    damage(member, b"message 2;")
+    if restarts:
+        member.home.reopen()
+    piece, seq = member.stream.read_messages(1, 1000)
+    assert (records.record_size(piece, 0), seq) == (len(piece), 2)
+    with pytest.raises(StoreFailed, match="damaged"):
+        member.stream.read_messages(2, 1000)
+    assert member.stream.read_messages(3, 1000)[1] == 4
+    assert member.stream.damage
+
+
+def test_damaged_members_are_not_replaced_by_older_ones(group: Group) -> None:
+    follower = group.members[1]
+    group.add(members=b"the new members")
+    for _ in range(2):
+        publish(group.stream)
+        group.apply(group.leader)
+        group.commit()
+    follower.home.reopen()
+    damage(follower, b"the new members")
+    follower.home.reopen()
+    stream = follower.stream
+    assert (stream.group, stream.applied, stream.ahead_until) == (GROUP, FIRST, group.last.index)
+    assert stream.damage
