@@ -1,0 +1,590 @@
+"""The Raft log of a server: the states and entries of all groups, in a row of recycled files.
+
+Each call adds a *record* to a queue. The work is done in *steps*, one at a time, and each ends with
+a sync: a step writes the queue as far as it fits into the active file, or begins the next file.
+``log_format`` has the bytes, and ``replay`` relies on these rules:
+
+- A write begins when the one before it is durable. If it fails, the same bytes are written again.
+- The head names a file, durably, before the file gets a write.
+- The head has the number of a write after its sync, and before anything depends on the write.
+- A file is recycled, and a body erased, when the records that made it needless are durable.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
+from zlib import crc32
+
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from pubsub.consensus import log_format as form
+from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry
+from pubsub.consensus.log_files import LogFile, LogSizes, StoredEntry, StoredGroup, make_file
+from pubsub.consensus.log_format import HEADER_SIZE, ROOM, SECTOR, entry_record, state_record
+from pubsub.consensus.replay import LogReplay
+
+if TYPE_CHECKING:
+    from random import Random
+
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+    from twisted.python.failure import Failure
+
+    from pubsub.consensus.log_files import LogCipher, LogDisk, LogSyncer
+
+__all__ = ["LogSizes", "RaftLog"]
+
+#: Seconds until the head is synced. Only if the power fails before that can a lost sector of the
+#: last write pass for a torn one; syncing it each time would double the latency.
+_HEAD_DELAY = 1.0
+#: The entries and bytes that one step copies or erases: each takes a few milliseconds.
+_STEP_ENTRIES = 1000
+_STEP_BYTES = 2 * 2**20
+
+
+@implementer(IRaftLog)
+class RaftLog:
+    """Opens or creates the log in a directory, which no other process may use.
+
+    :param syncer: syncs files in place of ``in_thread``; the log stops it.
+    :ivar lost: why the earlier log has ended at this start, or ``""``.
+    :ivar problem: why the log cannot be written at present, or ``""``.
+    :raises LogFailed: the log has a newer format, or the disk fails.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        disk: LogDisk,
+        directory: str,
+        clock: IReactorTime,
+        in_thread: Callable[..., Deferred[Any]],
+        random: Random,
+        sizes: LogSizes,
+        cipher: LogCipher | None = None,
+        syncer: LogSyncer | None = None,
+    ) -> None:
+        self._disk, self._clock, self._in_thread = disk, clock, in_thread
+        self._sizes, self._cipher, self._syncer = sizes, cipher, syncer
+        found = LogReplay(disk, directory, sizes.file, random, cipher)
+        self._directory, self._groups = found.directory, found.groups
+        self._head, self._head_file = found.head, found.head_file
+        self.identity, self.lost, self.problem = found.head.identity, found.lost, ""
+        self.crowded: Callable[[Mapping[int, int]], object] = lambda groups: None
+        self.recovered = {group: state.logged() for group, state in found.groups.items()}
+        #: the files in the order of their writes: those without live records, and the others
+        self._emptied: deque[LogFile] = deque()
+        self._used = deque(found.used)
+        self._free = found.free
+        self._last_name = max(file.name for file in (*found.used, *found.free))
+        self._queue: deque[bytes | tuple[int, int, StoredEntry]] = deque()
+        #: the numbers of the last record that was queued, and of the last durable one
+        self._queued = self._durable = found.records
+        #: a write that has yet to succeed, with its entries
+        self._unwritten: tuple[bytes, list[tuple[int, StoredEntry]]] | None = None
+        self._unsynced: dict[int, None] = {}
+        #: who waits for which record; and for erasing what it ended in a group, or in all
+        self._waiting: deque[tuple[int, Deferred[None]]] = deque()
+        self._erasing: deque[tuple[int, int | None, Deferred[None]]] = deque()
+        self._timer: IDelayedCall | None = None
+        self._is_running = self._is_syncing = self._is_making = self._is_head_due = False
+        #: whether the last attempt to make a file has failed; whether the files near their limit
+        self._is_short = self._is_pressed = False
+        #: why no further sync can succeed
+        self._ended = ""
+        self._closing: list[Deferred[None]] = []
+        if cipher is not None and not self._head.is_sealed:
+            self._seal_all()
+
+    @property
+    def size(self) -> int:
+        """The bytes of all files."""
+        return sum(file.size for file in (*self._emptied, *self._used, *self._free))
+
+    # records
+
+    def add(self, group: int, replica: int, index: int, term: int) -> None:
+        """Begin a replica whose entries follow this one; forget an earlier one of the group."""
+        state = StoredGroup(replica, (index, term))
+        self._state(form.BEGIN, group, state)
+        if group in self._groups:
+            self._forget(self._groups[group], slice(None))
+        self._groups[group] = state
+
+    def write_state(
+        self, group: int, term: int, vote: int, commit: int, restoring: bool = False
+    ) -> None:
+        """Record the term, the vote and the commit index."""
+        state = self._groups[group]
+        state.term, state.vote, state.commit, state.restoring = term, vote, commit, restoring
+        self._state(form.STATE, group, state)
+
+    def append(self, group: int, entry: LoggedEntry, body: bytes | memoryview) -> None:
+        """Add an entry. It replaces the one with its index, and all later ones.
+
+        :raises ValueError: it would leave a gap, or replace a released entry.
+        """
+        state = self._groups[group]
+        entries, position = state.entries, entry.index - state.base[0] - 1
+        if not 0 <= position <= len(entries):
+            raise ValueError(f"entry {entry.index} does not connect to the log of {group:x}")
+        stored = StoredEntry(entry, body)
+        self._queue.append((form.ENTRY, group, stored))
+        self._queued += 1
+        if position < len(entries):
+            self._forget(state, slice(position, None))
+        entries.append(stored)
+
+    def release(self, group: int, index: int, term: int) -> None:
+        """Forget the entries up to this one, whose effects are durable elsewhere."""
+        state = self._groups[group]
+        count = index - state.base[0]
+        if count > 0:
+            state.base = index, term
+            self._state(form.STATE, group, state)
+            self._forget(state, slice(count))
+
+    def reset(self, group: int, index: int, term: int) -> None:
+        """Forget all entries: the next one follows this one. The term and the vote stay."""
+        state = self._groups[group]
+        state.base = index, term
+        self._state(form.BEGIN, group, state)
+        self._forget(state, slice(None))
+
+    def remove(self, group: int) -> None:
+        """Forget a replica."""
+        state = self._groups.pop(group, None)
+        if state is not None:
+            self._state(form.REMOVE, group, state)
+            self._forget(state, slice(None))
+
+    def _state(self, kind: int, group: int, it: StoredGroup) -> None:
+        fields = it.replica, it.term, it.vote, it.commit, *it.base, it.restoring
+        self._queue.append(state_record.pack(kind, group, *fields))
+        it.stated = self._queued = self._queued + 1
+
+    def _forget(self, state: StoredGroup, part: slice) -> None:
+        """Forget entries because of the last record."""
+        for stored in state.entries[part]:
+            stored.forget(self._queued)
+        del state.entries[part]
+
+    def body(self, group: int, index: int, term: int) -> bytes | None:
+        """Read the body of an entry; ``None`` if the log does not have that entry.
+
+        :raises LogFailed: it is unreadable or damaged.
+        """
+        state = self._groups.get(group)
+        if state is None or not 0 < index - state.base[0] <= len(state.entries):
+            return None
+        stored = state.entries[index - state.base[0] - 1]
+        return self._body(stored) if stored.entry.term == term else None
+
+    def _body(self, stored: StoredEntry) -> bytes:
+        if stored.body is not None:
+            return bytes(stored.body)
+        if stored.file is None or not self._used:
+            raise LogFailed(f"entry {stored.entry.index} in {self._directory} is not readable")
+        try:
+            data = stored.file.read(stored)
+        except OSError as error:
+            raise LogFailed(f"cannot read {stored.file.path}: {error.strerror}") from error
+        if data and stored.sealed:
+            assert self._cipher is not None
+            data = self._cipher.unseal(stored.sealed, data)
+        if data is None:
+            raise LogFailed(f"an entry in {stored.file.path} is damaged")
+        return data
+
+    # steps
+
+    def sync(self) -> Deferred[None]:
+        """Make all earlier calls durable. The Deferreds fire in order, or fail with LogFailed."""
+        if self._ended:
+            return fail(LogFailed(self._ended))
+        if self._durable == self._queued and not self._waiting:
+            return succeed(None)
+        synced: Deferred[None] = Deferred()
+        self._waiting.append((self._queued, synced))
+        self._run()
+        return synced
+
+    def _run(self) -> None:
+        """Begin the next step. This loops, since a step can end at once."""
+        if self._is_running:
+            return
+        self._is_running = True
+        try:
+            while not self._is_syncing and (self._waiting or self._erasing or self._is_head_due):
+                try:
+                    if not self._step():
+                        break
+                except OSError as error:
+                    self._fail(f"cannot write {self._directory}: {error.strerror or error}")
+        finally:
+            self._is_running = False
+        if self._closing and not (self._is_syncing or self._is_making):
+            self._close()
+
+    def _step(self) -> bool:
+        """Change files, and begin their sync; return false if this has to wait for a new file."""
+        has_write = False
+        if self._waiting or (self._erasing and self._erasing[-1][0] > self._durable):
+            if self._unwritten is None:
+                if len(self._used) > 1:
+                    self._collect()
+                self._unwritten = self._encode()
+            if self._unwritten is None:
+                return self._roll_over()
+            self._write(*self._unwritten)
+            self._unwritten, has_write = None, True
+        try:
+            is_erased = bool(self._erasing) and self._erase_some()
+        except OSError as error:
+            # the write above needs its sync all the same
+            text = f"cannot erase entries in {self._directory}: {error.strerror or error}"
+            self._log.error("The Raft log has failed: {text}", text=text)
+            failed, self._erasing, is_erased = self._erasing, deque(), False
+            for _, _, erased in failed:
+                erased.errback(LogFailed(text))
+        if self._is_head_due:
+            self._unsynced[self._head_file] = None
+        self._sync(self._synced, has_write, is_erased)
+        return True
+
+    def _encode(self) -> tuple[bytes, list[tuple[int, StoredEntry]]] | None:
+        """Take the records that fit into the active file. An empty file grows for a large one."""
+        file, queue, cipher = self._used[-1], self._queue, self._cipher
+        number = self._head.synced + 1
+        room = (file.size - file.end) // SECTOR * ROOM - HEADER_SIZE
+        fixed = entry_record.size + (cipher.overhead if cipher else 0)
+        records: list[bytes] = []
+        bodies: list[bytes | memoryview] = []
+        entries: list[tuple[int, StoredEntry]] = []
+        size = 0
+        while queue:
+            record = queue[0]
+            if isinstance(record, bytes):
+                room -= len(record)
+            else:
+                kind, group, stored = record
+                index, term, entry_kind, data = stored.entry
+                body = stored.body or b""
+                room -= fixed + len(data) + len(body)
+            if room < 0 and (records or file.end):
+                break
+            queue.popleft()
+            if not isinstance(record, bytes):
+                if cipher and body:
+                    body = cipher.seal(number, body)
+                    kind, stored.sealed = kind | form.SEALED, number
+                # the copy of an unreadable body stays unreadable
+                stored.checksum = checksum = crc32(body) + (stored.body is None)
+                stored.at, stored.size = size, len(body)
+                size += len(body)
+                fields = kind, group, index, term, entry_kind, len(data), len(body), checksum
+                record = entry_record.pack(*fields) + data
+                bodies.append(body)
+                entries.append((group, stored))
+            records.append(record)
+        if not records:
+            return None
+        file.last = self._queued - len(queue)
+        joined = b"".join(records)
+        start = file.end // SECTOR * ROOM + HEADER_SIZE + len(joined)
+        for group, stored in entries:
+            stored.place(group, file, start + stored.at)
+        return form.encode_write(self.identity, number, joined, bodies, size), entries
+
+    def _write(self, data: bytes, entries: list[tuple[int, StoredEntry]]) -> None:
+        file = self._used[-1]
+        self._disk.write(file.descriptor, data, file.end)
+        self._unsynced[file.descriptor] = None
+        file.end += len(data)
+        file.size = max(file.size, file.end)
+        for _, stored in entries:
+            stored.body = None
+
+    def _sync(self, then: Callable[..., None], *arguments: object) -> None:
+        descriptors, self._unsynced = [*self._unsynced], {}
+        self._is_syncing, self._is_head_due = True, False
+        if self._syncer is not None:
+            synced = self._syncer.sync(descriptors)
+        else:
+            synced = self._in_thread(_sync_all, self._disk, descriptors)
+        synced.addCallback(self._sync_ended, then, arguments).addErrback(self._broken)
+
+    def _sync_ended(
+        self, errors: list[int], then: Callable[..., None], arguments: tuple[object, ...]
+    ) -> None:
+        if any(errors):
+            # the system may have dropped the data, and would report the next sync as a success
+            self._end(f"cannot sync {self._directory}: {os.strerror(max(errors))}")
+        else:
+            then(*arguments)
+        self._is_syncing = False
+        self._run()
+
+    def _broken(self, failure: Failure) -> None:
+        if failure.check(Exception):
+            self._log.failure("The Raft log has failed", failure)
+        self._end(f"cannot write {self._directory}: {failure.value!r}")
+        self._is_syncing = False
+        self._run()
+
+    def _synced(self, has_write: bool, is_erased: bool) -> None:
+        if has_write:
+            self._durable = self._used[-1].last
+            self._note(self._head._replace(synced=self._head.synced + 1))
+            if self.problem:
+                self.problem = ""
+                self._log.info("{path} can be written again", path=self._directory)
+        waiting = self._waiting
+        while waiting and waiting[0][0] <= self._durable:
+            waiting.popleft()[1].callback(None)
+        if is_erased and self._erasing:
+            self._erasing.popleft()[2].callback(None)
+
+    def _note(self, head: form.LogHead) -> None:
+        """Write a head that may be lost: an earlier one is true as well."""
+        self._head = head
+        with contextlib.suppress(OSError):
+            self._disk.write(self._head_file, head.encode(), 0)
+        if self._timer is None:
+            self._timer = self._clock.callLater(_HEAD_DELAY, self._sync_head)
+
+    def _sync_head(self) -> None:
+        self._timer, self._is_head_due = None, not self._ended
+        self._run()
+
+    def _fail(self, problem: str) -> None:
+        """Fail all who wait. The records stay in the queue."""
+        if problem != self.problem:
+            self.problem = problem
+            self._log.error("The Raft log has failed: {text}", text=problem)
+        failed = [each[-1] for each in self._waiting] + [each[-1] for each in self._erasing]
+        self._waiting.clear()
+        self._erasing.clear()
+        for each in failed:
+            each.errback(LogFailed(problem))
+
+    def _end(self, problem: str) -> None:
+        self._ended, self._is_head_due = problem, False
+        self._fail(problem)
+
+    # files
+
+    def _roll_over(self) -> bool:
+        """Begin the next file; return false if that is being made."""
+        count = sum(file.needed_until <= self._durable for file in self._emptied)
+        if not count and not self._free:
+            if self._is_making:
+                return False
+            self._make_file()
+            return True
+        file = self._emptied[0] if count else self._free[0]
+        head = self._head._replace(
+            active_first=self._head.synced + 1,
+            first=[*self._emptied, *self._used][count].first,
+            active=file.name,
+            active_size=file.size,
+        )
+        self._disk.write(self._head_file, head.encode(), 0)
+        self._head = head
+        for _ in range(count):
+            self._emptied[0].recycle()
+            self._free.append(self._emptied.popleft())
+        self._free.remove(file)
+        self._used.append(file)
+        file.first = head.active_first
+        file.previous = file.last = self._durable
+        self._unsynced[self._head_file] = None
+        self._sync(self._rolled_over)
+        return True
+
+    def _rolled_over(self) -> None:
+        """Keep a file ready, and the size of all within its limit."""
+        while len(self._free) > 1 and self.size > self._sizes.total and not self._erasing:
+            self._free.pop().remove()
+        if not self._free and not self._is_making:
+            self._make_file()
+        limit = min(self.size, self._sizes.total) if self._is_short else self._sizes.total
+        used = sum(file.size for file in self._used)
+        self._is_pressed = 4 * used >= 3 * limit
+        groups: dict[int, int] = {}
+        for file in [*self._used][:-1]:
+            if 2 * used < limit:
+                break
+            used -= file.size
+            for group, entries in file.entries.items() if file.live else ():
+                live = [stored.entry.index for stored in entries if not stored.forgotten]
+                if live:
+                    groups[group] = max(groups.get(group, 0), *live)
+        if groups:
+            self.crowded(groups)
+
+    def _make_file(self) -> None:
+        self._is_making = True
+        self._last_name += 1
+        arguments = self._disk, self._directory, self._last_name, self._sizes.file
+        made = self._in_thread(make_file, *arguments)
+        made.addCallbacks(self._made, self._not_made)
+
+    def _made(self, file: LogFile) -> None:
+        self._free.append(file)
+        self._is_making = self._is_short = False
+        self._run()
+
+    def _not_made(self, failure: Failure) -> None:
+        self._is_making, self._is_short = False, True
+        # outside of a sync, those who wait can only wait for this file
+        if not self._is_syncing and (self._waiting or self._erasing):
+            reason = getattr(failure.value, "strerror", None) or failure.value
+            self._fail(f"cannot add a file to {self._directory}: {reason}")
+        self._run()
+
+    def _collect(self) -> None:
+        """Empty the oldest files, if that takes few records."""
+        budget = _STEP_ENTRIES
+        while len(self._used) > 1:
+            file = self._used[0]
+            if file.live and not self._is_pressed:
+                return
+            written = sum(each.end for each in self._used)
+            if 4 * len(self._groups) * state_record.size > written:
+                return
+            if file.live:
+                # a full file is in the way of emptier ones only if there are such
+                if 4 * file.live > file.end and 2 * sum(f.live for f in self._used) > written:
+                    return
+                budget = self._copy_live(file, budget)
+                if file.live:
+                    return
+            for group, state in self._groups.items():
+                if state.stated <= file.last:
+                    self._state(form.STATE, group, state)
+            file.needed_until = self._queued
+            self._emptied.append(self._used.popleft())
+            self._is_pressed &= self._is_short or 4 * (written - file.end) >= 3 * self._sizes.total
+
+    def _copy_live(self, file: LogFile, budget: int) -> int:
+        """Copy entries of a file; return how many more this step may copy."""
+        for group, entries in file.entries.items():
+            for stored in entries:
+                if budget <= 0:
+                    return 0
+                if not stored.forgotten:
+                    self._copy(group, stored)
+                    budget -= 1 + stored.size * _STEP_ENTRIES // _STEP_BYTES
+        return budget
+
+    def _copy(self, group: int, stored: StoredEntry) -> None:
+        copy = StoredEntry(stored.entry, None)
+        try:
+            copy.body = self._body(stored)
+        except LogFailed as error:
+            self._log.error("The Raft log has lost an entry: {text}", text=str(error))
+        self._queue.append((form.COPY, group, copy))
+        self._queued += 1
+        stored.forget(self._queued)
+        state = self._groups[group]
+        state.entries[stored.entry.index - state.base[0] - 1] = copy
+
+    # erasing
+
+    def erase(self, group: int | None) -> Deferred[None]:
+        """Overwrite the bodies of the forgotten entries of a group, or of all, on the disk."""
+        if self._ended:
+            return fail(LogFailed(self._ended))
+        erased: Deferred[None] = Deferred()
+        self._erasing.append((self._queued, group, erased))
+        self._run()
+        return erased
+
+    def _erase_some(self) -> bool:
+        """Work on the first erasure; return whether the sync of this step completes it."""
+        record, group, _ = self._erasing[0]
+        if record > self._durable:
+            return False
+        budget = _STEP_ENTRIES
+        for file in (*self._free, *self._emptied, *self._used):
+            if file.stale_end > file.end and file.stale_since <= record:
+                start = max(file.end, file.stale_end - _STEP_BYTES)
+                self._unsynced[file.descriptor] = None
+                self._disk.write(file.descriptor, bytes(file.stale_end - start), start)
+                file.stale_end = start
+                return False
+            for each in [*file.entries] if group is None else {group} & file.entries.keys():
+                kept = []
+                for stored in file.entries[each]:
+                    if not 0 < stored.forgotten <= record or budget <= 0:
+                        kept.append(stored)
+                    elif stored.size:
+                        self._unsynced[file.descriptor] = None
+                        file.erase(stored)
+                        budget -= 1 + stored.size * _STEP_ENTRIES // _STEP_BYTES
+                file.entries[each] = kept
+                if budget <= 0:
+                    return False
+        return True
+
+    def _seal_all(self) -> None:
+        """Replace the bodies from before the log had a key."""
+        for group, state in self._groups.items():
+            for stored in state.entries:
+                if stored.size and not stored.sealed:
+                    self._copy(group, stored)
+        # a failure is logged, and the next start tries again
+        self.erase(None).addCallbacks(
+            lambda _: self._note(self._head._replace(is_sealed=True)), lambda _: None
+        )
+
+    # the end
+
+    def close(self) -> Deferred[None]:
+        """Sync, and close the files. This succeeds also if the log cannot be written."""
+        if not self._used:
+            return succeed(None)
+        closed: Deferred[None] = Deferred()
+
+        def sync_head(_: object) -> None:
+            if not self._used:
+                closed.callback(None)
+                return
+            self._closing.append(closed)
+            self._is_head_due = not self._ended
+            self._ended = self._ended or f"{self._directory} is closed"
+            self._run()
+
+        self.sync().addBoth(sync_head)
+        return closed
+
+    def _close(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._syncer is not None:
+            self._syncer.stop()
+        for files in (self._emptied, self._used, self._free):
+            while files:
+                files.pop().close()
+        self._disk.close(self._head_file)
+        closing, self._closing = self._closing, []
+        for closed in closing:
+            closed.callback(None)
+
+
+def _sync_all(disk: LogDisk, descriptors: list[int]) -> list[int]:
+    """Sync files in a thread; return the errno of a failure."""
+    try:
+        for descriptor in descriptors:
+            disk.sync(descriptor)
+    except OSError as error:
+        return [error.errno or -1]
+    return []

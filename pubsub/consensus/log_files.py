@@ -1,0 +1,223 @@
+"""The files of the Raft log, and where its entries are in them."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+from zlib import crc32
+
+from pubsub.consensus.interfaces import LoggedGroup
+from pubsub.consensus.log_format import ROOM, SECTOR, blank, entry_record, span, without_stamps
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
+    from pubsub.consensus.interfaces import LoggedEntry
+
+
+class LogDisk(Protocol):
+    """File operations, by descriptor for files and by path for directories. All raise OSError."""
+
+    def open(self, path: str, create: bool = False) -> int:
+        """Open a file for reading and writing."""
+
+    def close(self, descriptor: int) -> None:
+        """Close a file."""
+
+    def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
+        """Write all of the data."""
+
+    def read(self, descriptor: int, size: int, offset: int) -> bytes:
+        """Read ``size`` bytes; fewer only at the end of the file."""
+
+    def size(self, descriptor: int) -> int:
+        """The size of a file."""
+
+    def sync(self, descriptor: int) -> None:
+        """Return when the data of a file is durable."""
+
+    def sync_directory(self, path: str) -> None:
+        """Return when the names in a directory are durable."""
+
+    def list(self, path: str) -> list[str]:
+        """The names in a directory, sorted."""
+
+    def is_directory(self, path: str) -> bool:
+        """Whether the path is an existing directory."""
+
+    def make_directory(self, path: str) -> None:
+        """Create a directory."""
+
+    def rename(self, path: str, new: str) -> None:
+        """Rename a file or directory."""
+
+    def remove(self, path: str) -> None:
+        """Remove a file."""
+
+    def free_bytes(self, path: str) -> int:
+        """The free space for files in a directory."""
+
+
+class LogSyncer(Protocol):
+    """A thread that syncs files."""
+
+    def sync(self, descriptors: list[int]) -> Deferred[list[int]]:
+        """Sync files; the result has an errno for each, or 0."""
+
+    def stop(self) -> None:
+        """End the thread."""
+
+
+class LogCipher(Protocol):
+    """Encrypts bodies. ``write`` is the number of the write that contains one."""
+
+    #: the bytes that encryption adds
+    overhead: int
+
+    def seal(self, write: int, body: bytes | memoryview) -> bytes:
+        """Encrypt a body."""
+
+    def unseal(self, write: int, data: bytes) -> bytes | None:
+        """Decrypt a body; ``None`` if it is not authentic."""
+
+
+class LogSizes(NamedTuple):
+    """The size of each file, a multiple of 512 bytes, and that of all of them.
+
+    A file is read and overwritten in a few milliseconds. Half of the total lets a follower miss
+    seconds at the full rate, and is replayed in less than a second.
+    """
+
+    file: int = 4 * 2**20
+    total: int = 256 * 2**20
+
+
+class StoredEntry:
+    """An entry and the place of its body.
+
+    :ivar body: the body, until it is written.
+    :ivar at: the offset of the body in the contents of ``file``.
+    :ivar sealed: the number of its write if the body is encrypted, otherwise 0.
+    :ivar forgotten: the number of the record that has ended it; 0 while it is live.
+    """
+
+    __slots__ = ("at", "body", "checksum", "entry", "file", "forgotten", "sealed", "size")
+
+    def __init__(self, entry: LoggedEntry, body: bytes | memoryview | None) -> None:
+        self.entry = entry
+        self.body = body
+        self.file: LogFile | None = None
+        self.at = self.size = self.checksum = self.sealed = self.forgotten = 0
+
+    def place(self, group: int, file: LogFile, at: int) -> None:
+        """Record where the body is."""
+        self.file, self.at = file, at
+        file.entries.setdefault(group, []).append(self)
+        if not self.forgotten:
+            file.live += entry_record.size + self.size
+
+    def forget(self, record: int) -> None:
+        """End the entry."""
+        self.forgotten = record
+        if self.file is not None:
+            self.file.live -= entry_record.size + self.size
+
+
+class StoredGroup:
+    """One replica.
+
+    :ivar base: the index and term before ``entries``, which have no gap.
+    :ivar stated: the number of the last record with its state.
+    """
+
+    __slots__ = ("base", "commit", "entries", "replica", "restoring", "stated", "term", "vote")
+
+    def __init__(self, replica: int, base: tuple[int, int]) -> None:
+        self.replica = replica
+        self.base = base
+        self.term = self.vote = self.commit = self.stated = 0
+        self.restoring = False
+        self.entries: list[StoredEntry] = []
+
+    def logged(self) -> LoggedGroup:
+        """The replica without the places of its bodies."""
+        entries = [stored.entry for stored in self.entries]
+        return LoggedGroup(
+            self.replica, self.term, self.vote, self.commit, self.base, entries, self.restoring
+        )
+
+
+class LogFile:
+    """An open file. Records are numbered from the start of the process.
+
+    :ivar first: the number of its first write.
+    :ivar end: the end of its last write.
+    :ivar entries: by group, those that are live or not yet erased.
+    :ivar live: the bytes of the live entries.
+    :ivar previous: the number of the record before its first one.
+    :ivar last: the number of its last record.
+    :ivar needed_until: once nothing in it is live, the record that must be durable before it is
+        recycled.
+    :ivar stale_end: between ``end`` and this offset, it may have bodies from earlier uses.
+    :ivar stale_since: these are from later records than this one.
+    """
+
+    def __init__(self, disk: LogDisk, directory: str, name: int, create: bool = False) -> None:
+        self._disk = disk
+        self.name = name
+        self.path = f"{directory}/{name:08x}.raft"
+        self.descriptor = disk.open(self.path, create)
+        self.stale_end = self.size = disk.size(self.descriptor) // SECTOR * SECTOR
+        self.first = self.end = self.live = self.previous = self.last = 0
+        self.needed_until = self.stale_since = 0
+        self.entries: dict[int, list[StoredEntry]] = {}
+
+    def recycle(self) -> None:
+        """Forget the contents."""
+        if self.stale_end <= self.end:
+            self.stale_end, self.stale_since = self.end, self.previous
+        self.end, self.entries = 0, {}
+
+    def read(self, stored: StoredEntry) -> bytes | None:
+        """The bytes of a body; ``None`` if they are damaged."""
+        start, end = span(stored.at, stored.size)
+        at = stored.at % ROOM
+        found = self._disk.read(self.descriptor, end - start, start)
+        data = without_stamps(found)[at : at + stored.size]
+        return data if crc32(data) == stored.checksum else None
+
+    def erase(self, stored: StoredEntry) -> None:
+        """Overwrite a body. The other bytes of its sectors stay, so a crash spares them."""
+        start, end = span(stored.at, stored.size)
+        data = bytearray(self._disk.read(self.descriptor, end - start, start))
+        blank(data, stored.at % ROOM, stored.size)
+        self._disk.write(self.descriptor, data, start)
+
+    def close(self) -> None:
+        """Close the file."""
+        self._disk.close(self.descriptor)
+
+    def remove(self) -> None:
+        """Close and remove a file that is not needed. If it stays, the next start finds it."""
+        self.close()
+        with contextlib.suppress(OSError):
+            self._disk.remove(self.path)
+
+
+def make_file(disk: LogDisk, directory: str, name: int, size: int) -> LogFile:
+    """Create a durable file of zeros: writes to it need no space, and their syncs no metadata."""
+    if disk.free_bytes(directory) < size:
+        # an attempt would take the last space from the streams
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    file = LogFile(disk, directory, name, create=True)
+    try:
+        disk.write(file.descriptor, bytes(size), 0)
+        disk.sync(file.descriptor)
+        disk.sync_directory(directory)
+    except OSError:
+        file.remove()
+        raise
+    file.size = size
+    return file

@@ -1,0 +1,73 @@
+"""Opens the Raft log beside the streams in files, with their disk and their key."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import lru_cache
+from random import Random, SystemRandom
+from typing import TYPE_CHECKING, Any
+
+from pubsub.consensus.interfaces import LogFailed
+from pubsub.consensus.log import LogSizes, RaftLog
+from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret
+from pubsub.jetstream.store.files.syncing import compiled_syncer
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IReactorTime
+
+    from pubsub.store_interfaces import EncryptionKeys
+
+__all__ = ["open_raft_log"]
+
+#: So many writes share a key: its random nonces must stay far fewer than 2**32.
+_WRITES_PER_KEY = 4096
+
+
+class _FrameCipher:
+    """Makes each body one frame. The store's secret outlasts a change of ``encryption_key``."""
+
+    def __init__(self, secret: bytes, cipher: str) -> None:
+        framing = encrypted_framing(secret, cipher)
+        self._framing = lru_cache(64)(lambda number: framing(f"raft/{number}"))
+        self.overhead = len(self.seal(0, b""))
+
+    def seal(self, write: int, body: bytes | memoryview) -> bytes:
+        number, offset = divmod(write, _WRITES_PER_KEY)
+        return self._framing(number).encode(body, offset)
+
+    def unseal(self, write: int, data: bytes) -> bytes | None:
+        number, offset = divmod(write, _WRITES_PER_KEY)
+        return self._framing(number).decode(data, offset)
+
+
+def open_raft_log(
+    directory: str,
+    clock: IReactorTime,
+    in_thread: Callable[..., Deferred[Any]],
+    *,
+    disk: Disk | None = None,
+    keys: EncryptionKeys | None = None,
+    random: Random | None = None,
+    sizes: LogSizes | None = None,
+) -> RaftLog:
+    """Open or create the log in the directory of an open file store, whose lock covers it.
+
+    :raises LogFailed: the log has a newer format, needs a key, or the disk fails.
+    """
+    disk, cipher = disk or Disk(), None
+    if keys is not None:
+        try:
+            cipher = _FrameCipher(load_secret(disk, directory, keys, create=False), keys.cipher)
+        except (OSError, StoreFailed) as error:
+            raise LogFailed(f"cannot open the Raft log in {directory}: {error}") from error
+    random, sizes = random or SystemRandom(), sizes or LogSizes()
+    syncer = compiled_syncer(clock, disk)
+    try:
+        return RaftLog(disk, directory, clock, in_thread, random, sizes, cipher, syncer)
+    except LogFailed:
+        if syncer is not None:
+            syncer.stop()
+        raise
