@@ -1,9 +1,10 @@
 # make run      a server with JetStream on port 4222, with its streams in ./data; FLAGS='-m 8222'
 # make test     all tests but the slow ones; TESTS=tests/wire
-# make install  only what both begin with: the environment .venv, and the compiled modules
+# make install  only what both begin with: the environment .venv, and all that is compiled
 #
 # EXTRAS=dev adds extras, PYTHON=python3.13 selects the Python of a new environment, and
-# PUBSUB_EXTENSIONS=no skips compiling. docs/howto/install.rst has more.
+# PUBSUB_EXTENSIONS=no skips compiling; PUBSUB_RAFT=no only the Raft library, which needs Go.
+# docs/howto/install.rst has more.
 
 PYTHON = python3
 EXTRAS =

@@ -6,6 +6,9 @@ The compiled router is optional. ``PUBSUB_EXTENSIONS`` decides:
   so at the end of the build and in the log of each start;
 * ``yes``: a failing compiler fails the build (release wheels, CI);
 * ``no``: never compiled; the wheel is ``py3-none-any``.
+
+The Raft library, which JetStream needs in a cluster, is built with the ``go`` on PATH under the
+same rules. Unless nothing is compiled, ``PUBSUB_RAFT`` can set another of these values for it.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ import gc
 import multiprocessing
 import os
 import runpy
+import shutil
 import subprocess
 import sys
 import threading
@@ -32,9 +36,22 @@ from setuptools.modified import newer_group
 HERE = Path(__file__).parent
 VERSION: str = runpy.run_path(str(HERE / "pubsub" / "_version.py"))["VERSION"]
 
-WANTED = os.environ.get("PUBSUB_EXTENSIONS", "maybe")
-if WANTED not in ("yes", "no", "maybe"):
-    raise SystemExit(f"PUBSUB_EXTENSIONS is {WANTED!r}: it may be yes, no or maybe")
+
+def choice(variable: str, default: str) -> str:
+    value = os.environ.get(variable, default)
+    if value not in ("yes", "no", "maybe"):
+        raise SystemExit(f"{variable} is {value!r}: it may be yes, no or maybe")
+    return value
+
+
+WANTED = choice("PUBSUB_EXTENSIONS", "maybe")
+RAFT_WANTED = "no" if WANTED == "no" else choice("PUBSUB_RAFT", WANTED)
+
+ENGINE = "pubsub/consensus/engine"
+#: It has this name on each system, and is loaded with ctypes.
+RAFT_LIBRARY = f"{ENGINE}/libraft.so"
+#: In its place, if it could not be built: the reason, for the error of a server that needs it.
+RAFT_FAILURE = f"{ENGINE}/build-failure.txt"
 
 NATIVE = "pubsub/router/native"
 #: The folders with compiled modules; later ones use the declarations of earlier ones.
@@ -167,6 +184,7 @@ class BuildModules(build_py):
             if WANTED == "no":
                 # of an earlier attempt
                 (HERE / FAILURE).unlink(missing_ok=True)
+                (HERE / RAFT_FAILURE).unlink(missing_ok=True)
 
 
 def tell(text: str, end: str = "\n") -> None:
@@ -244,6 +262,64 @@ def translate(modules: list[Extension], jobs: int) -> None:
             progress.advance()
 
 
+def run_go(library: Path, temporary: Path) -> str:
+    """Build the Raft library; return why that has failed, or ``""``."""
+    if not shutil.which("go"):
+        return "there is no program go"
+    tell("pubsub: building the Raft library with Go; the first time takes a minute", end=" ")
+    # Go writes a C header beside it
+    built = temporary.absolute() / library.name
+    built.parent.mkdir(parents=True, exist_ok=True)
+    options = ["-buildmode=c-shared", "-buildvcs=false", "-trimpath", "-ldflags=-s -w"]
+    done = subprocess.run(
+        ["go", "build", *options, "-o", built, "."],
+        cwd=HERE / ENGINE,
+        # Without a C compiler, Go would leave out the binding and not name the cause.
+        env={**os.environ, "CGO_ENABLED": "1", "GOWORK": "off"},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+    )
+    print(done.stdout, end="", file=sys.stderr)
+    if done.returncode:
+        last = " ".join(done.stdout.strip().rpartition("\n")[2].split())
+        return f"go failed with exit status {done.returncode}: {last}".removesuffix(": ")
+    shutil.move(built, library)
+    return ""
+
+
+def build_raft(root: Path, temporary: Path, *, force: bool) -> None:
+    """Put the Raft library below a directory, or a note that says why it is missing."""
+    library, note = root / RAFT_LIBRARY, root / RAFT_FAILURE
+    sources = [*(HERE / ENGINE).glob("*.go"), *(HERE / ENGINE).glob("go.*")]
+    note.unlink(missing_ok=True)
+    if not force and not newer_group(sources, library):
+        return
+    # an outdated one may disagree with the Python code about their records
+    library.unlink(missing_ok=True)
+    if RAFT_WANTED == "no":
+        return
+    library.parent.mkdir(parents=True, exist_ok=True)
+    reason = run_go(library, temporary)
+    if not reason:
+        return
+    advice = (
+        "To build it, install Go 1.26 or newer (https://go.dev/dl/) and a C compiler, then install "
+        "pubsub again."
+    )
+    if RAFT_WANTED == "yes":
+        raise SystemExit(
+            f"pubsub: the Raft library could not be built: {reason}\n"
+            f"  {advice} To do without it, set PUBSUB_RAFT=no."
+        )
+    note.write_text(f"{reason}\n", encoding="utf-8")
+    tell(
+        "pubsub: the Raft library could not be built; the server works without it, but refuses "
+        f"JetStream in a cluster.\n  Reason: {reason}\n  {advice}"
+    )
+
+
 class BuildExtensions(build_ext):
     """Runs Cython only when something is compiled, and keeps its C out of the tree.
 
@@ -260,6 +336,8 @@ class BuildExtensions(build_ext):
         self.parallel = self.parallel or os.cpu_count() or 1
 
     def run(self) -> None:
+        root = HERE if self.inplace else Path(self.build_lib)
+        build_raft(root, Path(self.build_temp), force=bool(self.force))
         if self.inplace and not self.force:
             self.keep_current_modules()
         super().run()
@@ -402,7 +480,7 @@ setup(
     long_description=(HERE / "README.md").read_text(encoding="utf-8"),
     long_description_content_type="text/markdown",
     license_expression="Apache-2.0",
-    license_files=["LICENSE"],
+    license_files=["LICENSE", f"{ENGINE}/LICENSES.txt"],
     python_requires=">=3.10",
     classifiers=[
         "Development Status :: 3 - Alpha",

@@ -20,6 +20,7 @@ import pytest
 
 import pubsub
 from pubsub._version import VERSION
+from pubsub.consensus import library
 
 ROOT = Path(__file__).parent.parent
 PLUGINS = {"twisted/plugins/pubsub_plugin.py", "twisted/plugins/pubsub_twistd.py"}
@@ -60,7 +61,7 @@ def _output(kind: str, tree: Path, extensions: str, **env: str) -> str:
     result = subprocess.run(
         [sys.executable, "-c", code],
         cwd=tree,
-        env={**os.environ, "PUBSUB_EXTENSIONS": extensions, **env},
+        env={**os.environ, "PUBSUB_EXTENSIONS": extensions, "PUBSUB_RAFT": "no", **env},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -100,6 +101,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, set[str]]:
 def test_sdist_has_every_source(sdist: set[str]) -> None:
     """Without a .pxd, the wheel built from the sdist would be untyped and slow."""
     assert _sources(".py", ".pyx", ".pxd", ".pyi", ".h") | PAGE <= sdist
+    assert _sources(".go", "go.mod", "go.sum", "LICENSES.txt") <= sdist
     assert {*PLUGINS, "pubsub/py.typed", "LICENSE"} <= sdist
 
 
@@ -245,6 +247,84 @@ def test_extensions_no_compiles_nothing(tmp_path: Path) -> None:
     path = _build("wheel", _tiny(tmp_path), "no")
     assert path.name.endswith("py3-none-any.whl")
     assert _compiled(path) == []
+
+
+ENGINE = "pubsub/consensus/engine"
+#: scripts in place of Go
+WORKING_GO = 'while [ "$1" != -o ]; do shift; done; echo library > "$2"'
+FAILING_GO = "echo 'go: downloading'; echo 'go: no network' >&2; exit 3"
+
+
+def _with_go(tree: Path, script: str | None, wanted: str) -> dict[str, str]:
+    """An environment whose only program is this one in place of Go."""
+    programs = tree.parent / "programs"
+    shutil.rmtree(programs, ignore_errors=True)
+    programs.mkdir()
+    if script is not None:
+        (programs / "go").write_text(f"#!/bin/sh\n{script}\n")
+        (programs / "go").chmod(0o755)
+    return {"PATH": str(programs), "PUBSUB_RAFT": wanted}
+
+
+def _engine_files(wheel: Path) -> dict[str, bytes]:
+    with zipfile.ZipFile(wheel) as archive:
+        assert any(name.endswith(f"licenses/{ENGINE}/LICENSES.txt") for name in archive.namelist())
+        names = [name for name in archive.namelist() if name.startswith(ENGINE)]
+        return {name.rpartition("/")[2]: archive.read(name) for name in names}
+
+
+@pytest.mark.slow
+def test_wheel_has_the_raft_library_or_the_reason_why_not(tmp_path: Path) -> None:
+    tree = _tiny(tmp_path)
+    for script, files in (
+        (None, {"build-failure.txt": b"there is no program go\n"}),
+        (WORKING_GO, {"libraft.so": b"library\n"}),
+        (FAILING_GO, {"build-failure.txt": b"go failed with exit status 3: go: no network\n"}),
+    ):
+        wheel = _build("wheel", tree, "maybe", **_with_go(tree, script, "maybe"))
+        assert _engine_files(wheel) == files
+        assert not wheel.name.endswith("-any.whl")
+
+
+def test_checkout_builds_the_raft_library_when_its_source_has_changed(tmp_path: Path) -> None:
+    tree = _tiny(tmp_path)
+    built = tree / ENGINE / "libraft.so"
+
+    def make(script: str | None, wanted: str) -> tuple[int, str]:
+        done = subprocess.run(
+            [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"],
+            cwd=tree,
+            env={**os.environ, "PUBSUB_EXTENSIONS": "maybe", **_with_go(tree, script, wanted)},
+            capture_output=True,
+            text=True,
+            start_new_session=True,
+        )
+        return done.returncode, done.stderr
+
+    # less to compile to bytecode
+    for path in tree.glob("pubsub/*/**/*.py"):
+        path.unlink()
+    assert "building the Raft library with Go" in make(WORKING_GO, "yes")[1]
+    assert "Raft" not in make(FAILING_GO, "yes")[1]
+    os.utime(built, (0, 0))
+    status, output = make(None, "yes")
+    assert status == 1
+    assert "the Raft library could not be built: there is no program go" in output
+    assert not built.exists(), "an outdated library may disagree with the Python code"
+
+
+def test_raft_library_is_there_if_it_is_required() -> None:
+    """Its tests are skipped without it. ``.ci/run`` sets PUBSUB_RAFT, and tox PUBSUB_EXPECT."""
+    by_tox = "yes" if os.environ.get("PUBSUB_EXPECT") == "native" else "no"
+    if os.environ.get("PUBSUB_RAFT", by_tox) != "yes":
+        pytest.skip("PUBSUB_RAFT is not yes")
+    assert library.missing() is None
+
+
+def test_licences_name_each_module_of_the_raft_library() -> None:
+    modules = re.findall(r"(\S+) v\d", (ROOT / ENGINE / "go.mod").read_text())
+    assert modules
+    assert {*modules} <= {*(ROOT / ENGINE / "LICENSES.txt").read_text().splitlines()}
 
 
 def test_wheel_has_no_files_of_an_earlier_build(tmp_path: Path) -> None:

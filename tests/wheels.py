@@ -1,4 +1,4 @@
-"""Builds wheels with the compiled router, for each supported CPython.
+"""Builds wheels with the compiled modules and the Raft library, for each supported CPython.
 
     python -m tests.wheels [--allow-missing] [folder]
 
@@ -23,12 +23,13 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 VERSIONS = ("3.10", "3.11", "3.12", "3.13", "3.14")
 
-_BUILD = {"PUBSUB_EXTENSIONS": "yes"}
+_BUILD = {"PUBSUB_EXTENSIONS": "yes", "PUBSUB_RAFT": "yes"}
 _NO_COMPILER = {"CC": "false", "PUBSUB_EXTENSIONS": "yes"}
 #: run outside the checkout, to import the installed package
 _CHECK = """
+from pubsub.consensus.library import missing
 from pubsub.router.native.backend import NativeBackend
-reason = NativeBackend().unavailable()
+reason = NativeBackend().unavailable() or missing()
 raise SystemExit(reason or 0)
 """
 

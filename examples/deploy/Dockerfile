@@ -1,5 +1,8 @@
 # docker build -t pubsub -f examples/deploy/Dockerfile .
 FROM python:3.13 AS build
+# Go builds the Raft library.
+COPY --from=golang:1.26 /usr/local/go /usr/local/go
+ENV PATH=$PATH:/usr/local/go/bin
 COPY . /src
 RUN PUBSUB_EXTENSIONS=yes pip wheel --no-cache-dir --wheel-dir /wheels '/src[all]'
 

@@ -54,6 +54,7 @@ def build() -> Path:
         "CFLAGS": FLAGS,
         "LDFLAGS": CHECKS,
         "PUBSUB_EXTENSIONS": "yes",
+        "PUBSUB_RAFT": "maybe",
     }
     setup = [sys.executable, "setup.py", "-q", "build", "--build-base", str(BUILD)]
     subprocess.run(setup, cwd=ROOT, env=environment, check=True)
