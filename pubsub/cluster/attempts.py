@@ -97,6 +97,12 @@ class Attempts:
             self._delay = min(delay * 2, LONGEST_DELAY)
         self.wait(delay)
 
+    def hurry(self) -> None:
+        """Make the next attempt now, unless one is under way."""
+        if self._deadline is not None:
+            self.context.deadlines.cancel(self._deadline)
+            self.wait(0.0)
+
     def _due(self) -> None:
         self._deadline = None
         self.attempt()

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, ensureDeferred, succeed
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from pubsub.errors import ConfigError
@@ -20,12 +21,14 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.interfaces import IStreamHook
+    from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.service import JetStream
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.part_interfaces import Reload
     from pubsub.parts.access import ServerAccess
     from pubsub.parts.account_announcements import AccountAnnouncements
     from pubsub.parts.jetstream_peers import JetStreamPeers
+    from pubsub.parts.replication import Replication
     from pubsub.parts.shared_shards import SharedShards
     from pubsub.parts.shared_streams import SharedStreams
     from pubsub.server_interfaces import IServerState
@@ -39,9 +42,13 @@ __all__ = ["NoStreams", "Streams"]
 
 _RIVALS = (
     "JetStream is suspended: it cannot form one system with that of {names} in the same domain. "
-    "Enable JetStream on only one of the servers, give them the same PostgreSQL database, or give "
-    "each its own domain and connect them as leaf nodes"
+    "A cluster needs pubsub servers with replication and a system account, or with the same "
+    "PostgreSQL database. Otherwise enable JetStream on only one of the servers, or give each its "
+    "own domain and connect them as leaf nodes"
 )
+#: Seconds for which a starting server keeps clients waiting until it knows its cluster, and between
+#: two looks.
+_INTRODUCTION, _GLANCE = 1.0, 0.01
 
 
 def _is_clustered(options: Options) -> bool:
@@ -103,6 +110,9 @@ class Streams(_JetStreamPart):
         self._peers: JetStreamPeers | None = None
         #: the names of the servers because of which JetStream is suspended
         self._rivals: Sequence[str] = ()
+        self._is_suspended = False
+        #: ``None`` without routes and gateways, and with a database
+        self.replication: Replication | None = None
         self._hook = hook
         #: fires when the streams that were closed last are on disk
         self._closed: Deferred[None] = succeed(None)
@@ -132,8 +142,41 @@ class Streams(_JetStreamPart):
         if self._shared is not None:
             return self._shared.start().addErrback(self._refuse)
         self.service = self._create(self._options)
+        self._replicate(self.service)
         recover_streams(self.service, self._options.jetstream)
         return self.service.settled()
+
+    def start(self) -> Deferred[None] | None:
+        """Wait a moment for the servers of ``routes``, so that the first client finds a cluster."""
+        return None if self.replication is None else ensureDeferred(self._meet())
+
+    async def _meet(self) -> None:
+        clock = self._access.clock
+        end = clock.seconds() + _INTRODUCTION
+        while self._peers and self._peers.unreached(yet=True) and clock.seconds() < end:
+            if self._peers.rivals() or self.meta is not None:
+                return
+            await deferLater(clock, _GLANCE)
+
+    @property
+    def meta(self) -> MetaGroup | None:
+        """The meta group, if this server belongs to a cluster with replication."""
+        replication = self.replication
+        return replication.meta if replication and replication.founding.is_clustered else None
+
+    def _replicate(self, service: JetStream) -> None:
+        """Form a cluster with other servers, now or when they appear.
+
+        :raises ConfigError: the store belongs to a cluster, and cannot be used.
+        """
+        from pubsub.parts.replication import Replication, check_alone
+
+        state, peers = self._state, self._peers
+        if state is None or peers is None or not self._access.system_account:
+            check_alone(service.directory)
+            return
+        self.replication = Replication(service, self._access, state, peers, self._give_way)
+        self.replication.start()
 
     # other servers
 
@@ -144,12 +187,12 @@ class Streams(_JetStreamPart):
             self._announcements.listen(enabled)
         if not enabled and self._peers is not None:
             self._peers.close()
-            self._peers, self._rivals = None, ()
+            self._peers, self._rivals, self._is_suspended = None, (), False
         if enabled and self._peers is None and self._state and _is_clustered(self._options):
             from pubsub.parts.jetstream_peers import JetStreamPeers
 
             self._peers = JetStreamPeers(self._access, self._state, self._database, self._give_way)
-        self._pass_on_requests(bool(self._rivals))
+        self._pass_on_requests(self._is_suspended)
 
     def _database(self) -> str | None:
         return None if self._shared is None else self._shared.identity
@@ -160,21 +203,30 @@ class Streams(_JetStreamPart):
     def _give_way(self) -> None:
         """Suspend JetStream while there is another one that it cannot join."""
         rivals = self._peers.rivals() if self._peers is not None else []
-        if rivals == list(self._rivals):
-            return
-        if not rivals:
-            self._log.info("JetStream resumes: there is no other one in its domain any more")
-        elif not set(rivals) <= set(self._rivals):
+        if not set(rivals) <= set(self._rivals):
             self._log.error(_RIVALS, names=", ".join(rivals))
         self._rivals = rivals
+        suspended = bool(rivals or (self.replication is not None and self.replication.refusal))
+        if suspended == self._is_suspended:
+            return
+        if not suspended:
+            self._log.info("JetStream resumes: there is no other one in its domain any more")
+        self._is_suspended = suspended
         if self.service is not None:
-            self.service.keep_silent(bool(rivals))
-        self._pass_on_requests(bool(rivals))
+            self.service.keep_silent(suspended)
+        self._pass_on_requests(suspended)
 
     def tick(self) -> None:
         """Look for other JetStreams."""
+        if self.replication is not None:
+            self.replication.founding.tick()
         if self._peers is not None:
             self._peers.tick()
+
+    def enter_lame_duck(self) -> None:
+        """Hand the leaderships over."""
+        if self.replication is not None:
+            self.replication.retire()
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
@@ -183,7 +235,7 @@ class Streams(_JetStreamPart):
             from pubsub.store_interfaces import StoreProblem
 
             problems.append(StoreProblem(_RIVALS.format(names=", ".join(rivals))))
-        for part in (self._shared, self.service):
+        for part in (self._shared, self.replication, self.service):
             problems += part.problems() if part is not None else ()
         return problems
 
@@ -203,7 +255,7 @@ class Streams(_JetStreamPart):
         )
         service.is_addressed = self._is_addressed
         service.database = self._database() or ""
-        service.keep_silent(bool(self._rivals))
+        service.keep_silent(self._is_suspended)
         return service
 
     def _share(self, options: Options) -> SharedStreams | SharedShards | None:
@@ -313,16 +365,18 @@ class Streams(_JetStreamPart):
             service.start().addErrback(lambda failure: failure.trap(StoreFailed))
             return
         try:
+            self.service = service
+            self._replicate(service)
             recover_streams(service, options.jetstream)
-        except StoreFailed as error:
+        except (ConfigError, StoreFailed) as error:
+            self.service = None
             self._log.error("JetStream stays off: {error}", error=str(error))
             self._failure = [StoreProblem(f"JetStream could not start: {error}")]
             self._close(service)
-        else:
-            self.service = service
 
     def _close(self, service: _Prepared) -> None:
-        self._closed = service.close()
+        replication, self.replication = self.replication, None
+        self._closed = service.close() if replication is None else replication.close()
         self._closed.addErrback(self._failed_to_close)
 
     def closed(self) -> Deferred[None]:
@@ -340,7 +394,7 @@ class Streams(_JetStreamPart):
         if self._peers is not None:
             self._peers.close()
             self._peers = None
-        service = self._shared or self.service
+        service = self._shared or self.replication or self.service
         return service.close() if service is not None else self._closed
 
 

@@ -1,9 +1,10 @@
 """The JetStreams of other servers behind routes and gateways.
 
 Theory of operation. Servers of one domain are expected to form one JetStream. This server can do
-that only with servers that share its database. Beside any other one, two servers would answer each
-request, and "stream not found" could come first. So such a server is a *rival*, and this one serves
-no streams as long as there is any.
+that with servers that share its database, or, without one, with those that announce themselves for
+replication. Beside any other one, two servers would answer each request, and "stream not found"
+could come first. So such a server is a *rival*, and this one serves no streams as long as there is
+any. A new pubsub server is *awaited* for a moment, as its announcement comes after its route.
 
 The INFO of a route says at once whether the other server has JetStream. Its statistics in the
 system account say so, too, also behind gateways and after a reload, and name its database. They
@@ -13,12 +14,13 @@ route to it, or a gateway to its cluster.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Collection, Iterator
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from pubsub.gojson import Fields, InvalidJson, decode_object
 
 if TYPE_CHECKING:
+    from pubsub.cluster.routes.members import ClusterMembers
     from pubsub.interfaces import InternalMessage
     from pubsub.parts.access import ServerAccess
     from pubsub.server_interfaces import IServerState
@@ -35,6 +37,9 @@ _OWN_FLAGS = 1
 #: The number of ticks with a request for statistics after a gateway has connected. The first one
 #: may come before the interest of the other cluster.
 _PINGS = 3
+#: Seconds for the announcement of a new server, and for those of the servers behind a new gateway.
+_AWAITED = 2.0
+_DISTANT = 1.0
 
 
 class Peer(NamedTuple):
@@ -57,6 +62,8 @@ class JetStreamPeers:
     :param database: returns the identity of this server's database; ``""`` while it is unknown,
         ``None`` if it shares none.
     :param changed: called when the rivals may be others.
+    :ivar connected: called when there is a new route or gateway.
+    :ivar disconnected: called with the id of a server whose route has closed.
     """
 
     def __init__(
@@ -74,6 +81,16 @@ class JetStreamPeers:
         self._announced: dict[str, Peer] = {}
         self._gateways: set[str] = set()
         self._pings = 0
+        self.connected: Callable[[], object] = lambda: None
+        self.disconnected: Callable[[str], object] = lambda server_id: None
+        #: whether this server replicates; the ids of the linked servers that have said so, too
+        self._replicates = self._is_clustered = False
+        self._heard: set[str] = set()
+        #: by id: since when a server is awaited
+        self._awaited: dict[str, float] = {}
+        self._gateway_time = 0.0
+        self._routes = cast("ClusterMembers", state.cluster.members)
+        self._routes.listeners.append(self._route_changed)
         self._inbox = f"_INBOX.{access.server_id}.JETSTREAM".encode()
         self._client = None
         if access.system_account:
@@ -84,8 +101,47 @@ class JetStreamPeers:
 
     def close(self) -> None:
         """Unsubscribe."""
+        self._routes.listeners.remove(self._route_changed)
         if self._client is not None:
             self._client.close()
+
+    def _route_changed(self, server_id: str, connected: bool) -> None:
+        if not connected:
+            self.disconnected(server_id)
+            return
+        if self._replicates and not self._is_clustered:
+            # it has dialled first, and this server has to know at which of its addresses it is
+            self._routes.solicitor.hurry()
+        self.connected()
+
+    def heard(self, servers: Collection[str], is_clustered: bool) -> None:
+        """This server replicates, and these have announced that they do so, too."""
+        self._replicates, self._is_clustered = True, is_clustered
+        self._heard.update(servers)
+
+    def unreached(self, *, yet: bool = False) -> list[str]:
+        """The configured routes and gateways that are not connected, and the awaited servers.
+
+        :param yet: leave out the gateways, and the routes to which an attempt has failed.
+        """
+        options, routes = self._state.options, self._routes
+        names = [
+            url.address
+            for url in options.cluster.routes
+            if routes.reached.get(url) not in (self._server_id, *routes.remotes)
+            if not (yet and routes.solicitor.has_failed(url))
+        ]
+        is_recent = self._gateway_time + _DISTANT > self._clock.seconds()
+        known = [] if is_recent or self._new_gateways() else self._state.gateways.nearest()
+        names += [
+            f"the gateway {remote.name}"
+            for remote in options.gateway.gateways
+            if not yet and remote.name not in (options.gateway.name, *known)
+        ]
+        return names + [peer.name for key, peer in self._linked() if self._is_unheard(key, peer)]
+
+    def _new_gateways(self) -> bool:
+        return any(each.remote_id not in self._gateways for each in self._state.gateways.outbound())
 
     def _statsz_received(self, message: InternalMessage) -> None:
         try:
@@ -122,10 +178,19 @@ class JetStreamPeers:
         self._announced = {
             key: peer for key, peer in self._announced.items() if peer.received >= oldest
         }
-        gateways = {gateway.remote_id for gateway in self._state.gateways.outbound()}
-        if gateways - self._gateways:
-            self._pings = _PINGS
-        self._gateways = gateways
+        linked = dict(self._linked())
+        self._heard &= linked.keys()
+        self._awaited = {
+            key: self._awaited.get(key, self._clock.seconds())
+            for key, peer in linked.items()
+            if self._replicates and self._is_unheard(key, peer)
+        }
+        if any(not self._is_rival(key, linked[key]) for key in self._awaited):
+            self._pings = max(self._pings, 1)
+        if self._new_gateways():
+            self._pings, self._gateway_time = _PINGS, self._clock.seconds()
+            self.connected()
+        self._gateways = {gateway.remote_id for gateway in self._state.gateways.outbound()}
         if self._pings and self._client is not None:
             self._pings -= 1
             self._client.publish(b"$SYS.REQ.SERVER.PING", b"", self._inbox)
@@ -148,11 +213,22 @@ class JetStreamPeers:
 
     def rivals(self) -> list[str]:
         """Return the sorted names of the servers whose JetStream excludes that of this one."""
-        return sorted({peer.name for _, peer in self._linked() if self._is_rival(peer)})
+        return sorted({peer.name for key, peer in self._linked() if self._is_rival(key, peer)})
 
-    def _is_rival(self, peer: Peer) -> bool:
-        if not peer.jetstream or peer.domain != self._state.options.jetstream.domain:
+    def _is_unheard(self, server_id: str, peer: Peer) -> bool:
+        """Whether a server has JetStream in this domain, and has not announced itself."""
+        is_near = peer.jetstream and peer.domain == self._state.options.jetstream.domain
+        return is_near and server_id not in self._heard
+
+    def _is_rival(self, server_id: str, peer: Peer) -> bool:
+        if not self._is_unheard(server_id, peer):
             return False
+        if self._replicates and peer.is_pubsub and not peer.database:
+            # A cluster goes on beside a server that is only silent: statistics take the same way as
+            # announcements, and show that this one sends none.
+            now = self._clock.seconds()
+            proven = peer.received if self._is_clustered else now
+            return proven >= self._awaited.get(server_id, now) + _AWAITED
         database = self._database()
         if database is None or not peer.is_pubsub:
             return True
@@ -167,7 +243,8 @@ class JetStreamPeers:
         """
         sender, domain = getattr(requester, "remote_id", ""), self._state.options.jetstream.domain
         for server_id, peer in self._linked():
-            if self._is_rival(peer):
+            is_awaited = self._replicates and self._is_unheard(server_id, peer)
+            if self._is_rival(server_id, peer) or (is_awaited and not self._is_clustered):
                 return False
             if server_id == sender and peer.domain != domain and (peer.jetstream or peer.domain):
                 return False

@@ -50,6 +50,7 @@ __all__ = [
     "check_other_stores",
     "check_store_directory",
     "create_jetstream",
+    "encryption_keys",
     "find_store",
     "open_shared_stores",
     "open_store",
@@ -250,8 +251,8 @@ def _extended(backend: IStoreBackend) -> IExtendedStoreBackend:
     return extended
 
 
-def store_extras(options: JetStreamOptions) -> StoreExtras:
-    """Return the encryption keys, and the open archive.
+def encryption_keys(options: JetStreamOptions) -> EncryptionKeys | None:
+    """Return the keys, if the store is encrypted.
 
     :raises ConfigError: a plugin is not installed, or fails.
     """
@@ -263,15 +264,22 @@ def store_extras(options: JetStreamOptions) -> StoreExtras:
             current, previous = plugin.keys(source.options)
             if not current:
                 raise ConfigError(f"jetstream: {source.plugin!r} returned no key")
-    keys = None
-    if current:
-        keys = EncryptionKeys(current, previous, options.cipher)
+    return EncryptionKeys(current, previous, options.cipher) if current else None
+
+
+def store_extras(options: JetStreamOptions) -> StoreExtras:
+    """Return the encryption keys, and the open archive.
+
+    :raises ConfigError: a plugin is not installed, or fails.
+    """
+    keys = encryption_keys(options)
+    if keys is not None:
         _log.info("JetStream encryption: {cipher}", cipher=_CIPHERS[options.cipher])
-        if len(current.encode()) < _SHORTEST_KEY:
+        if len(keys.current.encode()) < _SHORTEST_KEY:
             _log.warn(
                 "The encryption key has only {size} bytes and can be guessed; "
                 "create one with: openssl rand -base64 32",
-                size=len(current.encode()),
+                size=len(keys.current.encode()),
             )
     if options.archive is None:
         return StoreExtras(keys)

@@ -39,7 +39,8 @@ NO_JETSTREAM = JetStreamSide()
 
 def jetstream_side(options: Options) -> JetStreamSide:
     """Return the settings of a server with these options."""
-    return JetStreamSide(options.jetstream.enabled, options.jetstream.domain)
+    own = options.jetstream
+    return JetStreamSide(own.enabled, own.domain, own.extension_hint == "will_extend")
 
 
 class Denied(NamedTuple):

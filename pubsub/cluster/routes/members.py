@@ -114,9 +114,15 @@ class ClusterMembers(RouteTable):
         route.gossip_mode = 0
         if joined:
             route.log(LogLevel.debug, f'Registering remote route "{info.server_id}"')
+            self._notify(route, connected=True)
         else:
             route.log(LogLevel.debug, f'Detected duplicate remote route "{info.server_id}"')
             route.close(ClosedState.DUPLICATE_ROUTE)
+
+    def _notify(self, route: RouteProtocol, *, connected: bool) -> None:
+        if self.listeners and self.carries(route, self.context.system_account):
+            for listener in self.listeners:
+                listener(route.remote_id, connected)
 
     def _complaint(self, route: RouteProtocol, info: RouteInfo, pool: bool) -> str:
         size = max(self.pool_size, info.pool_size)
@@ -302,6 +308,7 @@ class ClusterMembers(RouteTable):
             others = self.dedicated.get(route.account, {})
             if others.get(route.remote_id) is route:
                 del others[route.remote_id]
+                self._notify(route, connected=False)
             return
         remote = self.remotes.get(route.remote_id)
         if remote is None or not 0 <= route.pool_idx < len(remote.pool):
@@ -309,6 +316,7 @@ class ClusterMembers(RouteTable):
         if remote.pool[route.pool_idx] is not route:
             return
         remote.pool[route.pool_idx] = None
+        self._notify(route, connected=False)
         if remote.any() is None:
             del self.remotes[route.remote_id]
             if not self.closing:

@@ -275,6 +275,8 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
         except MalformedArguments as fault:
             self.fault(fault)
             return
+        if self.info is None and self.dialled and self.explicit and self.url is not None:
+            self.members.reached[self.url] = info.server_id
         if self.info is None and info.server_id == self.context.server_id:
             # This server has connected to itself.
             self.remote_id = info.server_id

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from pubsub.cluster.routes.context import ClusterContext
     from pubsub.cluster.routes.protocol import RouteProtocol, Target
     from pubsub.cluster.routes.table import RouteTable
+    from pubsub.config.options import RouteUrl
 
 __all__ = ["RouteSolicitor"]
 
@@ -43,7 +44,7 @@ class RouteSolicitor:
         self.connect = connect
         self._members = members
         self._context = members.context
-        self._attempts: set[_ServerAttempts] = set()
+        self._attempts: dict[_ServerAttempts, None] = {}
 
     def solicit(self, target: Target) -> None:
         """Connect now, and repeat until an attempt succeeds."""
@@ -68,12 +69,12 @@ class RouteSolicitor:
                 self._log.error("Too many servers to connect to: ignored {url}", url=target.url)
             return
         attempts = _ServerAttempts(self, self._context, target)
-        self._attempts.add(attempts)
+        self._attempts[attempts] = None
         attempts.wait(delay)
 
     def forget(self, attempts: _ServerAttempts) -> None:
         """Remove attempts that succeeded or were given up."""
-        self._attempts.discard(attempts)
+        self._attempts.pop(attempts, None)
 
     def is_needed(self, target: Target) -> bool:
         """Whether a server is still one of ``routes``, and its account still has dedicated
@@ -84,12 +85,22 @@ class RouteSolicitor:
             return False
         return not target.explicit or target.url in self._context.options.cluster.routes
 
+    def hurry(self) -> None:
+        """Try the servers of ``routes`` that are not reached again now."""
+        for attempts in self._attempts:
+            if attempts.target.explicit and attempts.count:
+                attempts.hurry()
+
+    def has_failed(self, url: RouteUrl) -> bool:
+        """Whether the last attempt to connect to one of ``routes`` has failed."""
+        return any(each.count for each in self._attempts if each.target.url == url)
+
     def reconsider(self) -> None:
         """Give up servers that a reload has removed from ``routes``."""
         for attempts in list(self._attempts):
             if not self.is_needed(attempts.target):
                 attempts.stop()
-                self._attempts.discard(attempts)
+                self.forget(attempts)
 
     def stop(self) -> None:
         """Make no more attempts."""

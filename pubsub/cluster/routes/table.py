@@ -6,7 +6,7 @@ some accounts. Each account of ``accounts``, and the system account, has a dedic
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -15,6 +15,7 @@ from pubsub.connection.table import ConnectionTable
 if TYPE_CHECKING:
     from pubsub.cluster.routes.context import ClusterContext
     from pubsub.cluster.routes.protocol import RouteProtocol, Target
+    from pubsub.config.options import RouteUrl
     from pubsub.wire.server_lines import RouteInfo
 
 __all__ = ["RemoteServer", "RouteTable", "fnv1a", "pool_index"]
@@ -74,6 +75,9 @@ class RouteTable(ConnectionTable["RouteProtocol"]):
 
     :ivar remotes: the other servers, by their ids.
     :ivar dedicated: the connections for one account, by its name and the other server's id.
+    :ivar reached: for each of ``routes``, the id of the server that has last answered there.
+    :ivar listeners: called with a server's id, and whether the route that carries the system
+        account to it has been registered, or has closed.
     """
 
     context: ClusterContext
@@ -82,6 +86,8 @@ class RouteTable(ConnectionTable["RouteProtocol"]):
         super().__init__(context)
         self.remotes: dict[str, RemoteServer] = {}
         self.dedicated: dict[str, dict[str, RouteProtocol]] = {}
+        self.reached: dict[RouteUrl, str] = {}
+        self.listeners: list[Callable[[str, bool], object]] = []
 
     def write_deadline(self) -> float:
         """Return the value of ``cluster``, or that of all connections."""

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.consensus.interfaces import IGroup, IHost, Position
-    from pubsub.jetstream.catalog.records import Change
+    from pubsub.jetstream.catalog.records import Change, ServerRecord
     from pubsub.jetstream.catalog.snapshot import Membership, MetaFiles
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
@@ -80,8 +80,8 @@ class MetaGroup:
     """This server's member of the meta group.
 
     :param files: where it keeps its snapshot.
-    :param name: that of this server.
-    :param unique_tag: the prefix of a tag in which the servers of a stream have to differ.
+    :param name: that with which this server has joined.
+    :ivar unique_tag: the prefix of a tag in which the servers of a stream have to differ.
     :ivar host: has all groups of this server; ``None`` until the first one is needed.
     :ivar catalog: for reading. A snapshot replaces it, so keep no reference to it.
     :ivar group: ``None`` while this server is no member.
@@ -97,12 +97,11 @@ class MetaGroup:
         clock: IReactorTime,
         in_thread: Callable[..., Deferred[Any]],
         name: str,
-        unique_tag: str = "",
     ) -> None:
         self.host: IHost | None = None
         self.name = name
         self.server = server_key(name)
-        self.unique_tag = unique_tag
+        self.unique_tag = ""
         self.catalog = Catalog()
         self.membership: Membership | None = None
         self.group: IGroup | None = None
@@ -110,8 +109,7 @@ class MetaGroup:
         self._stream_listeners: list[Callable[[str, str], object]] = []
         self._listeners: list[Callable[[], object]] = []
         self.problem = ""
-        #: servers that are said to be members, for a replica whose own catalog may not know them
-        self.contacts: Collection[int] = ()
+        self._contacts: Collection[int] = ()
         #: that of ``catalog``, and of the file; ``None`` while it is unknown
         self.position: Position | None = None
         self._stored: Position | None = None
@@ -124,7 +122,7 @@ class MetaGroup:
         self._writes = Writes(self.server, clock, self._latest_write, self._send)
         #: the new streams in ``_writes``
         self._placed = Load()
-        self._has_read = self._is_reading = self._is_fetching = False
+        self._has_read = self._is_reading = self._is_fetching = self._is_stopped = False
         #: by server: the index and the lines of the snapshot that it is fetching
         self._offered: dict[int, tuple[int, bytes]] = {}
         self._opened = clock.seconds()
@@ -177,6 +175,10 @@ class MetaGroup:
         """Call a function when the leader, the servers or ``is_current`` may have changed."""
         self._listeners.append(changed)
 
+    @property
+    def _is_removed(self) -> bool:
+        return self.server in self.catalog.removed
+
     def is_online(self, server: int) -> bool:
         """Whether a server has been heard lately."""
         return server in self.reports
@@ -207,7 +209,9 @@ class MetaGroup:
             else:
                 if self._queue:
                     await self._enqueue(for_each((), id))
-                return
+                if not self._is_stopped:
+                    return
+                break
         raise Unavailable
 
     def write(self, change: Change, max_streams: int = -1) -> Deferred[None]:
@@ -344,20 +348,30 @@ class MetaGroup:
         """Go on as a member of a group, or ask to become one. The catalog of another group stays
         readable until that of this one has arrived."""
         assert self.host is not None
-        self.leave(forget=True)
         if membership != self.membership:
+            self._forget()
             self.position = self._stored = None
         self.membership = membership
         self.group = self.host.open(membership.group, self, self.position)
+        self._opened = self._clock.seconds()
         self.changed()
 
-    async def found(self, membership: Membership, changes: Sequence[Change]) -> None:
-        """Begin a group with the present catalog and these changes, as its only voter."""
-        assert self.host is not None
+    def _forget(self) -> None:
+        """End this server's replica of the present group, which may be closed."""
         self.leave(forget=True)
-        for change in changes:
-            await self._enqueue(self.catalog.apply(change))
-        self.membership = membership
+        if self.host is not None and self.membership is not None:
+            self.host.forget(self.membership.group)
+
+    async def found(self, membership: Membership, servers: Sequence[ServerRecord]) -> None:
+        """Begin a group as its only voter, with the present catalog and these servers. That may
+        lack the latest streams, so all servers have to offer theirs again."""
+        assert self.host is not None
+        self._forget()
+        await self._enqueue(for_each((), id))
+        known = self.catalog.servers
+        for record in (*known.values(), *servers):
+            known[record.key] = record._replace(adopted=False)
+        self.membership, self.position = membership, None
         self.catalog.writers.clear()
         self.catalog.changed = self._stream_changed
 
@@ -366,7 +380,28 @@ class MetaGroup:
             return self.sync()
 
         self.group = await self.host.found(membership.group, self, store)
+        self._opened = self._clock.seconds()
         self.changed()
+
+    def reach(self, servers: Collection[int]) -> None:
+        """Name the online servers of the group, which an old catalog may not have."""
+        if servers != self._contacts:
+            self._contacts = servers
+            self.changed()
+
+    def retire(self) -> Deferred[bool]:
+        """Lead no more; the result tells whether another server has taken over."""
+        if self.group is None:
+            return succeed(False)
+        handed: Deferred[bool] = self.group.transfer() if self.leads else succeed(False)
+        self.group.decline(True)
+        return handed
+
+    def report(self, problem: str) -> None:
+        """Log that the disk has failed, unless that is known; the next snapshot clears it."""
+        if not self.problem:
+            self._log.error("JetStream: {problem}", problem=problem)
+            self.problem = problem
 
     def leave(self, forget: bool = False) -> None:
         """Close the replica.
@@ -398,7 +433,7 @@ class MetaGroup:
     def _apply(self, membership: Membership | None, position: Position, body: bytes) -> Steps[None]:
         if self.position is None or membership != self.membership:
             return
-        if position.index <= self.position.index:
+        if position.index <= self.position.index or self._is_stopped:
             return
         catalog, outcomes = self.catalog, list[Exception | None]()
         try:
@@ -428,12 +463,9 @@ class MetaGroup:
     def _stop(self, problem: str) -> None:
         """Apply nothing more, as the catalog would differ from that of the other members."""
         self._log.error("JetStream: {problem}", problem=problem)
-        self.problem = problem
-        while len(self._queue) > 1 and self.group is not None:
-            self._queue.pop()[1].callback(None)
+        self.problem, self._is_stopped, self._has_read = problem, True, False
         if self.group is not None:
             self.group.pause(True)
-            self.group.decline(True)
 
     def _enqueue(self, steps: Steps[_T]) -> Deferred[_T]:
         done: Deferred[_T] = Deferred()
@@ -469,10 +501,14 @@ class MetaGroup:
         """Want all servers of the catalog, send waiting changes to the leader, and tell the
         listeners."""
         if self.group is not None:
-            is_member = self.leads or (self._has_read and bool(self.leader))
-            contacts = () if is_member else (self.server, *self.contacts)
+            is_member = self.leads or self.is_current or (self._has_read and self._is_removed)
+            contacts = () if is_member else (self.server, *self._contacts)
             self.group.want(sorted({*self.catalog.servers, *contacts}))
-        if self.leader and self.is_known and not self._has_read and not self._is_reading:
+        if (
+            self.leader
+            and self.is_known
+            and not (self._has_read or self._is_reading or self._is_stopped)
+        ):
             self._is_reading = True
             self._run(self._read_first())
         self._writes.repeat()
@@ -498,7 +534,7 @@ class MetaGroup:
         """Become no member; founding decides whether this server joins again."""
         if reason:
             self._log.error("JetStream has left the meta group: {reason}", reason=reason)
-        self.leave(forget=True)
+        self.leave(forget=not reason)
         self.changed()
 
     # snapshots
@@ -519,13 +555,10 @@ class MetaGroup:
         try:
             await self._in_thread(self._files.write_catalog, snapshot)
         except OSError as error:
-            problem = f"the catalog cannot be written: {error.strerror or error}"
-            if not self.problem:
-                self._log.error("JetStream: {problem}", problem=problem)
-                self.problem = problem
+            self.report(f"the catalog cannot be written: {error.strerror or error}")
             raise
         self._stored, self._files.is_outdated = snapshot.position, False
-        if self.problem.startswith("the catalog"):
+        if not self._is_stopped:
             self.problem = ""
 
     def _snapshot(self) -> Steps[Snapshot | None]:

@@ -92,11 +92,13 @@ class ServerRecord(NamedTuple):
     evacuating: bool = False
     #: whether it has offered the streams that it had before it joined
     adopted: bool = False
+    #: the key of the name with which it has joined; a server keeps it when it is renamed
+    first_key: int = 0
 
     @property
     def key(self) -> int:
         """The key by which streams and groups name it."""
-        return server_key(self.name)
+        return self.first_key or server_key(self.name)
 
 
 class Tombstone(NamedTuple):

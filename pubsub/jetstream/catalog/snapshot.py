@@ -13,12 +13,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import Position
 from pubsub.jetstream.catalog.records import decode_change, encode_change
 from pubsub.jetstream.store.files.disk import sync_file
-from pubsub.jetstream.store.files.frames import COMPLETE, HEAD, parse_head
+from pubsub.jetstream.store.files.frames import COMPLETE, parse_head
 from pubsub.jetstream.store.files.keys import plain_framing
 from pubsub.store_interfaces import StoreFailed
 
@@ -26,7 +28,9 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.frames import Framing
 
-__all__ = ["Membership", "MetaFiles", "Snapshot", "has_been_member"]
+__all__ = ["Membership", "MetaFiles", "Remembered", "Snapshot", "has_been_member"]
+
+_T = TypeVar("_T")
 
 _VERSION = 1
 _MAGIC = b"pubsub catalog %d\n" % _VERSION
@@ -43,11 +47,16 @@ class Membership(NamedTuple):
     #: the number of times that a rescue has replaced the group
     generation: int = 0
 
+    def precedes(self, other: Membership) -> bool:
+        """Whether the other one is a later group of the same cluster."""
+        return self.cluster == other.cluster and self.generation < other.generation
+
 
 class Snapshot(NamedTuple):
     """The catalog at a position; see :meth:`~pubsub.jetstream.catalog.state.Catalog.contents`.
 
-    :ivar name: that of the server that has made it.
+    :ivar name: that with which the server that has stored it has joined.
+    :ivar position: with the index 0, the server is to found the group with this catalog.
     """
 
     membership: Membership
@@ -97,8 +106,20 @@ def _decode(data: bytes) -> tuple[Membership, str, dict[str, Any], list[bytes]]:
         raise ValueError(f"no snapshot: {error!r}") from None
 
 
+class Remembered(NamedTuple):
+    """What the files of a server say at its start."""
+
+    #: true even if both are damaged
+    was_member: bool
+    membership: Membership | None
+    #: that with which it has joined
+    name: str
+    #: possibly that of an earlier group
+    snapshot: Snapshot | None
+
+
 def has_been_member(disk: Disk, directory: str) -> bool:
-    """Whether the store in a directory belongs to a cluster."""
+    """Whether the store in a directory belongs to a cluster, even if both files are damaged."""
     names = disk.list(directory) if disk.is_directory(directory) else ()
     return _CATALOG in names or _MEMBERSHIP in names
 
@@ -110,6 +131,8 @@ class MetaFiles:
     :ivar is_outdated: whether a file that was read lacks the encryption that the store has.
     """
 
+    _log = Logger()
+
     def __init__(
         self, disk: Disk, directory: str, framing: Callable[[str], Framing] = plain_framing
     ) -> None:
@@ -117,6 +140,33 @@ class MetaFiles:
         self.directory = directory
         self._framing = framing
         self.is_outdated = False
+
+    def recall(self) -> Remembered:
+        """Read both files; log those that are damaged.
+
+        :raises StoreFailed: a later release has written one.
+        """
+        if not has_been_member(self._disk, self.directory):
+            return Remembered(False, None, "", None)
+        snapshot = self._unless_damaged(_CATALOG, self.read_catalog)
+        membership, name = self._unless_damaged(_MEMBERSHIP, self.read_membership) or (None, "")
+        if snapshot is not None:
+            # A server that joins writes the membership first; one that founds, the catalog.
+            own = snapshot.membership
+            if membership is None or membership.precedes(own):
+                membership, name = own, snapshot.name
+        return Remembered(True, membership, name, snapshot)
+
+    def _unless_damaged(self, name: str, read: Callable[[], _T]) -> _T | None:
+        try:
+            return read()
+        except ValueError as error:
+            self._log.error(
+                "{path} is unreadable: {error}. It will be fetched from the other servers",
+                path=f"{self.directory}/{name}",
+                error=str(error),
+            )
+            return None
 
     def read_catalog(self) -> Snapshot | None:
         """Return the snapshot, if there is one.
@@ -162,7 +212,7 @@ class MetaFiles:
             if head is not None and version > _VERSION:
                 raise StoreFailed(f"{path} has format {version}, which needs a later release")
             part = head and framing.decode(data[at : at + head.length], size)
-            if head is None or not part or head.length < HEAD:
+            if head is None or not part:
                 raise ValueError(f"it is damaged at byte {at}")
             self.is_outdated |= bool(framing.cipher) and not head.cipher
             parts.append(part)

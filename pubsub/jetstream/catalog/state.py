@@ -166,6 +166,9 @@ class Catalog:
         if before is None and 0 <= max_streams <= len(streams.records):
             raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
         self._check_servers(before, record)
+        if before and before.group == record.group != 0 and {*before.wanted} != {*record.wanted}:
+            # a server that was wanted may be a voter already
+            record = record._replace(present=tuple(dict.fromkeys(record.present + before.wanted)))
         old, new = _needs(before).subjects if before else (), _needs(record).subjects
         if old != new:
             yield from streams.subjects.check(record.name, new)

@@ -72,3 +72,9 @@ class JetStreamOptions:
     max_batch_size: int = 0
     #: seconds
     max_batch_timeout: float = 0.0
+    #: the streams with several replicas that this server may have
+    max_ha_assets: int = 0
+    #: the prefix of a tag in which the servers of a stream have to differ, in lower case
+    unique_tag: str = ""
+    #: ``will_extend``, ``no_extend`` or ``""``
+    extension_hint: str = ""

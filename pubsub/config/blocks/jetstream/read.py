@@ -29,6 +29,10 @@ STORE_DIR = "jetstream.store_dir"
 _ON = (True, "enabled", "enable")
 _OFF = (False, "disabled", "disable")
 _COMPLAINT = "Expected a map or a bool to define JetStream"
+_NO_EXTENSION = (
+    "extension_hint: a leaf node cannot be a member of its hub's JetStream cluster. Give it a "
+    "domain of its own, or set enabled: false to use the hub's JetStream"
+)
 #: the names of an account's limits in the API
 _ACCOUNT_LIMITS = {
     "max_store": "max_storage",
@@ -81,6 +85,8 @@ def _block(row: Option, token: Token, warn: Warn) -> JetStreamOptions:
     problems.raise_all()
     if "key_source" in fields and "encryption_key" in fields:
         raise invalid("encryption_key and key_source cannot be combined", token)
+    if fields.get("extension_hint") == "will_extend" and fields.get("enabled", True):
+        raise invalid(_NO_EXTENSION, token)
     return JetStreamOptions(**{"enabled": True, **fields})
 
 
@@ -94,6 +100,8 @@ def _value(row: Option, token: Token, warn: Warn) -> object:
         if cipher not in row.choices:
             raise invalid(f'Unknown cipher type: "{token.value}"', token)
         return "chachapoly" if cipher == "chacha" else cipher
+    if row.name in ("unique_tag", "extension_hint") and isinstance(token.value, str):
+        token = Token(token.value.strip().lower(), token.file, token.line, token.column)
     if row.name == "backup_format":
         # a version may also be written without quotes
         token = Token(str(token.value), token.file, token.line, token.column)

@@ -28,6 +28,8 @@ LIMITS = frozenset(
         "max_batch_size",
         "max_batch_timeout",
         "backup_format",
+        "max_ha_assets",
+        "unique_tag",
     ]
 )
 #: stands for secrets, as in nats-server

@@ -1,0 +1,429 @@
+"""Decides to which meta group a server belongs, from the announcements of the others.
+
+Theory of operation. A server that has never been a member and hears no other one is *alone*: it has
+no group, and does not load the library. Otherwise the first of these rules applies:
+
+========================================================== ====================================
+another server of its cluster has a later group (a rescue) it joins that group
+two clusters meet, and both have streams                   it refuses to serve
+two clusters meet, and its own has none                    it joins the other, or the higher id
+it has no cluster, and another server has one              it joins that
+no server has ever been a member, each has reached all its the server with the first name
+routes and gateways, and all name the same founder         founds a group of one
+========================================================== ====================================
+
+So a server that has lost its disk founds nothing while a server that may know better is away. The
+meta leader adds the record of each server that announces its group.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Protocol
+
+from twisted.internet.defer import ensureDeferred
+from twisted.logger import Logger
+
+from pubsub.consensus.interfaces import ConsensusError
+from pubsub.consensus.library import EngineUnavailable
+from pubsub.jetstream.catalog.meta import MetaGroup
+from pubsub.jetstream.catalog.presence import Hello, Presence
+from pubsub.jetstream.catalog.snapshot import Membership
+from pubsub.jetstream.catalog.state import Conflict
+from pubsub.jetstream.catalog.writes import Unavailable
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IDelayedCall
+
+    from pubsub.consensus.interfaces import IHost, INetwork
+    from pubsub.interfaces import IServerAccess
+    from pubsub.jetstream.catalog.meta import Report
+    from pubsub.jetstream.catalog.records import ServerRecord
+    from pubsub.jetstream.catalog.snapshot import MetaFiles, Remembered
+
+__all__ = ["Founding", "Surroundings"]
+
+#: After a new connection, a server announces itself at these intervals in seconds, since it cannot
+#: tell when the subscriptions of the other one have arrived.
+_HURRIED = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.4)
+#: Seconds for which a state may be a passing one, before it is logged.
+_PASSING = 4.0
+
+_TWO_CLUSTERS = (
+    "JetStream is suspended: {names} belong to another JetStream cluster, and both have streams. "
+    "Nothing is merged or deleted. Remove the routes or gateways between the two, or give each its "
+    "own domain"
+)
+_UNABLE = "JetStream is suspended, as it cannot be a part of a cluster: {error}"
+_DUPLICATE = (
+    "JetStream is suspended: another server of its domain has the name {name!r}, or a copy of this "
+    "server's store_dir. Give each server its own server_name and store_dir"
+)
+_REMOVED = (
+    "JetStream is suspended: this server was removed from the cluster. Its streams are kept. It "
+    "can return by a restart, five minutes after its removal"
+)
+_WAITING = (
+    "JetStream waits to form a cluster: {reason}. Each server of routes and gateways has to be "
+    "reached once, as it may belong to a cluster already; remove those that do not exist"
+)
+
+
+class Surroundings(Protocol):
+    """What founding needs of its server."""
+
+    def describe(self) -> tuple[ServerRecord, Report]:
+        """The options of the server, and its present use."""
+
+    def unreached(self) -> Sequence[str]:
+        """The routes, gateways and servers from which an announcement may still come."""
+
+    def open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
+        """Load the library and open the Raft log; return the host and the log's identity.
+
+        :raises ConsensusError: one of them is not available.
+        """
+
+    def changed(self) -> None:
+        """``is_clustered`` or ``refusal`` of founding may have changed."""
+
+
+class Founding:
+    """The membership of this server.
+
+    :param remembered: what its files have.
+    :ivar is_clustered: whether it is a member, or has heard another server with which it can be.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        server: IServerAccess,
+        surroundings: Surroundings,
+        files: MetaFiles,
+        remembered: Remembered,
+        domain: str,
+        now: Callable[[], int],
+    ) -> None:
+        self._server, self._clock = server, server.clock
+        self._surroundings = surroundings
+        self._files = files
+        self._now = now
+        name = remembered.name or server.server_name
+        self.meta = meta = MetaGroup(files, server.clock, server.defer_to_thread, name)
+        client = server.internal_client(server.system_account)
+        self.presence = Presence(
+            client, server.clock, server.server_id, meta.server, domain, self._heard
+        )
+        self.is_clustered = self._was_member = remembered.was_member
+        self._membership = remembered.membership
+        self._identity = 0
+        #: why it cannot take part until it is restarted
+        self._inability = ""
+        self._has_been_current = self._is_busy = self._is_closed = False
+        #: the servers whose records are being written
+        self._adding: set[int] = set()
+        self._announced: Hello | None = None
+        self._considering: IDelayedCall | None = None
+        self._hurrying: list[IDelayedCall] = []
+        #: what is wrong, since when, and what has been logged
+        self._trouble, self._troubled, self._logged = "", 0.0, ""
+        #: when the group may be opened again, after it has ended
+        self._reopening = 0.0
+        if remembered.snapshot is not None:
+            meta.load(remembered.snapshot)
+        meta.watch(self._consider_soon)
+
+    def start(self) -> None:
+        """Go on as a member, if the server has been one."""
+        meta, membership = self.meta, self._membership
+        if self._was_member and self._attach() and membership is not None:
+            if meta.membership == membership and meta.position and not meta.position.index:
+                self._run(self._found(membership))
+            else:
+                self._open(membership)
+        self.consider()
+
+    def stop(self) -> None:
+        """Join and found nothing any more."""
+        self._is_closed = True
+        for call in (self._considering, *self._hurrying):
+            if call is not None and call.active():
+                call.cancel()
+
+    def close(self) -> None:
+        """Tell the other servers that this one stops, and pass no more frames."""
+        self.presence.announce(self._hello()._replace(is_stopping=True))
+        self.presence.close()
+
+    # the other servers
+
+    def tick(self) -> None:
+        """Announce this server; called every second."""
+        self.presence.expire()
+        self._announced = None
+        self.consider()
+
+    def hurry(self) -> None:
+        """There is a new connection to another server."""
+        if self._is_closed:
+            return
+        for call in self._hurrying:
+            if call.active():
+                call.cancel()
+        self._hurrying = [self._clock.callLater(delay, self.tick) for delay in _HURRIED]
+
+    def disconnected(self, server_id: str) -> None:
+        """A server is not reachable any more."""
+        key = self.presence.forget(server_id)
+        self.meta.reports.pop(key, None)
+        if key and self.meta.host is not None:
+            self.meta.host.disconnected(key)
+        self._consider_soon()
+
+    def _heard(self, hello: Hello, is_new: bool) -> None:
+        if hello.is_stopping:
+            self.disconnected(hello.id)
+        elif is_new:
+            self.presence.announce(self._hello())
+        self._consider_soon()
+
+    def _consider_soon(self) -> None:
+        if self._considering is None and not self._is_closed:
+            self._considering = self._clock.callLater(0, self._consider_now)
+
+    def _consider_now(self) -> None:
+        self._considering = None
+        self.consider()
+
+    def _able(self) -> list[Hello]:
+        return [hello for hello in self.presence.peers.values() if not hello.refusal]
+
+    def members(self) -> list[Hello]:
+        """The other online servers of this server's group."""
+        own = self._membership
+        return [hello for hello in self._able() if own and hello.membership == own]
+
+    def _hello(self) -> Hello:
+        meta, (record, report) = self.meta, self._surroundings.describe()
+        position, catalog = meta.position, meta.catalog
+        removed = catalog.removed.items() if meta.leads else ()
+        return Hello(
+            self._server.server_id,
+            record._replace(identity=self._identity, first_key=meta.server),
+            report,
+            self._membership,
+            self._was_member,
+            self._inability,
+            "" if self._was_member or self._surroundings.unreached() else self._founder(),
+            meta.is_known and bool(catalog.accounts or catalog.tombstones),
+            (position.term, position.index) if position is not None else (0, 0),
+            meta.leader,
+            tuple(self.presence.duplicates),
+            tuple(key for key, until in removed if until > self._now()),
+        )
+
+    def _founder(self) -> str:
+        names = [(hello.record.name, hello.id) for hello in self._able()]
+        return min([(self._server.server_name, self._server.server_id), *names])[1]
+
+    # the rules
+
+    def consider(self) -> None:
+        """Apply the rules, and announce what has changed."""
+        if self._is_closed:
+            return
+        meta, own = self.meta, self._hello()
+        self._has_been_current |= meta.is_current
+        members = self.members()
+        meta.reports = {hello.record.key: hello.report for hello in (own, *members)}
+        meta.reach([hello.record.key for hello in members])
+        if self._has_been_current and self._is_removed():
+            self._inability = _REMOVED
+        if (self.presence.peers or self._was_member) and self._attach() and not self._is_busy:
+            self.is_clustered |= bool(self._able())
+            self._choose(own)
+        if meta.leads:
+            self._add_servers([self._hello(), *members])
+        own = self._hello()
+        if self._announced is None or own._replace(progress=(0, 0)) != self._announced:
+            self._announced = own._replace(progress=(0, 0))
+            self.presence.announce(own)
+        self._log_trouble()
+        self._surroundings.changed()
+
+    def _attach(self) -> bool:
+        """Open the host; return whether this server can take part."""
+        if self.meta.host is None and not self._inability:
+            try:
+                host, self._identity = self._surroundings.open_host(self.meta.server, self.presence)
+            except ConsensusError as error:
+                self._inability = _UNABLE.format(error=error)
+            else:
+                self.meta.host, self.presence.received = host, host.received
+        return not self._inability
+
+    def _choose(self, own: Hello) -> None:
+        able = self._able()
+        best = self._best([own, *able])
+        if self._is_duplicate() or self._is_removed() or self._rivals(own):
+            return
+        if best is not None:
+            if best != self._membership:
+                self._run(self._join(best))
+            elif self.meta.group is None and self._clock.seconds() >= self._reopening:
+                self._open(best)
+        elif (
+            able and not self.presence.duplicates and {h.founder for h in (own, *able)} == {own.id}
+        ):
+            group = secrets.randbits(63) + 1
+            self._run(self._found(Membership(group, group)))
+
+    def _open(self, membership: Membership) -> None:
+        self._reopening = self._clock.seconds() + _PASSING
+        try:
+            self.meta.open(membership)
+        except ConsensusError as error:
+            self._inability = _UNABLE.format(error=error)
+
+    @staticmethod
+    def _best(servers: Sequence[Hello]) -> Membership | None:
+        """The latest group of the cluster that has streams, or else of that with the higher id."""
+        filled = _filled(servers)
+        return max(
+            (hello.membership for hello in servers if hello.membership is not None),
+            key=lambda each: (each.cluster in filled, each.cluster, each.generation, each.group),
+            default=None,
+        )
+
+    def _rivals(self, own: Hello) -> list[str]:
+        """The names of the servers of other clusters that cannot yield, if this one cannot."""
+        able = self._able()
+        filled = _filled([own, *able])
+        others = filled - {own.membership.cluster if own.membership else 0}
+        if len(filled) < 2:
+            return []
+        return sorted(
+            h.record.name for h in able if h.membership and h.membership.cluster in others
+        )
+
+    def _is_duplicate(self) -> bool:
+        """Whether the others keep to another server with this key, or there are no others."""
+        peers, key = self.presence.peers.values(), self.meta.server
+        if any(self._server.server_id in hello.duplicates for hello in peers):
+            return True
+        twins = [hello for hello in self.presence.duplicates.values() if hello.record.key == key]
+        return bool(twins) and not peers
+
+    def _is_removed(self) -> bool:
+        return any(self.meta.server in hello.removed for hello in self.members())
+
+    def _run(self, work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
+        async def guarded() -> None:
+            try:
+                await work
+            except EngineUnavailable as error:
+                self._inability = _UNABLE.format(error=error)
+            except (OSError, ConsensusError) as error:
+                self.meta.report(f"its membership cannot be stored: {error}")
+            else:
+                self._consider_soon()
+            finally:
+                self._is_busy = False
+
+        self._is_busy = True
+        return ensureDeferred(guarded())
+
+    async def _join(self, membership: Membership) -> None:
+        await self._remember(membership)
+        if not self._is_closed:
+            self._log.info("JetStream joins the cluster {id:016x}", id=membership.cluster)
+            self._membership, self._was_member, self._has_been_current = membership, True, False
+            self._open(membership)
+
+    async def _found(self, membership: Membership) -> None:
+        self._log.info("JetStream founds the cluster {id:016x}", id=membership.cluster)
+        others = self.members() if self._was_member else self._able()
+        await self.meta.found(membership, [hello.record for hello in (self._hello(), *others)])
+        self._membership, self._was_member, self._has_been_current = membership, True, False
+        await self._remember(membership)
+
+    def _remember(self, membership: Membership) -> Deferred[None]:
+        write = self._files.write_membership
+        return self._server.defer_to_thread(write, membership, self.meta.name)
+
+    def rescue(self) -> None:
+        """Begin a new group with this server's catalog, if no online member has a later one."""
+        own, old = self._hello(), self._membership
+        latest = max([own, *self.members()], key=lambda hello: (hello.progress, hello.id))
+        if latest is own and old is not None and not self._is_busy:
+            new = Membership(old.cluster, secrets.randbits(63) + 1, old.generation + 1)
+            self._run(self._found(new))
+
+    def _add_servers(self, servers: Sequence[Hello]) -> None:
+        catalog = self.meta.catalog
+        for record in (hello.record for hello in servers):
+            known = catalog.servers.get(record.key)
+            is_same = (
+                known is not None and known._replace(evacuating=False, adopted=False) == record
+            )
+            is_barred = catalog.removed.get(record.key, 0) > self._now()
+            if not is_same and not is_barred and record.key not in self._adding:
+                self._adding.add(record.key)
+                ensureDeferred(self._add(record))
+
+    async def _add(self, record: ServerRecord) -> None:
+        with suppress(Unavailable, Conflict):
+            await self.meta.write(record)
+        self._adding.discard(record.key)
+
+    # what is wrong
+
+    @property
+    def refusal(self) -> str:
+        """Why this server must serve no streams; ``""`` if it may."""
+        if self._inability:
+            return self._inability if self._was_member or self.presence.peers else ""
+        if self._is_duplicate() and self._logged == _DUPLICATE.format(name=self.meta.name):
+            return self._logged
+        if rivals := self._rivals(self._announced or self._hello()):
+            return _TWO_CLUSTERS.format(names=", ".join(rivals))
+        if not self.is_clustered and self.presence.peers:
+            peer = next(iter(self.presence.peers.values()))
+            return f"JetStream is suspended because of {peer.record.name}: {peer.refusal}"
+        return ""
+
+    @property
+    def problem(self) -> str:
+        """Why this server is no working member, if the reason lies here."""
+        if refusal := self.refusal:
+            return refusal
+        if self._is_duplicate():
+            return _DUPLICATE.format(name=self.meta.name)
+        if self._is_removed():
+            return _REMOVED
+        if not self.is_clustered or self._membership is not None:
+            return ""
+        if unreached := self._surroundings.unreached():
+            return _WAITING.format(reason=f"it has not reached {', '.join(unreached)}")
+        others = sorted(hello.record.name for hello in self._able() if not hello.founder)
+        if self._was_member or not others:
+            return "JetStream waits for the other servers of its cluster"
+        return _WAITING.format(reason=f"{', '.join(others)} cannot reach all servers")
+
+    def _log_trouble(self) -> None:
+        problem, now = self.problem, self._clock.seconds()
+        if problem != self._trouble:
+            self._trouble, self._troubled, self._logged = problem, now, ""
+        if problem != self._logged and (self.refusal or now >= self._troubled + _PASSING):
+            self._logged = problem
+            self._log.error("{problem}", problem=problem)
+
+
+def _filled(servers: Sequence[Hello]) -> set[int]:
+    """The ids of the clusters that have streams."""
+    return {hello.membership.cluster for hello in servers if hello.membership and hello.has_streams}

@@ -1,0 +1,179 @@
+"""How the JetStream servers of a domain find each other, and exchange the frames of their groups.
+
+Each server announces itself every second on ``$NRG.HELLO.<domain>`` in the system account, and
+receives frames on ``$NRG.FRAMES.<its id>.<id of the sender>``. Ids are new at each start, and keys
+are not: of two running servers with one key, the others keep to the one that they heard first.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, NamedTuple
+
+from zope.interface import implementer
+
+from pubsub.consensus.interfaces import INetwork
+from pubsub.jetstream.catalog.meta import Report
+from pubsub.jetstream.catalog.records import ServerRecord, decode_change, encode_change
+from pubsub.jetstream.catalog.snapshot import Membership
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+    from pubsub.interfaces import IInternalClient, InternalMessage
+
+__all__ = ["Hello", "Presence"]
+
+#: Seconds without an announcement after which a server is offline.
+OFFLINE = 5.0
+#: Seconds without one after which another server may take over its key: it has been restarted.
+_REPLACED = 2.5
+#: The maximum number of servers; a system has hundreds at most.
+_MOST = 4096
+
+
+class Hello(NamedTuple):
+    """The announcement of a server. A new field goes to the end, and has a default."""
+
+    id: str
+    record: ServerRecord
+    report: Report
+    membership: Membership | None = None
+    #: whether it has belonged to a cluster, even if it cannot tell to which
+    was_member: bool = False
+    #: why it takes no part; ``""`` if it does
+    refusal: str = ""
+    #: the id of the server that should found the cluster; ``""`` while it may not know all servers
+    founder: str = ""
+    has_streams: bool = False
+    #: the term and the index of its catalog
+    progress: tuple[int, int] = (0, 0)
+    #: the key of the meta leader that it knows
+    leader: int = 0
+    #: the ids of servers whose key another one has
+    duplicates: tuple[str, ...] = ()
+    #: from the meta leader: the keys of removed servers that may not return yet
+    removed: tuple[int, ...] = ()
+    is_stopping: bool = False
+
+    def encode(self) -> bytes:
+        """Return JSON."""
+        return json.dumps([self.id, encode_change(self.record), *self[2:]]).encode()
+
+    @classmethod
+    def decode(cls, data: bytes) -> Hello | None:
+        """The inverse of :meth:`encode`; ``None`` for anything else."""
+        try:
+            name, record, report, membership, *rest = json.loads(data)[: len(cls._fields)]
+            hello = cls(
+                name,
+                decode_change(record),
+                Report(*report[: len(Report._fields)]),
+                membership and Membership(*map(int, membership)),
+                *(tuple(each) if type(each) is list else each for each in rest),
+            )
+        except (ValueError, TypeError, LookupError, RecursionError):
+            return None
+        is_valid = type(hello.record) is ServerRecord and type(name) is str and name.isalnum()
+        return hello if is_valid else None
+
+
+@implementer(INetwork)
+class Presence:
+    """The other servers of the domain that can form a cluster with this one.
+
+    :param client: a client of the system account; it is closed with this object.
+    :param heard: called with the announcement of another server, and whether the server is new.
+    :ivar peers: the latest announcements of the online servers, by key.
+    :ivar duplicates: those of servers whose key this one or a peer has, by id.
+    :ivar received: gets the frames.
+    """
+
+    def __init__(
+        self,
+        client: IInternalClient,
+        clock: IReactorTime,
+        server_id: str,
+        key: int,
+        domain: str,
+        heard: Callable[[Hello, bool], object],
+    ) -> None:
+        self.peers: dict[int, Hello] = {}
+        self.duplicates: dict[str, Hello] = {}
+        self.received: Callable[[bytes], object] = lambda frame: None
+        self._client = client
+        self._clock = clock
+        self._id, self._key = server_id, key
+        self._heard = heard
+        self._subject = f"$NRG.HELLO.{domain or '_'}".encode()
+        #: by id: when it was last heard
+        self._times: dict[str, float] = {}
+        #: By key: the subject for its frames, and that of frames from it. They outlast a silence.
+        self._targets: dict[int, bytes] = {}
+        self._sources: dict[int, bytes] = {}
+        self._accepted: set[bytes] = set()
+        client.subscribe(self._subject, self._hello_received)
+        client.subscribe(f"$NRG.FRAMES.{server_id}.*".encode(), self._frame_received)
+
+    def close(self) -> None:
+        """Unsubscribe."""
+        self._targets.clear()
+        self._client.close()
+
+    def ids(self) -> Collection[str]:
+        """The ids of all servers that have announced themselves lately."""
+        return self._times.keys()
+
+    def announce(self, hello: Hello) -> None:
+        """Send an announcement to all servers."""
+        self._client.publish(self._subject, hello.encode())
+
+    def send(self, server: int, frame: bytes) -> None:
+        """Send a frame to a server, if it has been heard."""
+        subject = self._targets.get(server)
+        if subject is not None:
+            self._client.publish(subject, frame)
+
+    def _frame_received(self, message: InternalMessage) -> None:
+        if message.subject in self._accepted:
+            self.received(message.payload)
+
+    def _hello_received(self, message: InternalMessage) -> None:
+        hello = Hello.decode(message.payload)
+        if hello is None or hello.id == self._id:
+            return
+        is_new = hello.id not in self._times
+        if is_new and len(self._times) >= _MOST:
+            return
+        key, now = hello.record.key, self._clock.seconds()
+        self._times[hello.id] = now
+        holder = self.peers.get(key, hello)
+        if key == self._key or (holder.id != hello.id and self._times[holder.id] > now - _REPLACED):
+            self.duplicates[hello.id] = hello
+        else:
+            self._accept(hello)
+        self._heard(hello, is_new)
+
+    def _accept(self, hello: Hello) -> None:
+        key = hello.record.key
+        self.duplicates.pop(hello.id, None)
+        self.peers[key] = hello
+        self._accepted.discard(self._sources.get(key, b""))
+        self._targets[key] = f"$NRG.FRAMES.{hello.id}.{self._id}".encode()
+        self._sources[key] = f"$NRG.FRAMES.{self._id}.{hello.id}".encode()
+        self._accepted.add(self._sources[key])
+
+    def forget(self, server_id: str) -> int:
+        """A server is gone; return its key if it was a peer, otherwise 0."""
+        self._times.pop(server_id, None)
+        self.duplicates.pop(server_id, None)
+        key = next((key for key, hello in self.peers.items() if hello.id == server_id), 0)
+        self.peers.pop(key, None)
+        return key
+
+    def expire(self) -> None:
+        """Forget the servers that have been silent."""
+        oldest = self._clock.seconds() - OFFLINE
+        for server_id in [each for each, time in self._times.items() if time < oldest]:
+            self.forget(server_id)

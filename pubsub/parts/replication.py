@@ -1,0 +1,212 @@
+"""Replicated JetStream in a server: the Raft log, the host of its groups, and the meta group."""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import TYPE_CHECKING
+
+from twisted.internet.defer import DeferredList, ensureDeferred
+from twisted.logger import Logger
+
+from pubsub.consensus import library
+from pubsub.consensus.interfaces import LogFailed
+from pubsub.errors import ConfigError
+from pubsub.jetstream.catalog.founding import Founding
+from pubsub.jetstream.catalog.meta import Report
+from pubsub.jetstream.catalog.records import ServerRecord
+from pubsub.jetstream.catalog.snapshot import MetaFiles, has_been_member
+from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
+from pubsub.jetstream.streams.config import FILE, MEMORY
+from pubsub.parts.stores import encryption_keys
+from pubsub.store_interfaces import StoreFailed, StoreProblem
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
+    from pubsub.consensus.interfaces import IHost, INetwork
+    from pubsub.consensus.log import RaftLog
+    from pubsub.jetstream.service import JetStream
+    from pubsub.jetstream.store.files.frames import Framing
+    from pubsub.parts.access import ServerAccess
+    from pubsub.parts.jetstream_peers import JetStreamPeers
+    from pubsub.server_interfaces import IServerState
+    from pubsub.store_interfaces import EncryptionKeys
+
+__all__ = ["Replication", "check_alone"]
+
+#: Seconds for which a stopping server waits until others have taken over its leaderships.
+_HANDOVER = 2.0
+#: The ticks after which a silent leader is replaced, on servers with gateways: twice the usual.
+_DISTANT_ELECTION = 30
+
+
+def check_alone(directory: str) -> None:
+    """Check the store of a server that cannot reach others.
+
+    :raises ConfigError: it belongs to a cluster, whose streams must not get a second history.
+    """
+    if has_been_member(Disk(), directory):
+        raise ConfigError(
+            f"jetstream: {directory} belongs to a cluster, so the server needs a cluster or "
+            "gateway block, and a system account. Without the other servers, its streams can be "
+            "read with pubsub-admin"
+        )
+
+
+class Replication:
+    """Makes the JetStream of this server one with those of the others, as soon as there are any.
+
+    :param service: its stores are open, but it has not recovered its streams.
+    :param peers: the servers behind routes and gateways.
+    :param changed: called when ``refusal`` may have changed.
+    :raises ConfigError: the files of the meta group need a later release, or cannot be read.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        service: JetStream,
+        access: ServerAccess,
+        state: IServerState,
+        peers: JetStreamPeers,
+        changed: Callable[[], object],
+    ) -> None:
+        self._service = service
+        self._access = access
+        self._state = state
+        self._peers = peers
+        self._changed = changed
+        self._disk = Disk()
+        self._keys: EncryptionKeys | None = None
+        self._secret = b""
+        self._raft_log: RaftLog | None = None
+        self._has_joined = self._is_leaving = False
+        files = MetaFiles(self._disk, service.directory, self._framing)
+        try:
+            remembered = files.recall()
+        except (OSError, StoreFailed) as error:
+            raise ConfigError(f"jetstream: {service.directory} cannot be used: {error}") from None
+        self.founding = Founding(access, self, files, remembered, service.domain, time.time_ns)
+        self.meta = self.founding.meta
+
+    def start(self) -> None:
+        """Go on as a member, or listen for other servers."""
+        self._peers.connected = self.founding.hurry
+        self._peers.disconnected = self.founding.disconnected
+        self.founding.start()
+        self.founding.hurry()
+
+    @property
+    def refusal(self) -> str:
+        """Why this server must serve no streams; ``""`` if it may."""
+        return self.founding.refusal
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """Return why this server is no working member."""
+        texts = [self.founding.problem, self.meta.problem]
+        if self._raft_log is not None:
+            is_voter = self.meta.group is not None and self.meta.group.is_current
+            texts += [self._raft_log.problem, "" if is_voter else self._raft_log.lost]
+        return [StoreProblem(text) for text in texts if text]
+
+    # Surroundings
+
+    def describe(self) -> tuple[ServerRecord, Report]:
+        """The options of the server, and its present use."""
+        options, usage = self._state.options, self._service.usage
+        record = ServerRecord(
+            self._access.server_name,
+            cluster=self._state.cluster.add_cluster_info(self._state.info).cluster,
+            tags=tuple(tag.lower() for tag in options.server_tags),
+            max_file=usage.most[FILE],
+            max_memory=usage.most[MEMORY],
+            max_ha_assets=max(options.jetstream.max_ha_assets, 0),
+            replicates=options.jetstream.backend == "file",
+        )
+        return record, Report(usage.stored[FILE], usage.stored[MEMORY], self._is_leaving)
+
+    def unreached(self) -> Sequence[str]:
+        """The routes, gateways and servers from which an announcement may still come."""
+        return self._peers.unreached()
+
+    def open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
+        """Load the library, and open the Raft log."""
+        from pubsub.consensus.host import RaftHost
+        from pubsub.consensus.limits import HostLimits
+        from pubsub.jetstream.replicas.raft_log import open_raft_log
+
+        access, options = self._access, self._state.options
+        if (missing := library.missing()) is not None:
+            raise library.EngineUnavailable(missing)
+        try:
+            keys = self._encryption()
+        except ConfigError as error:
+            raise LogFailed(str(error)) from None
+        log = self._raft_log = open_raft_log(
+            self._service.directory, access.clock, access.defer_to_thread, keys=keys
+        )
+        links = (options.cluster, options.gateway)
+        if keys is not None and any(each.port and each.tls is None for each in links):
+            self._log.warn(
+                "The streams are encrypted on disk, but are replicated without TLS; "
+                "add a tls block to cluster and gateway"
+            )
+        limits = HostLimits(election=_DISTANT_ELECTION) if options.gateway.port else None
+        random = Random(secrets.randbits(128))
+        return RaftHost(server, log, network, access.clock, random, limits), log.identity
+
+    def changed(self) -> None:
+        """Give the meta group to JetStream, once the server is clustered."""
+        founding = self.founding
+        self.meta.unique_tag = self._state.options.jetstream.unique_tag
+        self._peers.heard(founding.presence.ids(), founding.is_clustered)
+        if founding.is_clustered and not self._has_joined:
+            self._has_joined = True
+            self._service.join(self.meta)
+        self._changed()
+
+    def _encryption(self) -> EncryptionKeys | None:
+        self._keys = self._keys or encryption_keys(self._state.options.jetstream)
+        return self._keys
+
+    def _framing(self, name: str) -> Framing:
+        keys = self._encryption()
+        if keys is None:
+            return plain_framing(name)
+        if not self._secret:
+            self._secret = load_secret(self._disk, self._service.directory, keys, create=False)
+        return encrypted_framing(self._secret, keys.cipher)(name)
+
+    # the end
+
+    def retire(self) -> Deferred[None]:
+        """Take no new streams, and hand the leaderships over; this takes a short time at most."""
+        return ensureDeferred(self._retire())
+
+    async def _retire(self) -> None:
+        self._is_leaving = True
+        self.founding.consider()
+        if self._has_joined:
+            both = DeferredList([self.meta.retire(), self._service.retire()], consumeErrors=True)
+            await both.addTimeout(_HANDOVER, self._access.clock).addErrback(lambda _: None)
+
+    def close(self) -> Deferred[None]:
+        """Hand the leaderships over, and close JetStream, the meta group and the log."""
+        self._changed = lambda: None
+        return ensureDeferred(self._close())
+
+    async def _close(self) -> None:
+        await self._retire()
+        self.founding.stop()
+        try:
+            await self._service.close()
+        finally:
+            self.founding.close()
+            await self.meta.close()
+            if self.meta.host is not None:
+                await self.meta.host.close()
