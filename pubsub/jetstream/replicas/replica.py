@@ -96,7 +96,7 @@ class Replica:
     """A replica of a stream. It begins with :meth:`found` or :meth:`open`.
 
     :param created: when the stream was created, in nanoseconds since 1970.
-    :ivar group: ``None`` until the replica has begun. After its end, a closed one.
+    :ivar group: ``None`` while it is closed.
     :ivar store: ``None`` while it is reopened, and before a first catch-up.
     :ivar servers: the keys of the servers that should have the replicas.
     :ivar is_removed: whether the group has removed this replica.
@@ -118,8 +118,6 @@ class Replica:
         self.storage, self.created, self.group_id = storage, created, group_id
         self.account: JetStreamAccount | None = None
         self.group: IGroup | None = None
-        #: the same while it is open
-        self._group: IGroup | None = None
         self.store: IReplicatedStream | None = None
         self.servers: Collection[int] = ()
         self.desired: Mapping[str, Any] | None = None
@@ -136,7 +134,7 @@ class Replica:
         self._early: list[bytes] | None = None
         #: the number of requested transfers under way, and of streams that still have subjects
         self._transfers = self._releases = 0
-        self._is_founding = self._is_retired = self._is_closed = self._is_destroyed = False
+        self._is_founding = self._is_retired = self._is_closed = self._is_forgotten = False
         self._is_updating = self._is_outdated = False
         #: why the store has to be rebuilt, why the stream cannot start, why the group has ended
         self._diverged = self._unstartable = self._ended = ""
@@ -163,12 +161,12 @@ class Replica:
     @property
     def leads(self) -> bool:
         """Whether this replica leads its group."""
-        return self._group is not None and bool(self._group.leads)
+        return self.group is not None and bool(self.group.leads)
 
     @property
     def leader(self) -> int:
         """The key of the leader's server; 0 if none is known."""
-        return server_of(self._group.leader) if self._group is not None else 0
+        return server_of(self.group.leader) if self.group is not None else 0
 
     @property
     def leaderless(self) -> float:
@@ -178,7 +176,7 @@ class Replica:
     @property
     def is_settled(self) -> bool:
         """Whether the wanted servers are the voters."""
-        return self._group is not None and bool(self._group.is_settled)
+        return self.group is not None and bool(self.group.is_settled)
 
     @property
     def problem(self) -> str:
@@ -245,9 +243,9 @@ class Replica:
 
     def _join(self, group: IGroup) -> None:
         if self._is_closed:
-            group.close(self._is_destroyed)
+            group.close(self._is_forgotten)
             return
-        self.group = self._group = group
+        self.group = group
         self._switches, self._proposed = (False, False), 0
         if self.servers:
             group.want(self.servers)
@@ -275,8 +273,8 @@ class Replica:
             under way; for :meth:`cluster_info`.
         """
         self.servers, self.desired = servers, desired
-        if self._group is not None:
-            self._group.want(servers)
+        if self.group is not None:
+            self.group.want(servers)
         elif self.is_removed:
             self._later(_RETRY, self._begin_again)
 
@@ -304,12 +302,12 @@ class Replica:
 
     def _erase(self) -> None:
         def failed(failure: Failure) -> None:
-            if self._group is group:
+            if self.group is group:
                 self._warn(f"cannot overwrite an erased message yet: {failure.getErrorMessage()}")
             if not self._is_closed:
                 self._later(NO_QUORUM, self._erase)
 
-        group = self._group
+        group = self.group
         if group is None or self.store is None:
             self._later(_RETRY, self._erase)
         else:
@@ -325,7 +323,7 @@ class Replica:
 
     def _check(self) -> None:
         self._update()
-        if not self.reopening and self._group is not None:
+        if not self.reopening and self.group is not None:
             self.recovery.check()
 
     # for catching up (IRecoveringReplica)
@@ -376,11 +374,11 @@ class Replica:
 
     def lead(self) -> None:
         """Start the stream, or pass on the entries of one that is running already."""
-        if self._group is None:
+        if self.group is None:
             return
         early, self._early = self._early, None
         if self._leadership is not None and early is not None:
-            self._leadership.group = self._group
+            self._leadership.group = self.group
             for body in early:
                 self._propose(body)
         self.changed()
@@ -388,10 +386,10 @@ class Replica:
     def _propose(self, body: bytes) -> None:
         if self._early is not None:
             self._early.append(body)
-        elif self._group is None:
+        elif self.group is None:
             raise NotLeader("the replica has ended")
         else:
-            self._group.propose(body)
+            self.group.propose(body)
             self._proposed += 1
 
     def follow(self) -> None:
@@ -408,7 +406,7 @@ class Replica:
         elif self._leaderless is None:
             self._leaderless = self.site.clock.seconds()
             self._later(NO_QUORUM, self._lost_quorum)
-        if (self.is_removed or self._ended) and self._group is not None and self._group.is_current:
+        if (self.is_removed or self._ended) and self.group is not None and self.group.is_current:
             self.is_removed, self._ended = False, ""
         self._later(0, self._notify)
         self._update()
@@ -439,7 +437,7 @@ class Replica:
 
     def ended(self, reason: str) -> None:
         """Stop the stream. The store has only committed changes, so it can join again."""
-        self._group, self._early, self.is_removed = None, None, not reason
+        self.group, self._early, self.is_removed = None, None, not reason
         if reason:
             self._ended = f"its replica has ended, and joins the group again: {reason}"
             self._warn(self._ended)
@@ -450,7 +448,7 @@ class Replica:
     def _begin_again(self) -> None:
         if self.reopening:
             self._later(_RETRY, self._begin_again)
-        elif self._group is None and (not self.is_removed or self.site.host.server in self.servers):
+        elif self.group is None and (not self.is_removed or self.site.host.server in self.servers):
             self._open_group()
 
     # roles
@@ -511,7 +509,7 @@ class Replica:
             leadership.drain().addCallback(lambda _: self._abandon(leadership))
 
     def _set_switches(self) -> None:
-        group, store = self._group, self.store
+        group, store = self.group, self.store
         if group is None:
             return
         pauses = self.reopening or self.recovery.busy or bool(self._diverged)
@@ -534,7 +532,7 @@ class Replica:
         store.lead(self._propose)
         self.recovery.leads()
         leadership = self._leadership = Leadership(self, account, hosted, store)
-        leadership.group, self._following.notes = self._group, None
+        leadership.group, self._following.notes = self.group, None
         self._count()
 
         def failed(failure: Failure) -> None:
@@ -589,7 +587,7 @@ class Replica:
                 notes.revert(store, self.site.slices)
             self.reopening = False
             self._adopt(store, notes)
-            group, applied = self._group, store.applied
+            group, applied = self.group, store.applied
             if self._is_closed or group is None or applied is None or self._diverged:
                 return
             if applied.index < group.applied.index:
@@ -606,7 +604,7 @@ class Replica:
             reason, self._diverged = self._diverged, ""
             if reason and not self._is_closed:
                 self.recovery.rebuild(reason)
-            if self._group is not None and not self._is_closed:
+            if self.group is not None and not self._is_closed:
                 self.recovery.check()
             self._update()
 
@@ -626,7 +624,7 @@ class Replica:
 
         :param server: its key; by default the best one.
         """
-        followers = self._group.followers() if self._group is not None and self.leads else ()
+        followers = self.group.followers() if self.group is not None and self.leads else ()
         able = {server_of(each.replica) for each in followers if each.is_voter and each.is_current}
         return self._transfer(server) if able and server in (0, *able) else succeed(False)
 
@@ -635,9 +633,9 @@ class Replica:
         self._transfers += 1
         try:
             yield self._stopped()
-            if self._group is None or not self.leads:
+            if self.group is None or not self.leads:
                 return not self._is_closed and self.leader != self.site.host.server
-            return bool((yield self._group.transfer(server)))
+            return bool((yield self.group.transfer(server)))
         finally:
             self._transfers -= 1
             self._update()
@@ -678,11 +676,16 @@ class Replica:
         :param deleted: whether the stream was deleted; otherwise other servers keep it.
         """
         ending = self._leadership.delete() if deleted and self._leadership is not None else None
-        self._is_closed = self._is_destroyed = True
+        self._is_closed = self._is_forgotten = True
         yield ending
         store = yield self._end()
         if store is not None:
             yield store.destroy()
+
+    def leave(self) -> Deferred[IReplicatedStream | None]:
+        """End the replica; the result is its store, which belongs to the caller."""
+        self._is_forgotten = True
+        return self._end()
 
     @inlineCallbacks
     def _end(self) -> Generator[Any, Any, IReplicatedStream | None]:
@@ -694,12 +697,14 @@ class Replica:
         yield self._stopped()
         store = self.store
         self._adopt(None)
+        if store is not None:
+            store.observer = None
         return store
 
     def _close_group(self) -> None:
-        group, self._group, self._is_closed = self._group, None, True
+        group, self.group, self._is_closed = self.group, None, True
         if group is not None:
-            group.close(self._is_destroyed)
+            group.close(self._is_forgotten)
         for call in [*self._timers]:
             self._cancel(call)
 
@@ -721,7 +726,7 @@ class Replica:
 
     def _leave_group(self, store: IReplicatedStream) -> Deferred[None]:
         """Make the store a single one."""
-        group, self._group = self._group, None
+        group, self.group = self.group, None
         leadership, self._leadership = self._leadership, None
         self._close_group()
         self.recovery.stop()
@@ -750,7 +755,7 @@ class Replica:
             del self._timers[call]
             call()
 
-        if call not in self._timers and not (self._is_closed and self._group is None):
+        if call not in self._timers and not (self._is_closed and self.group is None):
             self._timers[call] = self.site.clock.callLater(seconds, run)
 
     def _cancel(self, call: Callable[[], object]) -> None:
