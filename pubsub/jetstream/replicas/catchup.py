@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succeed
 from twisted.logger import Logger
@@ -78,7 +78,7 @@ class Recovery:
         self._account, self._name, self._created, self._group = account, name, created, group
         self._clock, self._slices = clock, slices
         self._source = Source(replica, created, clock, slices, self._resign)
-        self._peers = Peers(replica, self._source, created, clock)
+        self.peers = Peers(replica, self._source, created, clock)
         self.busy = self._stopped = False
         #: whether the leader lacks the entries for the store
         self._is_behind = False
@@ -290,12 +290,12 @@ class Recovery:
         group, is_rebuilt = self._replica.group, bool(self._fault)
         store = self._beside if is_rebuilt else self._replica.store
         last_seq = 0 if store is None else store.last_seq
-        donor = yield from choose_donor(self._peers, last_seq, group.log_range)
+        donor = yield from choose_donor(self.peers, last_seq, group.log_range)
         if store is None:
             store = self._create(pieces.State.decode(donor.answer.body), donor.answer, is_rebuilt)
         if self._transfer is None or self._transfer.store is not store:
             self._transfer = Transfer(
-                self._peers, store, self._account, self._progress, self._may_lose
+                self.peers, store, self._account, self._progress, self._may_lose
             )
         if store.applied is not None:
             # the new position may be an earlier one
@@ -313,9 +313,8 @@ class Recovery:
         self, state: pieces.State, answer: pieces.Piece, is_beside: bool
     ) -> IReplicatedStream:
         create = self._stores.create_beside if is_beside else self._stores.create
-        store: IReplicatedStream = create(
-            self._account, self._name, state.config, self._created, state.first_seq
-        )
+        made = create(self._account, self._name, state.config, self._created, state.first_seq)
+        store = cast("IReplicatedStream", made)
         # a later commit reports a failure
         store.set_position(self._group, None, state.erased_at).addErrback(_ignore_failed)
         store.apply_piece(pieces.record(records.SKIPPED, store.last_seq), answer.until)
@@ -340,7 +339,7 @@ class Recovery:
             account=self._account,
             stream=self._name,
             result="is rebuilt" if is_rebuilt else "has caught up",
-            donor=self._peers.name(donor),
+            donor=self.peers.name(donor),
             size=done.size,
             seconds=seconds,
         )
@@ -371,7 +370,7 @@ class Recovery:
             raise Interrupted("its store is damaged")
         done = self._transfer.store.last_seq - state.first_seq + 1
         share = min(done / (state.last_seq - state.first_seq + 1), 1)
-        self._report(f"{share:.0%} of the messages from {self._peers.name(source)}")
+        self._report(f"{share:.0%} of the messages from {self.peers.name(source)}")
 
     def _report(self, status: str) -> None:
         if status != self._status:

@@ -10,7 +10,8 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import NoAnswer, server_of
-from pubsub.jetstream.replicas.pieces import LARGEST, BadPiece, Kind, Outcome, Piece, Request
+from pubsub.jetstream.replicas import pieces
+from pubsub.jetstream.replicas.pieces import BadPiece, Kind, Outcome, Piece, Request
 from pubsub.steps import awaited
 
 if TYPE_CHECKING:
@@ -70,15 +71,17 @@ class Peers:
 
     def send(self, server: int, kind: Kind, start: int = 0, end: int = 0) -> Deferred[Piece | None]:
         """Send a request; the result is ``None`` if no valid answer comes."""
-        return self._send(server, Request(kind, self._created, start, end, LARGEST), _ATTEMPTS)
+        return self._send(
+            server, Request(kind, self._created, start, end, pieces.LARGEST), _ATTEMPTS
+        )
 
     def _send(self, server: int, request: Request, attempts: int) -> Deferred[Piece | None]:
-        def failed(failure: Failure) -> Deferred[Piece | None] | None:
+        def failed(failure: Failure) -> Deferred[Piece | None]:
             if failure.check(BadPiece):
                 self._log.warn("{name}: {error}", name=self.name(server), error=failure.value)
             elif not failure.check(NoAnswer):
                 self._log.failure("A request to another replica has failed", failure)
-            return self._send(server, request, attempts - 1) if attempts > 1 else None
+            return self._send(server, request, attempts - 1) if attempts > 1 else succeed(None)
 
         group, data = self._replica.group, request.encode()
         if group is None:

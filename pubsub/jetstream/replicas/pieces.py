@@ -10,6 +10,7 @@ STATE      last sequence, ``Keep``   :class:`State`
 MESSAGES   start, end, bytes         records of messages
 PRESENT    start, end                for each block with messages: its number, and their bitmap
 CONSUMERS  session, number, bytes    records of consumers
+STANDING                             :class:`Standing`
 =========  ========================  ==========================================================
 
 Records are those of :mod:`pubsub.jetstream.store.files.records`, without a salt.
@@ -24,11 +25,10 @@ from typing import NamedTuple
 
 from pubsub.consensus.interfaces import Position
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.store.blocks import BLOCK
+from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 
 __all__ = [
-    "ALL",
     "LARGEST",
     "MOST_BLOCKS",
     "NO_END",
@@ -39,6 +39,8 @@ __all__ = [
     "Piece",
     "Request",
     "State",
+    "Standing",
+    "bitmap_between",
     "bitmap_of",
     "consumer_records",
     "decode_blocks",
@@ -51,17 +53,16 @@ _VERSION = 1
 LARGEST = 256 * 1024 if COMPILED else 48 * 1024
 #: A sequence after all others.
 NO_END = 2**64 - 1
-#: The bitmap of a block in which each sequence has a message.
-ALL = (1 << BLOCK) - 1
 #: The most messages in a record of progress: a run of a few bytes could stand for billions.
 _MOST_PENDING = 8192
 #: The most blocks in a piece, and the most bytes of the members of a position.
-MOST_BLOCKS = 1024
+MOST_BLOCKS = 256
 _MOST_MEMBERS = 64 * 1024
 
 _request = struct.Struct("<BBQQQQ")
 _piece = struct.Struct("<B?QQQQQ")
 _state = struct.Struct("<???QQQQQQQQI")
+_standing = struct.Struct("<4Q")
 _block = struct.Struct("<Q?")
 _DIGITS = bytes.maketrans(b"\0\1", b"01")
 
@@ -77,6 +78,7 @@ class Kind(IntEnum):
     MESSAGES = 2
     PRESENT = 3
     CONSUMERS = 4
+    STANDING = 5
 
 
 class Keep(IntEnum):
@@ -212,18 +214,53 @@ class State(NamedTuple):
         return state
 
 
+class Standing(NamedTuple):
+    """What a replica could add to a quorum, or to a new group.
+
+    :ivar leader: the one that it knows, or 0.
+    :ivar applied: the index of the newest state that it has, committed or not; 0 if there is none.
+    :ivar members: those at its position; ``b""`` if it has none.
+    """
+
+    replica: int
+    leader: int
+    applied: int
+    last_seq: int
+    members: bytes
+
+    def encode(self) -> bytes:
+        """The body of the answer."""
+        return _standing.pack(*self[:-1]) + self.members
+
+    @classmethod
+    def decode(cls, body: bytes) -> Standing:
+        """Decode the body of an answer.
+
+        :raises BadPiece: it is malformed.
+        """
+        if not 0 <= len(body) - _standing.size <= _MOST_MEMBERS:
+            raise BadPiece("a standing is malformed")
+        return cls._make((*_standing.unpack_from(body), body[_standing.size :]))
+
+
 def bitmap_of(present: bytes) -> int:
     """Convert a byte for each sequence of a block, 0 or 1, to a bit for each."""
     if b"\0" not in present:
-        return ALL if present else 0
+        return (1 << len(present)) - 1
     return int(present.translate(_DIGITS)[::-1], 2)
+
+
+def bitmap_between(number: int, first: int, end: int) -> int:
+    """The bitmap of those sequences of a block that are in a range."""
+    low, high = (min(max(seq - number * blocks.BLOCK, 0), blocks.BLOCK) for seq in (first, end))
+    return (1 << high) - (1 << low) if low < high else 0
 
 
 def encode_block(number: int, bitmap: int) -> bytes:
     """Encode which sequences of a block have messages."""
-    is_full = bitmap == ALL
+    is_full = bitmap.bit_count() == blocks.BLOCK
     return _block.pack(number, is_full) + (
-        b"" if is_full else bitmap.to_bytes(BLOCK // 8, "little")
+        b"" if is_full else bitmap.to_bytes(blocks.BLOCK // 8, "little")
     )
 
 
@@ -239,8 +276,9 @@ def decode_blocks(body: bytes) -> dict[int, int]:
             break
         number, is_full = _block.unpack_from(body, at)
         start = at + _block.size
-        at = start if is_full else start + BLOCK // 8
-        found[number] = ALL if is_full else int.from_bytes(body[start:at], "little")
+        at = start if is_full else start + blocks.BLOCK // 8
+        bitmap = int.from_bytes(body[start:at], "little")
+        found[number] = (1 << blocks.BLOCK) - 1 if is_full else bitmap
     if at != len(body):
         raise BadPiece("a list of messages is malformed")
     return found

@@ -16,7 +16,7 @@ from pubsub.consensus.interfaces import NoAnswer, server_of
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.pieces import NO_END, Keep, Kind, Outcome, Piece, Request, State
-from pubsub.jetstream.store.blocks import BLOCK
+from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.steps import awaited
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+    from pubsub.consensus.interfaces import IGroup
     from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
     from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.steps import Slices, Steps
@@ -74,12 +75,27 @@ def _lost(store: IReplicatedStream) -> list[tuple[int, int]]:
     return ranges.pairs()
 
 
+def _next_seq(store: IReplicatedStream, seq: int) -> int:
+    """The first sequence from one on that has a message, or may have one."""
+    lost = next((max(first, seq) for first, last in _lost(store) if last >= seq), NO_END)
+    return min(store.next_seq(None, seq) or NO_END, lost)
+
+
 def _refusal(store: IReplicatedStream, seq: int) -> Piece:
     """Explain why the first message at or after a sequence cannot be read."""
     first, last = next((pair for pair in _lost(store) if pair[1] >= seq), (0, 0))
     if not first or seq <= store.next_seq(None, seq) < first:
         return Piece(Outcome.UNAVAILABLE)
     return Piece(Outcome.FOUND, end=first) if first > seq else Piece(Outcome.LACKING, end=last + 1)
+
+
+def _standing(group: IGroup, store: IReplicatedStream | None) -> pieces.Standing:
+    if store is None or store.group != group.id:
+        return pieces.Standing(group.replica, group.leader, 0, 0, b"")
+    newest = store.former or store
+    index = newest.applied.index if newest.applied else 0
+    members = store.applied.members if store.applied else b""
+    return pieces.Standing(group.replica, group.leader, index, newest.last_seq, members)
 
 
 class Source:
@@ -130,6 +146,9 @@ class Source:
         is_busy = self._stopped or self.is_absent or self._replica.reopening
         if request.created != self._created or group is None or is_busy:
             raise NoAnswer("the replica is another one, or busy")
+        if request.kind == Kind.STANDING:
+            body = _standing(group, store).encode()
+            return Piece(Outcome.FOUND, last_index=group.log_range[1], body=body)
         is_own = store is not None and store.group == group.id
         if store is None or not is_own or (request.kind != Kind.MESSAGES and not store.applied):
             return Piece(Outcome.LACKING, end=NO_END, last_index=group.log_range[1])
@@ -141,7 +160,7 @@ class Source:
             piece = yield from self._present(store, request)
         else:
             piece = yield from self._consumers(store, server_of(requester), request)
-        first_seq = min([store.first_seq, *(first for first, _ in _lost(store)[:1])])
+        first_seq = min(_next_seq(store, 0), store.last_seq + 1)
         yield from self._committed(store)
         return piece._replace(
             is_doubtful=bool(store.damage) or self.has_diverged,
@@ -189,7 +208,7 @@ class Source:
             bool(consumers),
             any(getattr(kept, "damaged", False) for _, kept in consumers.values()),
             group.log_range[0],
-            min([store.first_seq, *(first for first, _ in _lost(store)[:1])]),
+            min(_next_seq(store, 0), store.last_seq + 1),
             store.last_seq,
             store.last_time,
             store.erased_at,
@@ -216,6 +235,9 @@ class Source:
                 break
             yield
             self._check(store)
+        if seq >= request.end:
+            # the requester need not ask about the holes that follow
+            seq = min(_next_seq(store, seq), store.last_seq + 1)
         outcome = Outcome.FOUND if seq > request.start else Outcome.UNAVAILABLE
         return Piece(outcome, end=seq, body=b"".join(parts))
 
@@ -228,25 +250,19 @@ class Source:
 
     def _present(self, store: IReplicatedStream, request: Request) -> Steps[Piece]:
         """List the sequences that have a message, or may have one."""
-        seq, blocks = request.start - request.start % BLOCK, list[bytes]()
+        number, found = request.start // blocks.BLOCK, list[bytes]()
         # a later message is not missing, although a block that was listed before it lacks it
         end = min(request.end, store.last_seq + 1)
-        while seq < end and len(blocks) < pieces.MOST_BLOCKS // 4:
-            lost = [pair for pair in _lost(store) if pair[1] >= seq]
-            bitmap = pieces.bitmap_of(store.present(seq // BLOCK))
-            for first, last in lost:
-                if first < seq + BLOCK:
-                    bitmap |= (2 << min(last - seq, BLOCK - 1)) - (1 << max(first - seq, 0))
+        while (seq := number * blocks.BLOCK) < end and len(found) < pieces.MOST_BLOCKS:
+            bitmap = pieces.bitmap_of(store.present(number))
+            for first, last in _lost(store):
+                bitmap |= pieces.bitmap_between(number, first, last + 1)
             if bitmap:
-                blocks.append(pieces.encode_block(seq // BLOCK, bitmap))
-                seq += BLOCK
-            else:
-                following = min([store.next_seq(None, seq) or NO_END, *(s for s, _ in lost[:1])])
-                seq = following - following % BLOCK
-            if bitmap != pieces.ALL:
-                yield
-                self._check(store)
-        return Piece(Outcome.FOUND, end=min(seq, end), body=b"".join(blocks))
+                found.append(pieces.encode_block(number, bitmap))
+            number = number + 1 if bitmap else _next_seq(store, seq) // blocks.BLOCK
+            yield
+            self._check(store)
+        return Piece(Outcome.FOUND, end=min(seq, end), body=b"".join(found))
 
     def _consumers(self, store: IReplicatedStream, server: int, request: Request) -> Steps[Piece]:
         token, number = request.start, request.end

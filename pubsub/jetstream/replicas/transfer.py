@@ -27,7 +27,7 @@ from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.peers import Interrupted
 from pubsub.jetstream.replicas.pieces import BadPiece, Keep, Kind, Outcome, Piece, State, record
 from pubsub.jetstream.replicas.source import DOUBTED
-from pubsub.jetstream.store.blocks import BLOCK
+from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.steps import awaited
@@ -183,15 +183,16 @@ class Transfer:
                 raise BadPiece("a list of messages has the wrong range")
             theirs = pieces.decode_blocks(piece.body)
             for number, bitmap in theirs.items() if is_exact and not piece.is_doubtful else ():
-                if bitmap & ~self._bitmap(number) & _between(number, seq, piece.end):
+                if bitmap & ~self._bitmap(number) & pieces.bitmap_between(number, seq, piece.end):
                     raise MustRebuild("it lacks messages that another replica has", keep=True)
-                if bitmap != pieces.ALL:
-                    yield
+                yield
             while 0 < (found := store.next_seq(None, seq)) < piece.end:
-                number = found // BLOCK
+                number = found // blocks.BLOCK
                 gone = self._bitmap(number) & ~theirs.get(number, 0)
-                yield from self._remove(number, gone & _between(number, seq, piece.end), piece)
-                seq = (number + 1) * BLOCK
+                yield from self._remove(
+                    number, gone & pieces.bitmap_between(number, seq, piece.end), piece
+                )
+                seq = (number + 1) * blocks.BLOCK
                 yield
             seq = piece.end
         self._erased_at = max(self._erased_at, state.erased_at)
@@ -200,7 +201,7 @@ class Transfer:
         """The sequences of a block that have a message, or had one that is lost."""
         bitmap = pieces.bitmap_of(self.store.present(number))
         for first, last in self.lost.pairs():
-            bitmap |= _between(number, first, last + 1)
+            bitmap |= pieces.bitmap_between(number, first, last + 1)
         return bitmap
 
     def _remove(self, number: int, bitmap: int, piece: Piece) -> Steps[None]:
@@ -211,7 +212,7 @@ class Transfer:
             self._erased += bitmap.bit_count()
             if self._erased > _MOST_ERASED:
                 raise MustRebuild("one of many removed messages was erased", keep=False)
-        start = number * BLOCK
+        start = number * blocks.BLOCK
         while bitmap:
             if part := bitmap & (1 << _TOGETHER) - 1:
                 runs = _RUN.finditer(f"{part:b}"[::-1])
@@ -225,7 +226,7 @@ class Transfer:
         store = self.store
         while store.messages and store.first_seq < seq:
             # all at once is fast
-            floor = store.last_seq + 1 if seq > store.last_seq else store.first_seq + BLOCK
+            floor = store.last_seq + 1 if seq > store.last_seq else store.first_seq + blocks.BLOCK
             store.apply_piece(record(records.FLOOR, min(floor, seq)), until)
             yield
 
@@ -361,12 +362,6 @@ class Transfer:
 
 def _wrapped(failure: Failure) -> list[Failure]:
     return [failure]
-
-
-def _between(number: int, first: int, end: int) -> int:
-    """The bitmap of those sequences of a block that are in a range."""
-    low, high = (min(max(seq - number * BLOCK, 0), BLOCK) for seq in (first, end))
-    return (1 << high) - (1 << low) if low < high else 0
 
 
 def _next_start(window: Collection[tuple[int, int, object]], end: int) -> int:
