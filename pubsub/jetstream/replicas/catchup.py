@@ -15,7 +15,7 @@ repeated for ever, from where it has ended; nothing is ever reset.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Collection, Generator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -27,6 +27,7 @@ from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.peers import Interrupted, Peers
 from pubsub.jetstream.replicas.repair import choose_donor
 from pubsub.jetstream.replicas.source import DOUBTED, Source
+from pubsub.jetstream.replicas.survivors import Census, heir_of, take_census
 from pubsub.jetstream.replicas.transfer import MustRebuild, Transfer, lost_messages
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import Diverged
@@ -78,7 +79,7 @@ class Recovery:
         self._account, self._name, self._created, self._group = account, name, created, group
         self._clock, self._slices = clock, slices
         self._source = Source(replica, created, clock, slices, self._resign)
-        self.peers = Peers(replica, self._source, created, clock)
+        self._peers = Peers(replica, self._source, created, clock)
         self.busy = self._stopped = False
         #: whether the leader lacks the entries for the store
         self._is_behind = False
@@ -90,6 +91,7 @@ class Recovery:
         self._status = ""
         self._began = self._reported = 0.0
         self._lacking_since: float | None = None
+        self._census: Census | None = None
         #: ends the pause between two attempts; the first call of a leader shortens it
         self._timer: IDelayedCall | None = None
         self._lacks_leader = False
@@ -155,6 +157,23 @@ class Recovery:
                     consumer=name.removeprefix(DOUBTED),
                 )
             consumers[name][1].destroy()
+
+    def inherits(self, servers: Collection[int], *, is_stable: bool) -> Deferred[bool]:
+        """Find out whether the group has ended with the memory of its servers, and this replica
+        should begin the next one. That takes two calls; see
+        :mod:`~pubsub.jetstream.replicas.survivors`.
+
+        :param servers: all that may have a replica.
+        """
+
+        def compare(later: Census) -> bool:
+            earlier, self._census = self._census, later
+            group = self._replica.group
+            if earlier is None or group is None or self._stopped:
+                return False
+            return heir_of(earlier, later, is_stable=is_stable) == self._peers.here
+
+        return take_census(self._peers, servers).addCallback(compare)
 
     @property
     def problem(self) -> str:
@@ -290,12 +309,12 @@ class Recovery:
         group, is_rebuilt = self._replica.group, bool(self._fault)
         store = self._beside if is_rebuilt else self._replica.store
         last_seq = 0 if store is None else store.last_seq
-        donor = yield from choose_donor(self.peers, last_seq, group.log_range)
+        donor = yield from choose_donor(self._peers, last_seq, group.log_range)
         if store is None:
             store = self._create(pieces.State.decode(donor.answer.body), donor.answer, is_rebuilt)
         if self._transfer is None or self._transfer.store is not store:
             self._transfer = Transfer(
-                self.peers, store, self._account, self._progress, self._may_lose
+                self._peers, store, self._account, self._progress, self._may_lose
             )
         if store.applied is not None:
             # the new position may be an earlier one
@@ -339,7 +358,7 @@ class Recovery:
             account=self._account,
             stream=self._name,
             result="is rebuilt" if is_rebuilt else "has caught up",
-            donor=self.peers.name(donor),
+            donor=self._peers.name(donor),
             size=done.size,
             seconds=seconds,
         )
@@ -370,7 +389,7 @@ class Recovery:
             raise Interrupted("its store is damaged")
         done = self._transfer.store.last_seq - state.first_seq + 1
         share = min(done / (state.last_seq - state.first_seq + 1), 1)
-        self._report(f"{share:.0%} of the messages from {self.peers.name(source)}")
+        self._report(f"{share:.0%} of the messages from {self._peers.name(source)}")
 
     def _report(self, status: str) -> None:
         if status != self._status:

@@ -12,17 +12,17 @@ answers count: then there was a moment at which all of them were true. The group
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from twisted.internet.defer import gatherResults
+from twisted.internet.defer import Deferred, gatherResults
 
 from pubsub.consensus.members import decode_members
 from pubsub.jetstream.replicas.pieces import Kind, Standing
-from pubsub.steps import awaited
 
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.peers import Peers
-    from pubsub.steps import Steps
+    from pubsub.jetstream.replicas.pieces import Piece
 
 __all__ = ["Census", "heir_of", "take_census"]
 
@@ -43,15 +43,21 @@ class Census(NamedTuple):
         return self.standings.keys() == self.servers
 
 
-def take_census(peers: Peers, servers: Collection[int]) -> Steps[Census]:
+def take_census(peers: Peers, servers: Collection[int]) -> Deferred[Census]:
     """Ask all servers that may have a replica."""
-    found = yield from awaited(gatherResults([peers.send(each, Kind.STANDING) for each in servers]))
-    answers = {server: piece for server, piece in zip(servers, found, strict=True) if piece}
-    return Census(
-        frozenset(servers),
-        {server: Standing.decode(piece.body) for server, piece in answers.items()},
-        frozenset(server for server, piece in answers.items() if not piece.last_index),
-    )
+
+    def count(found: list[Piece | None]) -> Census:
+        standings, unused = {}, set()
+        for server, piece in zip(servers, found, strict=True):
+            # a malformed answer is like none
+            with suppress(ValueError):
+                standing = Standing.decode(piece.body if piece else b"")
+                decode_members(standing.members)
+                standings[server] = standing
+                unused |= set() if piece and piece.last_index else {server}
+        return Census(frozenset(servers), standings, frozenset(unused))
+
+    return gatherResults([peers.send(each, Kind.STANDING) for each in servers]).addCallback(count)
 
 
 def heir_of(earlier: Census, later: Census, *, is_stable: bool) -> int:
