@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
     from twisted.python.failure import Failure
 
-    from pubsub.consensus.log_files import LogCipher, LogDisk, LogSyncer
+    from pubsub.consensus.log_interfaces import LogCipher, LogDisk, LogSyncer
 
 __all__ = ["LogSizes", "RaftLog"]
 

@@ -5,82 +5,15 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
 from pubsub.consensus.interfaces import LoggedGroup
 from pubsub.consensus.log_format import ROOM, SECTOR, blank, entry_record, span, without_stamps
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
-
     from pubsub.consensus.interfaces import LoggedEntry
-
-
-class LogDisk(Protocol):
-    """File operations, by descriptor for files and by path for directories. All raise OSError."""
-
-    def open(self, path: str, create: bool = False) -> int:
-        """Open a file for reading and writing."""
-
-    def close(self, descriptor: int) -> None:
-        """Close a file."""
-
-    def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
-        """Write all of the data."""
-
-    def read(self, descriptor: int, size: int, offset: int) -> bytes:
-        """Read ``size`` bytes; fewer only at the end of the file."""
-
-    def size(self, descriptor: int) -> int:
-        """The size of a file."""
-
-    def sync(self, descriptor: int) -> None:
-        """Return when the data of a file is durable."""
-
-    def sync_directory(self, path: str) -> None:
-        """Return when the names in a directory are durable."""
-
-    def list(self, path: str) -> list[str]:
-        """The names in a directory, sorted."""
-
-    def is_directory(self, path: str) -> bool:
-        """Whether the path is an existing directory."""
-
-    def make_directory(self, path: str) -> None:
-        """Create a directory."""
-
-    def rename(self, path: str, new: str) -> None:
-        """Rename a file or directory."""
-
-    def remove(self, path: str) -> None:
-        """Remove a file."""
-
-    def free_bytes(self, path: str) -> int:
-        """The free space for files in a directory."""
-
-
-class LogSyncer(Protocol):
-    """A thread that syncs files."""
-
-    def sync(self, descriptors: list[int]) -> Deferred[list[int]]:
-        """Sync files; the result has an errno for each, or 0."""
-
-    def stop(self) -> None:
-        """End the thread."""
-
-
-class LogCipher(Protocol):
-    """Encrypts bodies. ``write`` is the number of the write that contains one."""
-
-    #: the bytes that encryption adds
-    overhead: int
-
-    def seal(self, write: int, body: bytes | memoryview) -> bytes:
-        """Encrypt a body."""
-
-    def unseal(self, write: int, data: bytes) -> bytes | None:
-        """Decrypt a body; ``None`` if it is not authentic."""
+    from pubsub.consensus.log_interfaces import LogDisk
 
 
 class LogSizes(NamedTuple):

@@ -29,7 +29,7 @@ from pubsub.consensus.log_format import HEADER_SIZE, SECTOR, LogHead
 if TYPE_CHECKING:
     from random import Random
 
-    from pubsub.consensus.log_files import LogCipher, LogDisk
+    from pubsub.consensus.log_interfaces import LogCipher, LogDisk
 
 _FILE = re.compile(r"[0-9a-f]{8}\.raft")
 
