@@ -13,10 +13,10 @@ from zope.interface import implementer
 from pubsub.gojson import decode_object
 from pubsub.jetstream import errors
 from pubsub.jetstream.account_consumers import AccountConsumers
-from pubsub.jetstream.catalog import OwnCatalog
+from pubsub.jetstream.catalog.own import OwnCatalog
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
-from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.interest import InterestObservers
 from pubsub.jetstream.interfaces import IStreamAccount
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.interfaces import IInternalClient, ILinkHandler, IRouter, IStreamHook
-    from pubsub.jetstream.interfaces import IAdvisories, IStreamCatalog
+    from pubsub.jetstream.interfaces import IAdvisories, IStreamCatalog, IStreamHomes
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStore, IStreamStore
@@ -118,8 +118,10 @@ class JetStreamAccount:
         self._subjects = SubjectClaims()
         #: the names of streams that are being created, or whose restore is almost complete
         self._pending: set[str] = set()
-        #: also has the streams on other servers, if several have the same database
+        #: also has the streams on other servers, if several have the same catalog
         self.catalog: IStreamCatalog = OwnCatalog(self)
+        #: creates and deletes its streams if JetStream is clustered
+        self.homes: IStreamHomes | None = None
         #: push consumers by their deliver subject, and the readers of mirrors and sources by the
         #: subject of their requests
         self.interest = InterestObservers(slices)
@@ -232,6 +234,43 @@ class JetStreamAccount:
         self._advise("CREATED", "create", config.name)
         return hosted
 
+    def create_in_cluster(
+        self, requested: StreamConfig, cluster: str | None, *, pedantic: bool
+    ) -> Steps[Deferred[HostedStream]]:
+        """Check a stream that the catalog does not have, and begin to create it.
+
+        :param cluster: that of the client; ``None`` if another server has chosen this one.
+        :raises ApiError: the stream cannot be created, or not by this server.
+        """
+        assert self.homes is not None
+        limits = self.limits, self.server_limits
+        config = yield from check_stream(
+            requested, *limits, pedantic=pedantic, find=self._config_of
+        )
+        self.catalog.is_responsible(config.name)
+        servers = self._place(self.homes, config, cluster)
+        created = self.homes.create(self, config, servers)
+        return created.addCallback(lambda _: self.added(config.name))
+
+    def _place(
+        self, homes: IStreamHomes, config: StreamConfig, cluster: str | None
+    ) -> Sequence[int]:
+        """Choose the servers of a new stream; the limits of this one apply if it is the first.
+
+        :raises ApiError: the stream cannot be created, or not by this server.
+        """
+        self._check_limits(config)
+        check_reservation((self.usage,), None, config)
+        servers: Sequence[int] = homes.place(config, cluster)
+        self._check_compression(config)
+        return servers
+
+    def added(self, name: str) -> Deferred[HostedStream]:
+        """Announce a new stream of the cluster; the Deferred fires when it has started here."""
+        self._advise("CREATED", "create", name)
+        hosted = self.find(name)
+        return hosted.stream.context.work.run_request(lambda: hosted)
+
     def _create(self, config: StreamConfig) -> Steps[HostedStream]:
         """Create a stream that does not accept messages yet.
 
@@ -278,11 +317,14 @@ class JetStreamAccount:
 
     def _check_new_stream(self, config: StreamConfig) -> None:
         self._check_compression(config)
-        if config.num_replicas > 1:
-            raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
+        self._check_replicas(config)
         self._check_limits(config)
         if 0 < self.limits.max_streams <= self.stream_count + len(self._pending):
             raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
+
+    def _check_replicas(self, config: StreamConfig) -> None:
+        if config.num_replicas > 1 and self.homes is None:
+            raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
 
     @property
     def stream_count(self) -> int:
@@ -335,9 +377,12 @@ class JetStreamAccount:
         if self._suspended:
             raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
 
-    def check_restored(self, requested: StreamConfig) -> Steps[StreamConfig]:
+    def check_restored(
+        self, requested: StreamConfig, cluster: str | None = None
+    ) -> Steps[StreamConfig]:
         """Return the complete configuration of a stream that is restored from an archive.
 
+        :param cluster: as for :meth:`create_in_cluster`.
         :raises ApiError: the stream cannot be restored.
         """
         self._check_enabled()
@@ -348,6 +393,11 @@ class JetStreamAccount:
         config = yield from check_stream(
             requested, *limits, pedantic=False, create=False, find=self._config_of
         )
+        if self.homes is not None:
+            if self.catalog.find(config.name) is not None:
+                raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
+            yield from self.homes.check_subjects(self.name, config)
+            self._place(self.homes, config, cluster)
         self._check_new_stream(config)
         check_reservation(self._usages, None, config)
         yield from self._subjects.check(config.name, config.subjects)
@@ -444,8 +494,7 @@ class JetStreamAccount:
         config = yield from check_update(
             before, requested, *limits, pedantic=pedantic, find=self._config_of
         )
-        if config.num_replicas > 1:
-            raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
+        self._check_replicas(config)
         self._check_compression(config)
         self._check_limits(config)
         hosted.check_consumers(config)
@@ -475,12 +524,13 @@ class JetStreamAccount:
         stream.context.commits.changed()
         try:
             yield from awaited(stream.context.commits.outcome())
-        except (ApiError, StoreFailed):
+        except (ApiError, StoreFailed) as error:
             release(self._usages, config)
             count_reserved(self._usages, stream.config)
-            # if this fails, the next server with the shard corrects the catalog
-            with suppress(ApiError):
-                yield from self.catalog.add(stream.config)
+            # otherwise, or if this fails, the next server that runs the stream corrects the catalog
+            if not isinstance(error, OutcomeUnknown):
+                with suppress(ApiError):
+                    yield from self.catalog.add(stream.config)
             raise
 
     def delete_stream(self, name: str) -> Steps[Deferred[None]]:
@@ -546,18 +596,28 @@ class JetStreamAccount:
         :return: fires when its subjects are free; it must not be recovered again before.
         """
         stream = self._detach(name, error)
-        return self.slices.begin(self._subjects.release(name, stream.config.subjects))
+        return self.release_subjects(name, stream.config.subjects)
+
+    def release_subjects(self, name: str, subjects: Sequence[str]) -> Deferred[None]:
+        """Let other streams have the subjects of one that does not run."""
+        return self.slices.begin(self._subjects.release(name, subjects))
+
+    def withdraw(self, name: str) -> Deferred[Any]:
+        """Stop a stream, and leave it in ``unserved``. It can run again when the Deferred fires."""
+        stream = self.streams[name].stream
+        released = self.hand_over(name, OutcomeUnknown())
+        return gatherResults([released, self.unserved.stop(stream)])
 
     def take_offline(self, name: str, reason: str) -> None:
         """Stop a stream that could not be resumed. It keeps its name and its subjects."""
         stream = self._detach(name, ApiError(errors.STREAM_OFFLINE_REASON, reason))
         self.unserved.stop(stream, reason)
 
-    def suspend(self) -> Deferred[Any]:
+    def suspend(self, problem: errors.Problem = errors.NOT_ENABLED_FOR_ACCOUNT) -> Deferred[Any]:
         """Stop all streams, since the account has lost JetStream, and leave them in ``unserved``.
         The Deferred fires when their publishers have their acknowledgements."""
         self._suspended = True
-        error = ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
+        error = ApiError(problem)
         names = list(self.streams)
         return gatherResults([self.unserved.stop(self._detach(name, error)) for name in names])
 

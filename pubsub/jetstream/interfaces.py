@@ -14,8 +14,10 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.interfaces import IStreamHook
+    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import IStreamStore
 
     #: ``StreamInfo`` of several streams, and the names of those whose servers did not answer.
     StreamInfos: TypeAlias = "tuple[Sequence[dict[str, Any]], Sequence[str]]"
@@ -25,6 +27,7 @@ __all__ = [
     "IReplication",
     "IStreamAccount",
     "IStreamCatalog",
+    "IStreamHomes",
     "IStreamObserver",
     "IStreamReader",
     "InterestObserver",
@@ -67,6 +70,9 @@ class IReplication(Interface):
     def describe() -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""
 
+    def consumer_added(name: str) -> None:
+        """Announce the leader of a new consumer."""
+
 
 class IStreamAccount(Interface):
     """The services that an account provides to its streams."""
@@ -81,6 +87,7 @@ class IStreamAccount(Interface):
     server_limits = Attribute("ServerLimits")
     faults = Attribute("RateLimitedLog: limits the log lines about all streams of the server")
     advisories = Attribute("IAdvisories")
+    catalog = Attribute("IStreamCatalog")
     open_batches = Attribute("OpenBatches: those of all streams of the server")
 
     def selecting(subject: str) -> set[str]:
@@ -103,7 +110,7 @@ class IStreamAccount(Interface):
 
 
 class IStreamCatalog(Interface):
-    """All streams of an account, also those on other servers that share the same database.
+    """All streams of an account, also those on other servers with the same catalog.
 
     The methods that return :data:`~pubsub.steps.Steps` may wait for the database or other servers.
     They raise :class:`~pubsub.jetstream.errors.ApiError` if these do not answer.
@@ -142,8 +149,40 @@ class IStreamCatalog(Interface):
     def infos(names: Sequence[str]) -> Steps[StreamInfos]:
         """Describe streams."""
 
+    def reasons(names: Sequence[str]) -> dict[str, str]:
+        """Return why streams are offline, for those of the names for which that is known."""
+
     def totals() -> Steps[dict[str, int]]:
         """Return the numbers of ``$JS.API.INFO`` for all streams."""
+
+
+class IStreamHomes(Interface):
+    """Creates and deletes the streams of a cluster. The Deferreds may fail with
+    :class:`~pubsub.jetstream.errors.ApiError`."""
+
+    def place(config: StreamConfig, cluster: str | None) -> tuple[int, ...]:
+        """Choose the servers of a new stream, of which this one is the first.
+
+        :param cluster: that of the client; ``None`` if another server has chosen this one.
+        :raises pubsub.jetstream.errors.ApiError: there are none, or the request has to go to the
+            first one.
+        """
+
+    def check_subjects(account: str, config: StreamConfig) -> Steps[None]:
+        """Check early that no other stream has the subjects of a new one."""
+
+    def create(
+        account: JetStreamAccount, config: StreamConfig, servers: Sequence[int]
+    ) -> Deferred[None]:
+        """Create a stream, whose configuration is complete and valid."""
+
+    def restore(
+        account: JetStreamAccount, config: StreamConfig, store: IStreamStore
+    ) -> Deferred[None]:
+        """Add a stream whose store is complete."""
+
+    def delete(account: str, name: str) -> Deferred[None]:
+        """Delete a stream, also if its servers are offline."""
 
 
 class IStreamObserver(Interface):

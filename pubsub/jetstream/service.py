@@ -1,49 +1,44 @@
-"""JetStream on one server: its stores, and the accounts that use them.
-
-Stores are read once, but accounts come and go: a JWT arrives late or expires, a reload takes
-JetStream away and gives it back. So each recovered stream first waits in
-:mod:`~pubsub.jetstream.unserved`, runs while its account has JetStream, and then waits again.
-"""
+"""JetStream on one server: its stores, and the accounts that use them."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import DeferredList, gatherResults
+from twisted.internet.defer import DeferredList, gatherResults, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.connection.rate_limited_log import RateLimitedLog
-from pubsub.gojson import InvalidJson
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
 from pubsub.jetstream.account import JetStreamAccount
-from pubsub.jetstream.advisories import Advisories
+from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
-from pubsub.jetstream.backups.filling import INCOMPLETE
-from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.catalog.members import Members
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.owners import StreamOwners
 from pubsub.jetstream.shards.account import ShardedCatalog
-from pubsub.jetstream.shards.members import ShardMembers
+from pubsub.jetstream.shards.catalog import SUBJECT
+from pubsub.jetstream.singles import SingleStreams, problems_of
 from pubsub.jetstream.streams.config import FILE
-from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
+from pubsub.jetstream.unserved import UnservedStream
 from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
-from pubsub.steps import Slices, complete
-from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem
+from pubsub.steps import Slices
+from pubsub.store_interfaces import StoreFailed, StoreProblem
 from pubsub.wire.long_json import prepare_decoding
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
-    from pubsub.interfaces import ILink, IServerAccess, IStreamHook
+    from pubsub.interfaces import ILink, InternalMessage, IServerAccess, IStreamHook
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.store_interfaces import IStore
@@ -71,6 +66,7 @@ class JetStream:
     :ivar database: identifies the database that this server shares with others, if it has one.
     :ivar stores: the same as the argument.
     :ivar directory: the directory of ``storage: file``, for monitoring pages.
+    :ivar cluster: ``None`` until :meth:`join`.
     """
 
     _log = Logger()
@@ -90,13 +86,10 @@ class JetStream:
         shards: Shards | None = None,
     ) -> None:
         self.accounts: dict[str, JetStreamAccount] = {}
-        #: by account, also for those that are unknown or have no JetStream
-        self._unserved: dict[str, UnservedStreams] = {}
+        self.singles = SingleStreams(self.accounts, usage)
+        self.cluster: ClusteredJetStream | None = None
         self._owners = StreamOwners(
-            server.accounts,
-            server.clock,
-            self._absent_owners,
-            lambda name: bool(self._unserved.get(name)),
+            server.accounts, server.clock, self._absent_owners, self._has_streams
         )
         self.directory = ""
         self.is_addressed: Callable[[object], bool] = lambda requester: True
@@ -119,10 +112,17 @@ class JetStream:
         self._faults = RateLimitedLog(server.clock.seconds, "streams")
         self._is_open = False
         self._shards = shards
-        self._members: ShardMembers | None = None
+        self._members: Members | None = None
         if shards is not None:
-            client = server.internal_client(server.system_account)
-            self._members = ShardMembers(client, server.clock, self._slices, shards, self.accounts)
+            self._members = Members(
+                server.internal_client(server.system_account),
+                server.clock,
+                self._slices,
+                shards,
+                self.accounts,
+                SUBJECT,
+                lambda: self._slices.run(shards.reconcile()),
+            )
 
     def open(self) -> None:
         """Recover the streams, and start to answer requests.
@@ -134,38 +134,46 @@ class JetStream:
         self._server.router.add_subscription_listener(self)
         operator = self._server.internal_client(self._server.system_account)
         self._purge = AccountPurge(
-            operator, self.accounts, self._answers_for_all, self._purge_waiting
+            operator, self.accounts, self._answers_for_all, self.singles.purge
         )
         self._server.accounts.listen(self.account_changed)
         for name in self._server.accounts.names():
             self.account_changed(name)
         for storage, store in self.stores.items():
             self._recover(storage, store)
+        if self.cluster is not None:
+            self._start(self.cluster)
+
+    def join(self, meta: MetaGroup) -> None:
+        """Become one JetStream with the other members of a meta group, before or after
+        :meth:`open`. Streams that run stop until the catalog has them."""
+        from pubsub.jetstream.clustered import ClusteredJetStream
+
+        names = [*self.accounts]
+        self.cluster = ClusteredJetStream(
+            self, self._server, meta, self._dispatchers, self._owners, self._slices, self._now
+        )
+        for name in names:
+            self._disable(self.accounts[name], errors.CLUSTER_NOT_AVAIL)
+            self.account_changed(name)
+        if self._is_open:
+            self._start(self.cluster)
+
+    def _start(self, cluster: ClusteredJetStream) -> None:
+        assert self._purge is not None, "JetStream is open"
+        self._purge.in_cluster = cluster.purge
+        cluster.homes.start()
+
+    def retire(self) -> Deferred[Any]:
+        """Hand the leadership of all streams to other servers, as this one will stop."""
+        return succeed(None) if self.cluster is None else self.cluster.homes.retire()
 
     def settled(self) -> Deferred[None]:
         """Fires when the accounts of the recovered streams were fetched, or after a short time."""
         return self._owners.settled()
 
     def _recover(self, storage: str, store: IStore) -> None:
-        found: dict[tuple[str, str], UnservedStream] = {}
-        for name, stream in store.recover():
-            if stream.config == INCOMPLETE:
-                self._log.warn(
-                    "Stream {account} > {stream} is removed: its restore was interrupted",
-                    account=name,
-                    stream=stream.name,
-                )
-                stream.destroy().addErrback(_not_removed)
-            else:
-                found[name, stream.name] = UnservedStream(stream.name, storage, stream)
-        for text, name, stream_name, unopened in _problems_of(store):
-            if unopened:
-                found.setdefault(
-                    (name, stream_name), UnservedStream(stream_name, storage, None, text)
-                )
-        for (name, _), unserved in found.items():
-            self._unserved_of(name).add(unserved)
-        for name in dict.fromkeys(name for name, _ in found):
+        for name in self.singles.recover(storage, store):
             if name in self.accounts:
                 self._serve(name)
             elif self._is_silent:
@@ -174,43 +182,9 @@ class JetStream:
                 self._report_waiting(name)
         self._owners.fetch()
 
-    def _unserved_of(self, account: str) -> UnservedStreams:
-        if account not in self._unserved:
-            self._unserved[account] = UnservedStreams(self.usage)
-        return self._unserved[account]
-
     def _serve(self, name: str) -> None:
-        """Start the waiting streams of an account, if it has JetStream.
-
-        This is not done in steps: the client whose login has fetched the account may publish next.
-        """
-        account = self.accounts.get(name)
-        if account is None or not self._is_open:
-            return
-        for stream in account.unserved:
-            if stream.store is None or stream.reason or stream.stopping is not None:
-                continue
-            account.unserved.pop(stream.name)
-            try:
-                complete(account.resume(account.recover(stream.store)))
-            except (ApiError, InvalidField, InvalidJson, StoreFailed) as error:
-                self._take_offline(account, stream, str(error))
-            except Exception as error:  # noqa: BLE001  one stream must not keep the others closed
-                self._log.failure("Stream {name} has failed to start", name=stream.name)
-                self._take_offline(account, stream, repr(error))
-
-    def _take_offline(self, account: JetStreamAccount, stream: UnservedStream, reason: str) -> None:
-        self._log.error(
-            "Stream {account} > {stream} was not opened: {error}",
-            account=account.name,
-            stream=stream.name,
-            error=reason,
-        )
-        if stream.name in account.streams:
-            account.take_offline(stream.name, reason)
-        else:
-            stream.reason = reason
-            account.unserved.add(stream)
+        if self._is_open:
+            self.singles.serve_all(name)
 
     def _report_waiting(self, name: str) -> None:
         known = self._server.accounts.find(name) is not None
@@ -218,31 +192,21 @@ class JetStream:
             "Account {account} {state}: its {count} streams are kept, but not served",
             account=name,
             state="has no JetStream" if known else "does not exist",
-            count=len(self._unserved[name]),
+            count=len(self.singles.of(name)),
         )
+
+    def _has_streams(self, name: str) -> bool:
+        is_owner = self.cluster is not None and name in self.cluster.homes.owners()
+        return is_owner or bool(self.singles.unserved.get(name))
 
     def _absent_owners(self) -> Iterator[str]:
         """The accounts that have streams, and are unknown or have expired."""
-        for name, streams in self._unserved.items():
-            if streams and name not in self.accounts:
+        owners = self.cluster.homes.owners() if self.cluster is not None else ()
+        for name in dict.fromkeys([*self.singles.unserved, *owners]):
+            if name not in self.accounts and self._has_streams(name):
                 known = self._server.accounts.find(name)
                 if known is None or 0 < known.expires * _SECOND <= self._now():
                     yield name
-
-    def _purge_waiting(self, name: str) -> Sequence[Deferred[None]]:
-        """Delete the streams of an account without JetStream.
-
-        :raises ApiError: a store could not open one of them. The others are deleted.
-        """
-        unserved = self._unserved.get(name) or UnservedStreams(self.usage)
-        deletions = []
-        for stream in unserved:
-            if stream.store is not None and stream.stopping is None:
-                unserved.pop(stream.name)
-                deletions.append(stream.store.destroy())
-        for stream in unserved:
-            unserved.check(stream.name)
-        return deletions
 
     # health
 
@@ -252,13 +216,9 @@ class JetStream:
         The streams of an account that has expired, was deleted, or has no JetStream are not meant
         to be served.
         """
-        problems = [problem for store in self._open_stores() for problem in _problems_of(store)]
-        for name, streams in self._unserved.items():
-            problems += [
-                StoreProblem(stream.reason, name, stream.name, unopened=True)
-                for stream in streams
-                if stream.reason and stream.store is not None and name in self.accounts
-            ]
+        problems = [problem for store in self._open_stores() for problem in problems_of(store)]
+        problems += self.singles.problems()
+        problems += self.cluster.homes.problems() if self.cluster is not None else ()
         for name in self._absent_owners():
             if name not in self._owners.ended and self._server.accounts.find(name) is None:
                 reason = self._owners.errors.get(name, "the server does not know it")
@@ -279,6 +239,8 @@ class JetStream:
 
     def _answers_for_all(self) -> bool:
         """Whether this server answers requests that are about no single stream."""
+        if self.cluster is not None:
+            return self.cluster.meta.leads
         return self._shards is None or self._shards.is_first
 
     def add_shard(self, number: int, store: IStore) -> None:
@@ -304,8 +266,7 @@ class JetStream:
         assert self._shards is not None
         return [
             (account, stream)
-            for account, streams in self._unserved.items()
-            for stream in streams
+            for account, stream in self.singles
             if self._shards.shard_of(account, stream.name) == shard
         ]
 
@@ -331,7 +292,7 @@ class JetStream:
         assert self._shards is not None
         closing = [account.close_stream(name) for account, name in self._streams_of(number)]
         for owner, stream in self._unserved_in(number):
-            closing.append(self._unserved[owner].close(stream.name))
+            closing.append(self.singles.of(owner).close(stream.name))
         store = self._shards.store.parts.pop(number)
         gathered = DeferredList(closing, consumeErrors=True).addCallback(self._report_unwritten)
         return gathered.addCallback(lambda _: store.close())
@@ -346,7 +307,7 @@ class JetStream:
         exists = options is not None
         if exists:
             self._owners.forget(name)
-        elif self._unserved.get(name) or known is not None:
+        elif self._has_streams(name) or known is not None:
             self._owners.ended.add(name)
         refuses = exists and limits is None and self._may_refuse(name)
         if name == self._server.system_account and options and options.jetstream is not None:
@@ -357,7 +318,7 @@ class JetStream:
             self._refuse(name)
         if limits is None:
             if known is not None:
-                self._disable(known)
+                self._disable(known, errors.NOT_ENABLED_FOR_ACCOUNT)
         elif known is not None:
             known.change_limits(limits)
         else:
@@ -377,21 +338,25 @@ class JetStream:
             return False
         return self.is_addressed(self._server.router.requester())
 
-    def _disable(self, account: JetStreamAccount) -> None:
+    def _disable(self, account: JetStreamAccount, problem: errors.Problem) -> None:
         """Stop the streams of an account, which keep their messages and consumers."""
         del self.accounts[account.name]
         dispatcher = self._dispatchers.pop(account.name)
         dispatcher.close()
+        if self.cluster is not None:
+            self.cluster.homes.account_changed(account.name)
 
         def stopped(_: object) -> None:
-            dispatcher.refuse_rest(errors.NOT_ENABLED_FOR_ACCOUNT)
+            dispatcher.refuse_rest(problem)
             account.leave()
             # the account may have JetStream again by now
             self._serve(account.name)
 
-        account.suspend().addCallback(stopped)
-        if account.unserved and not self._is_silent:
+        account.suspend(problem).addCallback(stopped)
+        is_lost = problem == errors.NOT_ENABLED_FOR_ACCOUNT and not self._is_silent
+        if is_lost and account.unserved:
             self._report_waiting(account.name)
+        if is_lost and self._has_streams(account.name):
             self._owners.fetch()
 
     def _enable(self, name: str, limits: JetStreamLimits) -> None:
@@ -417,11 +382,18 @@ class JetStream:
         )
         if self._shards is not None and self._members is not None:
             account.catalog = ShardedCatalog(account, self._shards, self._members)
-        account.unserved = self._unserved_of(name)
+        account.unserved = self.singles.of(name)
         self.accounts[name] = account
         self._dispatchers[name] = Dispatcher(
-            account, advisories, strict=self._strict, is_addressed=partial(self._is_addressed, name)
+            account,
+            advisories,
+            strict=self._strict,
+            is_addressed=partial(self._is_addressed, name),
+            router=self.cluster.router if self.cluster is not None else None,
         )
+        if self.cluster is not None:
+            self.cluster.add_account(account)
+            self.cluster.homes.account_changed(name)
         self._serve(name)
 
     def change_server_limits(self, limits: ServerLimits, most: Mapping[str, int]) -> None:
@@ -447,14 +419,23 @@ class JetStream:
         server, accounts = self._server, self._server.accounts
         client = server.internal_client(name)
         advisories = Advisories(client, self.domain, self._now, name)
-        self._refusals[name] = Refusals(
-            client,
+
+        def is_silent() -> bool:
             # a server behind a leaf node may have the account's streams
-            lambda: bool(accounts.leafnodes(name)) or not self._answers_for_all(),
-            partial(self._is_addressed, name),
-            lambda request, answer: audit(
-                advisories, name, server.server_name, server.router.requester(), request, answer
-            ),
+            if accounts.leafnodes(name):
+                return True
+            if self.cluster is not None:
+                return not self.cluster.router.refuses(server.router.requester())
+            return not self._answers_for_all()
+
+        def refused(request: InternalMessage, answer: bytes) -> None:
+            sender = server.router.requester(), request.headers, name, server.server_name
+            audit(
+                advisories, server.server_name, partial(describe_client, *sender), request, answer
+            )
+
+        self._refusals[name] = Refusals(
+            client, is_silent, partial(self._is_addressed, name), refused
         )
 
     def subscription_changed(
@@ -489,10 +470,14 @@ class JetStream:
         if self._shards is None:
             self._unsubscribe()
         # else requests are refused, as the other servers do not know yet that they have to do it
+        replicas = self.cluster.close() if self.cluster is not None else ()
+        handed = DeferredList(replicas, consumeErrors=True).addCallback(self._report_unwritten)
+        return handed.addCallback(lambda _: self._close_streams())
+
+    def _close_streams(self) -> Deferred[None]:
         self._slices.stop()
         closing = [done for account in self.accounts.values() for done in account.close()]
-        for streams in self._unserved.values():
-            closing += [streams.close(stream.name) for stream in streams]
+        closing += [self.singles.of(owner).close(stream.name) for owner, stream in [*self.singles]]
         gathered = DeferredList(closing, consumeErrors=True).addCallback(self._report_unwritten)
         gathered.addCallback(
             lambda _: gatherResults([store.close() for store in self.stores.values()])
@@ -521,13 +506,5 @@ class JetStream:
             dispatcher.refuse_rest()
         for account in self.accounts.values():
             account.leave()
-
-
-def _problems_of(store: IStore) -> Sequence[StoreProblem]:
-    reporting: IReportingStore | None = IReportingStore(store, None)
-    return reporting.problems() if reporting is not None else ()
-
-
-def _not_removed(failure: Failure) -> None:
-    """Ignore the failure: the next start tries again."""
-    failure.trap(StoreFailed)
+        if self.cluster is not None:
+            self.cluster.leave()

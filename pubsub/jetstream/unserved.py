@@ -14,17 +14,15 @@ deleted through the API.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from twisted.internet.defer import succeed
+from twisted.internet.defer import Deferred, succeed
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
-
     from pubsub.jetstream.streams.stream import Stream
     from pubsub.jetstream.usage import Usage
     from pubsub.store_interfaces import IStreamStore
@@ -49,6 +47,8 @@ class UnservedStream:
     stopping: Stream | None = None
     #: the bytes that count for the server's limit
     size: int = 0
+    #: fire when ``stopping`` has stopped
+    waiting: list[Deferred[None]] = field(default_factory=list)
 
 
 class UnservedStreams:
@@ -69,6 +69,10 @@ class UnservedStreams:
 
     def __contains__(self, name: str) -> bool:
         return name in self._streams
+
+    def get(self, name: str) -> UnservedStream | None:
+        """The stream of this name, if there is one."""
+        return self._streams.get(name)
 
     def add(self, stream: UnservedStream) -> None:
         """Add a stream whose store is not in use."""
@@ -93,8 +97,18 @@ class UnservedStreams:
             added.stopping = None
             if self._streams.get(added.name) is added:
                 self._count(added)
+            while added.waiting:
+                added.waiting.pop(0).callback(None)
 
         return stream.suspend().addCallback(stopped)
+
+    def stopped(self, name: str) -> Deferred[None]:
+        """Fires when no stream of this name is stopping."""
+        stream = self._streams.get(name)
+        if stream is None or stream.stopping is None:
+            return succeed(None)
+        stream.waiting.append(Deferred())
+        return stream.waiting[-1]
 
     def pop(self, name: str) -> UnservedStream:
         """Remove a stream, whose store belongs to the caller then."""

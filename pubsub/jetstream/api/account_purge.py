@@ -33,6 +33,7 @@ class AccountPurge:
     :param accounts: the accounts with JetStream.
     :param answers: whether this server answers; others delete their streams, too.
     :param purge_waiting: deletes the streams of an account that is unknown, or has no JetStream.
+    :ivar in_cluster: deletes the streams of an account on all servers, if JetStream is clustered.
     """
 
     _log = Logger()
@@ -44,6 +45,7 @@ class AccountPurge:
         answers: Callable[[], bool] = lambda: True,
         purge_waiting: Callable[[str], Sequence[Deferred[None]]] = lambda name: (),
     ) -> None:
+        self.in_cluster: Callable[[str], Deferred[Any]] | None = None
         self._client = client
         self._answers = answers
         self._purge_waiting = purge_waiting
@@ -55,6 +57,8 @@ class AccountPurge:
         # nats-server imports the whole API into each account, and describes the requester
         if get_header(message.headers, b"Nats-Request-Info") is not None:
             return
+        if self.in_cluster is not None and not self._answers():
+            return
         name = message.subject.rpartition(b".")[2].decode(errors="replace")
         done: Deferred[Any] = maybeDeferred(self._purge, name)
         done.addCallbacks(lambda _: {"initiated": True}, _refuse)
@@ -65,9 +69,11 @@ class AccountPurge:
 
     def _purge(self, name: str) -> Deferred[Any]:
         account = self._accounts.get(name)
-        if account is not None:
+        if account is not None and self.in_cluster is None:
             return self._delete_streams(account)
         self._log.info("The system account deletes all streams of account {account}", account=name)
+        if self.in_cluster is not None:
+            return self.in_cluster(name)
         return gatherResults(self._purge_waiting(name), consumeErrors=True)
 
     def _delete_streams(self, account: JetStreamAccount) -> Deferred[Any]:

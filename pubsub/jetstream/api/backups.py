@@ -107,7 +107,8 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
         info.pop("domain", None)
         return {**kind, **info}
 
-    restored = yield from account.check_restored(with_level(config))
+    cluster = request.passage.cluster if request.passage is not None else None
+    restored = yield from account.check_restored(with_level(config), cluster)
     restore = Restore(account, restored, finished)
     _advise(request, "restore_create", name, {"stream": name, "client": client})
     return {"deliver_subject": restore.subject}
@@ -115,5 +116,7 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 ROWS = (
     Row("STREAM.SNAPSHOT.*", "stream_snapshot", _snapshot, Body.REQUIRED),
-    Row("STREAM.RESTORE.*", "stream_restore", _restore, Body.REQUIRED, {"deliver_subject": ""}),
+    Row(
+        "STREAM.RESTORE.*", "stream_restore", _restore, Body.REQUIRED, {"deliver_subject": ""}, True
+    ),
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -10,7 +10,6 @@ from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
-from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
@@ -26,11 +25,13 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.api.forwarding import Passage
+    from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.interfaces import IAdvisories
-    from pubsub.router_interfaces import ILinkHandler
+    from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 
-__all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals", "audit"]
+__all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals", "audit", "find_row"]
 
 PREFIX = "$JS.API."
 #: all requests that this server answers
@@ -60,7 +61,7 @@ def _match(row: Row, tokens: Sequence[str]) -> list[str] | None:
     return names if len(tokens) == row.subject.count(".") + 1 else None
 
 
-def _find(subject: bytes) -> tuple[Row, list[str]] | None:
+def find_row(subject: bytes) -> tuple[Row, list[str]] | None:
     """The row that matches the subject of a request, and the names in the subject."""
     tokens = subject.decode(errors="replace").removeprefix(PREFIX).split(".")
     for row in ROWS:
@@ -77,9 +78,8 @@ def _refusal(row: Row, error: ApiError) -> bytes:
 
 def audit(
     advisories: IAdvisories,
-    account: str,
     server: str,
-    requester: ILinkHandler | None,
+    describe_requester: Callable[[], Mapping[str, Any]],
     request: InternalMessage,
     answer: bytes,
 ) -> None:
@@ -87,7 +87,7 @@ def audit(
     if advisories.is_wanted("API"):
         fields = {
             "server": server,
-            "client": describe_client(requester, request.headers, account, server),
+            "client": describe_requester(),
             "subject": request.subject.decode(errors="replace"),
             **omit_empty(request=request.payload[:_AUDITED].decode(errors="replace")),
             "response": answer.decode(),
@@ -119,7 +119,7 @@ class Refusals:
 
     def received(self, message: InternalMessage) -> None:
         """Refuse a request."""
-        found = _find(message.subject)
+        found = find_row(message.subject)
         if found is None or not message.reply or self._is_silent():
             return
         if not self._is_addressed(message.subject):
@@ -138,6 +138,7 @@ class Dispatcher:
 
     :param strict: refuse requests with unknown fields.
     :param is_addressed: whether the current request, with this subject, is for this JetStream.
+    :param router: chooses the server that answers, if JetStream is clustered.
     """
 
     _log = Logger()
@@ -149,9 +150,11 @@ class Dispatcher:
         *,
         strict: bool = True,
         is_addressed: Callable[[bytes], bool] = bool,
+        router: RequestRouter | None = None,
     ) -> None:
+        self.account = account
+        self._router = router
         self._is_addressed = is_addressed
-        self._account = account
         self._advisories = advisories
         self._strict = strict
         #: the requests that are not about an existing stream
@@ -165,45 +168,63 @@ class Dispatcher:
     def close(self) -> None:
         """Unsubscribe: from now on, requests have no responders."""
         for sid in self._sids:
-            self._account.client.unsubscribe(sid)
+            self.account.client.unsubscribe(sid)
         self._sids.clear()
 
     def refuse_rest(self, problem: errors.Problem = errors.CLUSTER_NOT_AVAIL) -> None:
         """Refuse the requests that have no answer yet, as their work has ended with all streams."""
         for request, message in self._open.items():
-            if message.reply:
-                refusal = _refusal(request.row, ApiError(problem))
-                self._account.client.publish(message.reply, refusal)
+            # in a cluster, other servers may complete it
+            if message.reply and not (request.passage is not None and request.has_begun):
+                request.outlet.publish(message.reply, _refusal(request.row, ApiError(problem)))
         self._open.clear()
 
     def received(self, message: InternalMessage) -> None:
         """Answer a request."""
-        found = _find(message.subject)
+        found = find_row(message.subject)
         if found is None or not self._is_addressed(message.subject):
             return
         row, names = found
+        if self._router is not None:
+            self._router.received(self.account.name, message)
+            return
         try:
-            if not self._account.catalog.is_responsible(names[0] if names else ""):
+            if not self.account.catalog.is_responsible(names[0] if names else ""):
                 return
         except ApiError as error:
             if message.reply:
-                self._account.client.publish(message.reply, _refusal(row, error))
+                self.account.client.publish(message.reply, _refusal(row, error))
             return
+        self.answer(message, row, names)
+
+    def answer(
+        self,
+        message: InternalMessage,
+        row: Row,
+        names: Sequence[str],
+        passage: Passage | None = None,
+        outlet: IOutlet | None = None,
+    ) -> None:
+        """Answer a request that is this server's.
+
+        :param outlet: publishes the answer, if that does not go to the account.
+        """
         request = ApiRequest(
-            row, self._account, names, message.headers, message.payload, strict=self._strict
+            row, self.account, names, message.headers, message.payload, strict=self._strict
         )
-        request.requester = self._account.requester()
-        request.began = self._account.clock.seconds()
+        request.requester = self.account.requester()
+        request.passage, request.outlet = passage, outlet or request.outlet
+        request.began = self.account.clock.seconds()
         self._open[request] = message
         work = self._work_for(request)
         answer = work.run_request(self._answer, row, request, work)
         answer.addErrback(self._explain, row, request)
-        answer.addErrback(self._refuse, row)
+        answer.addErrback(self._refuse, request)
         answer.addCallback(self._send, message, request)
         answer.addErrback(self._failed, message, request)
 
     def _work_for(self, request: ApiRequest) -> StreamWork:
-        hosted = self._account.streams.get(request.names[0]) if request.names else None
+        hosted = self.account.streams.get(request.names[0]) if request.names else None
         return hosted.stream.context.work if hosted is not None else self._work
 
     def _answer(self, row: Row, request: ApiRequest, work: StreamWork) -> Any:
@@ -211,10 +232,14 @@ class Dispatcher:
         if current is not work:
             # the stream was created or deleted while the request waited
             return current.run_request(self._answer, row, request, current)
+        request.has_begun = True
         request.check()
-        known = self._account.streams.get(request.names[0]) if request.names else None
+        known = self.account.streams.get(request.names[0]) if request.names else None
         if known is not None:
             request.commits_before = known.stream.context.commits.begun
+            if known.stream.context.replication is not None:
+                # even a refusal shows the state, which a deposed leader must not
+                request.hosted = known
         answer = self._answer_long(row, request) if request.is_long else row.answer(request)
         return self._encode_long(request, answer) if isinstance(answer, Generator) else answer
 
@@ -231,7 +256,7 @@ class Dispatcher:
     def _explain(self, failure: Failure, row: Row, request: ApiRequest) -> Deferred[Any]:
         """Decode a short request that is not JSON again, in steps, to explain its first error."""
         failure.trap(InvalidJson)
-        return self._account.slices.begin(self._answer_long(row, request))
+        return self.account.slices.begin(self._answer_long(row, request))
 
     def _encode_long(self, request: ApiRequest, answer: Steps[Any]) -> Steps[Any]:
         """Encode the answer in steps if it contains a configuration with many subjects."""
@@ -241,17 +266,31 @@ class Dispatcher:
             return (yield from request.encode(fields))
         return fields
 
-    def _refuse(self, failure: Failure, row: Row) -> dict[str, Any]:
+    def _is_taken_back(self, failure: Failure, request: ApiRequest) -> bool:
+        """Whether a request that has failed gets no answer from here."""
+        is_taken = self._router is not None and self._router.takes_back(request, failure.value)
+        if is_taken:
+            self._open.pop(request, None)
+        return is_taken
+
+    def _refuse(self, failure: Failure, request: ApiRequest) -> dict[str, Any] | None:
         failure.trap(ApiError, StoreFailed)
-        self._account.refused += 1
+        if self._is_taken_back(failure, request):
+            return None
+        self.account.refused += 1
         error = failure.value
         if isinstance(error, StoreFailed):
             error = errors.not_stored(error)
-        return {"error": cast("ApiError", error).to_json(), **row.always}
+        return {"error": cast("ApiError", error).to_json(), **request.row.always}
 
     def _send(
-        self, fields: dict[str, Any] | EncodedAnswer, message: InternalMessage, request: ApiRequest
-    ) -> None:
+        self,
+        fields: dict[str, Any] | EncodedAnswer | None,
+        message: InternalMessage,
+        request: ApiRequest,
+    ) -> Deferred[None] | None:
+        if fields is None:
+            return None
         if isinstance(fields, EncodedAnswer):
             answer = fields.text
         else:
@@ -261,16 +300,18 @@ class Dispatcher:
         send = partial(self._send_answer, message, request, answer, headers, audited=audited)
         if request.hosted is None:
             send()
-        else:
-            refuse = partial(self._not_stored, message, request)
-            request.hosted.stream.context.commits.after(send, refuse, request.commits_before)
+            return None
+        stored = request.hosted.stream.context.commits.outcome(request.commits_before)
+        return stored.addCallbacks(lambda _: send(), partial(self._not_stored, message, request))
 
-    def _not_stored(
-        self, message: InternalMessage, request: ApiRequest, failure: StoreFailed
-    ) -> None:
-        """Answer with an error, as the changes that the request made were lost."""
-        self._account.refused += 1
-        self._send_answer(message, request, _refusal(request.row, errors.not_stored(failure)))
+    def _not_stored(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
+        """Answer with an error if the changes that the request made were lost."""
+        if self._is_taken_back(failure, request):
+            return
+        failure.trap(StoreFailed)
+        self.account.refused += 1
+        error = errors.not_stored(cast("StoreFailed", failure.value))
+        self._send_answer(message, request, _refusal(request.row, error))
 
     def _send_answer(
         self,
@@ -282,15 +323,15 @@ class Dispatcher:
         audited: bool = True,
     ) -> None:
         self._open.pop(request, None)
-        self._account.requests += audited
+        self.account.requests += audited
         subject = message.subject.decode(errors="replace")
-        seconds = self._account.clock.seconds() - request.began
+        seconds = self.account.clock.seconds() - request.began
         report_operation("JetStream request", seconds, subject=subject)
         if message.reply:
-            self._account.client.publish(message.reply, answer, headers=headers)
+            request.outlet.publish(message.reply, answer, headers=headers)
         if audited:
-            names = self._account.name, self._account.server_name
-            audit(self._advisories, *names, request.requester, message, answer)
+            server = self.account.server_name
+            audit(self._advisories, server, request.describe_requester, message, answer)
 
     def _failed(self, failure: Failure, message: InternalMessage, request: ApiRequest) -> None:
         self._log.failure("Request {subject} failed", failure, subject=message.subject)

@@ -28,7 +28,9 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILinkHandler
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.api.forwarding import Passage
     from pubsub.jetstream.host import HostedStream
+    from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 
 __all__ = [
@@ -83,6 +85,13 @@ class Row(NamedTuple):
     body: str = Body.OBJECT
     #: fields that the answer has even when the request is refused
     always: Mapping[str, Any] = {}
+    #: In a cluster, it needs only the catalog: any server answers it if its stream runs nowhere.
+    is_of_catalog: bool = False
+
+    @property
+    def is_reading(self) -> bool:
+        """Whether the request changes nothing, so that it may be repeated."""
+        return self.type.endswith(("_info", "_names", "_list", "_get"))
 
     @property
     def full_type(self) -> str:
@@ -96,6 +105,8 @@ class ApiRequest:
     :param names: the tokens that match the wildcards of the subject; ``>`` gives one string.
     :ivar answer_headers: the header block of the answer; ``error_headers``: that of a refusal.
     :ivar requester: the handler of the link that sent the request.
+    :ivar passage: its way through a cluster; ``None`` if JetStream is not clustered.
+    :ivar outlet: publishes the answer.
     :ivar hosted: the stream whose changes the answer depends on, set by :meth:`stream`.
     """
 
@@ -115,6 +126,10 @@ class ApiRequest:
         self.payload = payload
         self.answer_headers = self.error_headers = b""
         self.requester: ILinkHandler | None = None
+        self.passage: Passage | None = None
+        self.outlet: IOutlet = account.client
+        #: whether its handler was called
+        self.has_begun = False
         #: when it arrived, in seconds of the reactor's clock
         self.began = 0.0
         self.hosted: HostedStream | None = None
@@ -127,6 +142,8 @@ class ApiRequest:
 
     def describe_requester(self) -> Mapping[str, Any]:
         """nats-server's ``ClientInfo`` of the requester; empty if it is the server itself."""
+        if self.passage is not None:
+            return self.passage.client
         account = self.account
         return describe_client(self.requester, self.headers, account.name, account.server_name)
 

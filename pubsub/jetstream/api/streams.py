@@ -130,12 +130,21 @@ def describe_stream(hosted: HostedStream, **details: Any) -> dict[str, Any]:
     return info
 
 
-def _create(request: ApiRequest) -> Steps[dict[str, Any]]:
+def _create(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
-    request.hosted = yield from request.account.create_stream(config, pedantic=pedantic)
-    answer = {**describe_stream(request.hosted), "did_create": True}
+    account, passage = request.account, request.passage
+    if passage is None or config.name in account.streams:
+        return _created((yield from account.create_stream(config, pedantic=pedantic)), request)
+    # other requests do not wait for the other servers
+    created = yield from account.create_in_cluster(config, passage.cluster, pedantic=pedantic)
+    return created.addCallback(_created, request)
+
+
+def _created(hosted: HostedStream, request: ApiRequest) -> dict[str, Any]:
+    request.hosted = hosted
+    answer = {**describe_stream(hosted), "did_create": True}
     # only this answer of nats-server lacks it
     answer.pop("domain", None)
     return answer
@@ -149,7 +158,12 @@ def _update(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 
 def _delete(request: ApiRequest) -> Steps[Deferred[dict[str, Any]]]:
-    gone = yield from request.account.delete_stream(request.names[0])
+    account, name = request.account, request.names[0]
+    request.hosted = None
+    if account.homes is not None:
+        gone: Deferred[None] = account.homes.delete(account.name, name)
+    else:
+        gone = yield from account.delete_stream(name)
     return gone.addCallback(lambda _: {"success": True})
 
 
@@ -173,7 +187,7 @@ def _list(request: ApiRequest) -> Steps[Deferred[EncodedAnswer]]:
 
 def _described(request: ApiRequest, part: Page) -> Steps[EncodedAnswer]:
     streams, missing = yield from request.account.catalog.infos(part.items)
-    offline = request.account.unserved.reasons(missing)
+    offline = request.account.catalog.reasons(missing)
     answer = {**part.fields, "streams": streams, **omit_empty(missing=missing, offline=offline)}
     return (yield from request.encode(answer))
 
@@ -191,9 +205,9 @@ def _full_info(
     request: ApiRequest, hosted: HostedStream, fields: Mapping[str, int], **details: Any
 ) -> dict[str, Any]:
     shown = describe_stream(hosted, **details)
-    server = {"leader": request.account.server_name}
+    cluster = shown.pop("cluster", {"leader": request.account.server_name})
     state = shown.pop("state")
-    return {**fields, **shown, "state": state, "cluster": server}
+    return {**fields, **shown, "state": state, "cluster": cluster}
 
 
 def _detailed_info(
@@ -298,7 +312,7 @@ ROWS = (
     Row("STREAM.NAMES", "stream_names", _names, Body.OPTIONAL, {**NO_PAGE, "streams": None}),
     Row("STREAM.LIST", "stream_list", _list, Body.OPTIONAL, {**NO_PAGE, "streams": []}),
     Row("STREAM.INFO.*", "stream_info", _info, Body.OPTIONAL, NO_PAGE),
-    Row("STREAM.DELETE.*", "stream_delete", _delete, Body.NONE),
+    Row("STREAM.DELETE.*", "stream_delete", _delete, Body.NONE, is_of_catalog=True),
     Row("STREAM.PURGE.*", "stream_purge", _purge, Body.OPTIONAL, {"purged": 0}),
     Row("STREAM.MSG.GET.*", "stream_msg_get", _get_message, Body.REQUIRED),
     Row("STREAM.MSG.DELETE.*", "stream_msg_delete", _delete_message, Body.REQUIRED),

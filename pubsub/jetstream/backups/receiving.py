@@ -19,7 +19,7 @@ from pubsub.jetstream.backups.bounds import Bounds
 from pubsub.jetstream.backups.contents import Content, InvalidArchive, SavedConsumer
 from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
 from pubsub.jetstream.backups.formats import BackupReader
-from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.names import random_name
 from pubsub.steps import awaited
@@ -189,8 +189,11 @@ class Restore:
             raise InvalidArchive("the backup is not complete")
         # later chunks could end the restore in the middle of this
         self._account.client.unsubscribe(self._sid)
-        yield from self._account.admit_restored(self._config)
-        self._is_admitted = True
+        if self._account.homes is None:
+            yield from self._account.admit_restored(self._config)
+            self._is_admitted = True
+        else:
+            yield from self._account.check_restored(self._config)
         return (yield from self._filler.complete())
 
     def _refuse(self, failure: Failure, reply: bytes) -> None:
@@ -205,8 +208,13 @@ class Restore:
         """Start the stream, whose archive is on disk."""
         assert self._filler.store is not None, "the archive is complete"
         self._stop()
-        hosted = self._account.recover(self._filler.store)
-        done: Deferred[None] = hosted.stream.context.work.run_request(self._account.resume, hosted)
+        account, config, store = self._account, self._config, self._filler.store
+        if account.homes is None:
+            hosted = account.recover(store)
+            done: Deferred[Any] = hosted.stream.context.work.run_request(account.resume, hosted)
+        else:
+            done = account.homes.restore(account, config, store)
+            done.addCallback(lambda _: account.added(config.name))
         result = done.addCallbacks(lambda _: self._config.name, _refusal)
         return result.addCallback(partial(self._send_answer, reply))
 
@@ -232,7 +240,7 @@ class Restore:
 
     def _send_answer(self, reply: bytes, result: ApiError | str) -> None:
         answer = self._finished(result)
-        if reply:
+        if reply and not getattr(result, "is_uncertain", isinstance(result, OutcomeUnknown)):
             self._account.client.publish(reply, go_json(answer))
 
 

@@ -85,6 +85,10 @@ class OwnCatalog:
         infos = yield from own_infos(self._account, names)
         return list(infos.values()), [name for name in names if name in self._account.unserved]
 
+    def reasons(self, names: Sequence[str]) -> dict[str, str]:
+        """Return why streams are offline."""
+        return self._account.unserved.reasons(names)
+
     def totals(self) -> Steps[dict[str, int]]:
         """Return the numbers of the account."""
         yield from ()

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from zope.interface import implementer
 
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog import account_totals, own_infos
+from pubsub.jetstream.catalog.shared import SharedCatalog
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamCatalog
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.interfaces import StreamInfos
+    from pubsub.jetstream.catalog.members import Members
+    from pubsub.jetstream.claims import SubjectClaims
     from pubsub.jetstream.shards.catalog import KnownStreams, Shards
-    from pubsub.jetstream.shards.members import ShardMembers
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
 
@@ -32,19 +32,21 @@ class _AddedAgain(Exception):
 
 
 @implementer(IStreamCatalog)
-class ShardedCatalog:
+class ShardedCatalog(SharedCatalog):
     """All streams of an account, of which this server has those in its shards."""
 
-    def __init__(self, account: JetStreamAccount, shards: Shards, members: ShardMembers) -> None:
-        self._account = account
+    def __init__(self, account: JetStreamAccount, shards: Shards, members: Members) -> None:
+        super().__init__(account, members)
         self._shards = shards
-        self._members = members
         #: the latest :meth:`remove` of streams that are still in the catalog
         self._removals: dict[str, object] = {}
 
     @property
     def _known(self) -> KnownStreams:
         return self._shards.known(self._account.name)
+
+    def _listed(self) -> tuple[Collection[str], SubjectClaims]:
+        return self._known.configs, self._known.subjects
 
     def is_responsible(self, stream: str) -> bool:
         """Whether this server has the shard of a stream, or the first one."""
@@ -110,28 +112,3 @@ class ShardedCatalog:
         if config.name not in known.configs and 0 <= most <= len(known.configs):
             raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
         yield from known.subjects.check(config.name, config.subjects)
-
-    def names(self, subject: str) -> Steps[Sequence[str]]:
-        """Return the sorted names of the streams of all servers."""
-        yield from self.refresh()
-        known = self._known
-        return sorted(known.subjects.selecting(subject) if subject else known.configs)
-
-    def infos(self, names: Sequence[str]) -> Steps[StreamInfos]:
-        """Describe streams, those of other servers as they answer."""
-        account = self._account
-        infos: dict[str, Any] = {**(yield from own_infos(account, names))}
-        distant = [name for name in names if name not in infos]
-        if distant:
-            for info in (yield from self._members.request([account.name], distant)):
-                infos[info["config"]["name"]] = info
-        found = [infos[name] for name in names if name in infos]
-        return found, [name for name in names if name not in infos]
-
-    def totals(self) -> Steps[dict[str, int]]:
-        """Return the sums for the streams of all servers."""
-        yield from self.refresh()
-        totals = account_totals(self._account)
-        for answer in (yield from self._members.request([self._account.name])):
-            totals = {name: value + answer[name] for name, value in totals.items()}
-        return totals

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import DeferredLock
@@ -22,8 +22,10 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import CatalogPage, IShard, IStore
 
-__all__ = ["KnownStreams", "Shards"]
+__all__ = ["SUBJECT", "KnownStreams", "Shards"]
 
+#: that of the requests between the servers
+SUBJECT = b"$JS.SHARDS"
 #: Seconds between two attempts to correct the catalog.
 _PAUSE = 1.0
 
@@ -102,6 +104,14 @@ class Shards:
     def present(self) -> Mapping[int, IStore]:
         """The shards that this server has."""
         return self.store.parts
+
+    def own_parts(self) -> Collection[int]:
+        """The numbers of the shards that this server has."""
+        return self.present.keys()
+
+    def other_parts(self) -> Collection[int]:
+        """The numbers of the other shards."""
+        return set(range(self.count)) - self.present.keys()
 
     @property
     def is_first(self) -> bool:

@@ -6,8 +6,8 @@ from collections import Counter
 
 import pytest
 
+from pubsub.jetstream.catalog.members import INTERVAL
 from pubsub.jetstream.shards.catalog import Shards
-from pubsub.jetstream.shards.members import INTERVAL
 from pubsub.steps import Steps, complete
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
 from tests.jetstream.shards.database import Database, Shard, ShardedWorld

@@ -1,17 +1,17 @@
-"""Requests between the servers that have the shards of a database."""
+"""Requests to all other servers that have streams of the same catalog."""
 
 from __future__ import annotations
 
 import itertools
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 
 from pubsub.gojson import decode_object, go_json
-from pubsub.jetstream.catalog import account_totals, own_infos
+from pubsub.jetstream.catalog.own import account_totals, own_infos
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.steps import collect
@@ -22,24 +22,35 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.shards.catalog import Shards
     from pubsub.steps import Slices, Steps
 
-__all__ = ["ShardMembers"]
+__all__ = ["Members", "Parts"]
 
-_SUBJECT = b"$JS.SHARDS"
 #: Seconds to wait for the answers of the other servers.
 PATIENCE = 2.0
-#: Seconds between two requests for the space that accounts with limits use on other servers,
-#: and between two checks of the catalog.
+#: Seconds between two requests for the space that accounts with limits use on other servers.
 INTERVAL = 2.0
 _MEASURED = ("memory", "storage", "reserved_memory", "reserved_storage")
+
+
+class Parts(Protocol):
+    """How the streams are divided among servers: into shards, or by the keys of the servers."""
+
+    @property
+    def database(self) -> str:
+        """Identifies the catalog."""
+
+    def own_parts(self) -> Collection[int]:
+        """The numbers of the parts that this server has."""
+
+    def other_parts(self) -> Collection[int]:
+        """Those whose servers are expected to answer."""
 
 
 class _Gathering:
     """The answers to one request.
 
-    :param waiting: the shards whose servers have not answered yet.
+    :param waiting: the parts whose servers have not answered yet.
     """
 
     def __init__(self, waiting: set[int], clock: IReactorTime) -> None:
@@ -50,7 +61,7 @@ class _Gathering:
         self.done: Deferred[None] = Deferred()
 
     def add(self, answer: bytes) -> None:
-        """Add an answer, unless the shards have moved and another server has answered for them."""
+        """Add an answer, unless the parts have moved and another server has answered for them."""
         numbers, _, rest = answer.partition(b"\n")
         new = self._waiting.intersection(map(int, numbers.split()))
         if new:
@@ -67,14 +78,16 @@ class _Gathering:
             self.done.callback(None)
 
 
-class ShardMembers:
+class Members:
     """Sends requests to the other servers, and answers theirs.
 
-    The first line of an answer contains the numbers of the server's shards. Each further line is a
+    The first line of an answer contains the numbers of the server's parts. Each further line is a
     JSON object.
 
     :param client: a client of the system account.
     :param accounts: those of this server.
+    :param subject: that of the requests.
+    :param tick: called as often as the space of accounts is measured.
     """
 
     def __init__(
@@ -82,18 +95,22 @@ class ShardMembers:
         client: IInternalClient,
         clock: IReactorTime,
         slices: Slices,
-        shards: Shards,
+        parts: Parts,
         accounts: Mapping[str, JetStreamAccount],
+        subject: bytes,
+        tick: Callable[[], object] = lambda: None,
     ) -> None:
+        self._subject = subject
+        self._tick = tick
         self._client = client
         self._clock = clock
         self._slices = slices
-        self._shards = shards
+        self._parts = parts
         self._accounts = accounts
         self._inbox = f"_INBOX.{random_name()}{random_name()}"
         self._numbers = itertools.count()
         self._gathering: dict[bytes, _Gathering] = {}
-        client.subscribe(_SUBJECT, self._received)
+        client.subscribe(subject, self._received)
         client.subscribe(f"{self._inbox}.*".encode(), self._answered)
         self._measuring = LoopingCall(self._measure)
         self._measuring.clock = clock
@@ -110,12 +127,13 @@ class ShardMembers:
 
     def _received(self, message: InternalMessage) -> None:
         request = decode_object(message.payload)
-        if request["database"] == self._shards.database:
+        is_own = message.reply.startswith(self._inbox.encode())
+        if request["database"] == self._parts.database and not is_own:
             self._slices.run(self._answer(request, message.reply))
 
     def _answer(self, request: Mapping[str, Any], reply: bytes) -> Steps[None]:
         accounts = [self._accounts[name] for name in request["accounts"] if name in self._accounts]
-        answer = [" ".join(map(str, self._shards.present)).encode()]
+        answer = [" ".join(map(str, self._parts.own_parts())).encode()]
         for account in accounts:
             if "streams" in request:
                 infos = yield from own_infos(account, request["streams"])
@@ -137,15 +155,15 @@ class ShardMembers:
         :param streams: the names of streams to describe; ``None`` to request the totals of the
             accounts.
         """
-        waiting = set(range(self._shards.count)) - self._shards.present.keys()
+        waiting = set(self._parts.other_parts())
         if not waiting:
             return []
         inbox = f"{self._inbox}.{next(self._numbers)}".encode()
         gathering = self._gathering[inbox] = _Gathering(waiting, self._clock)
-        request = {"database": self._shards.database, "accounts": accounts}
+        request = {"database": self._parts.database, "accounts": accounts}
         if streams is not None:
             request["streams"] = streams
-        self._client.publish(_SUBJECT, go_json(request), inbox)
+        self._client.publish(self._subject, go_json(request), inbox)
         yield gathering.done
         del self._gathering[inbox]
         return (yield from collect(map(decode_object, gathering.answers)))
@@ -163,7 +181,7 @@ class ShardMembers:
                 yield account
 
     def _measure(self) -> None:
-        self._slices.run(self._shards.reconcile())
+        self._tick()
         accounts = {account.name: account for account in self._limited()}
         if accounts:
             self._slices.run(self._measure_all(accounts))

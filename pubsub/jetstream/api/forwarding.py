@@ -1,0 +1,158 @@
+"""Carries API requests from one server of a cluster to another.
+
+Theory of operation. The router sends a request to all servers, like any message. Only the server
+at which it has entered takes it; it passes it on in the system account, where no client can see or
+forge it. So exactly one server has a request at any time, and only that one can answer.
+
+The system account has its own connections. A request could overtake what its client has sent
+before: the subscription for the answer, messages, acknowledgements. So a server notes the *copies*
+that the router brings in the client's account, and a request waits until its copy is there.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from twisted.logger import Logger
+
+from pubsub.interfaces import InternalMessage
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+    from pubsub.interfaces import IInternalClient
+
+__all__ = ["Forwarding", "Passage"]
+
+#: Seconds that a request waits for its copy. None comes if the account was unknown here.
+_COPY = 0.25
+#: A copy is remembered until so many others have come, or twice as many.
+_COPIES = 8192
+
+
+@dataclass
+class Passage:
+    """An API request on its way to the server that answers it."""
+
+    account: str
+    message: InternalMessage
+    #: nats-server's ``ClientInfo`` of the requester
+    client: Mapping[str, Any]
+    #: the cluster of the requester; ``None`` when the first server of a new stream is chosen
+    cluster: str | None
+    #: when its client will have given up, in seconds of this server's clock
+    deadline: float
+    #: It comes from a server without JetStream, and its answer goes to the system account.
+    is_imported: bool = False
+    #: the number of servers that have passed it on
+    hops: int = 0
+    #: whether this server's catalog has been current since it has the request
+    is_refreshed: bool = False
+
+
+def _key(account: str, message: InternalMessage) -> int:
+    return hash((account, message.reply or message.subject))
+
+
+class Forwarding:
+    """Sends requests to other servers, and receives theirs.
+
+    :param client: a client of the system account.
+    :param prefix: of the subjects; the key of a server follows it.
+    :param server: the key of this server.
+    :param arrived: called with each request that is this server's now, in their order.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        client: IInternalClient,
+        clock: IReactorTime,
+        prefix: bytes,
+        server: int,
+        arrived: Callable[[Passage], object],
+    ) -> None:
+        self._client = client
+        self._clock = clock
+        self._prefix = prefix
+        self._arrived = arrived
+        self._copies: set[int] = set()
+        self._older: set[int] = set()
+        #: by account: the requests behind one whose copy is missing, and until when they wait
+        self._early: dict[str, deque[tuple[Passage, float]]] = {}
+        self._timers: dict[str, IDelayedCall] = {}
+        client.subscribe(b"%b.%d" % (prefix, server), self._received)
+
+    def send(self, passage: Passage, server: int) -> bool:
+        """Pass a request on; return False if this server still has it, as there is no route."""
+        *parts, _ = message = passage.message
+        head = [
+            passage.account,
+            passage.client,
+            passage.cluster,
+            passage.deadline - self._clock.seconds(),
+            passage.is_imported,
+            passage.hops + 1,
+            [*map(len, parts)],
+        ]
+        payload = b"".join([json.dumps(head).encode(), b"\n", *message])
+        return bool(self._client.publish(b"%b.%d" % (self._prefix, server), payload))
+
+    def _received(self, carrier: InternalMessage) -> None:
+        head, _, rest = carrier.payload.partition(b"\n")
+        now = self._clock.seconds()
+        try:
+            account, client, cluster, left, is_imported, hops, (one, two, three), *_ = json.loads(
+                head
+            )
+            two, three = one + two, one + two + three
+            message = InternalMessage(rest[:one], rest[one:two], rest[two:three], rest[three:])
+            passage = Passage(str(account), message, {**client}, cluster, now + left, is_imported)
+            passage.hops = int(hops)
+        except (ValueError, TypeError, RecursionError):
+            self._log.warn("Another server has passed on a request that is unreadable")
+            return
+        self._early.setdefault(passage.account, deque()).append((passage, now + _COPY))
+        self._release(passage.account)
+
+    def copy_received(self, account: str, message: InternalMessage) -> None:
+        """Note that everything has arrived that the client has sent before a request."""
+        if len(self._copies) >= _COPIES:
+            self._older, self._copies = self._copies, set()
+        self._copies.add(_key(account, message))
+        if account in self._early:
+            # not within the router's delivery, and after the streams have taken their messages
+            self._plan(account, 0)
+
+    def _plan(self, account: str, seconds: float) -> None:
+        timer = self._timers.get(account)
+        if timer is not None and timer.active():
+            timer.cancel()
+        self._timers[account] = self._clock.callLater(seconds, self._release, account)
+
+    def _release(self, account: str) -> None:
+        waiting, now = self._early.get(account, deque()), self._clock.seconds()
+        while waiting:
+            passage, until = waiting[0]
+            key = _key(account, passage.message)
+            if not (
+                passage.is_imported or now >= until or key in self._copies or key in self._older
+            ):
+                self._plan(account, until - now)
+                return
+            self._arrived(waiting.popleft()[0])
+        self._early.pop(account, None)
+        timer = self._timers.pop(account, None)
+        if timer is not None and timer.active():
+            timer.cancel()
+
+    def close(self) -> None:
+        """Drop the requests that wait."""
+        self._early.clear()
+        for account in [*self._timers]:
+            self._release(account)

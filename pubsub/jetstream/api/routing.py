@@ -1,0 +1,339 @@
+"""Finds the one server of a cluster that answers an API request.
+
+Theory of operation. A request belongs to one server at a time
+(:mod:`~pubsub.jetstream.api.forwarding`), which answers it, passes it on, or holds it:
+
+=============================================  =================================================
+the request is about                           this server
+=============================================  =================================================
+a stream that runs here                        answers
+all streams, or one that does not exist        brings its catalog up to date, and answers
+a stream with a replica here                   passes it to the leader, or holds it for one
+another stream                                 passes it to a server of that stream
+a stream that is offline, or long leaderless   answers with that error
+=============================================  =================================================
+
+So any server answers what nats-server leaves to its meta leader, and has the client's account and
+cluster for it. A request that is held for too long gets no answer, as in nats-server.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, cast
+
+from pubsub.gojson import InvalidJson, decode_object
+from pubsub.interfaces import PeerKind
+from pubsub.jetstream import errors
+from pubsub.jetstream.advisories import describe_client
+from pubsub.jetstream.api.dispatcher import find_row
+from pubsub.jetstream.api.forwarding import Forwarding, Passage
+from pubsub.jetstream.api.requests import NO_PAGE
+from pubsub.jetstream.api.streams import with_versions
+from pubsub.jetstream.catalog.replicated import Misdirected
+from pubsub.jetstream.catalog.writes import Unavailable
+from pubsub.jetstream.errors import ApiError, OutcomeUnknown
+from pubsub.jetstream.replicas.replica import NO_QUORUM
+from pubsub.values.jetstream import API_SUBJECTS
+from pubsub.wire.headers import get_header
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall
+    from twisted.python.failure import Failure
+
+    from pubsub.interfaces import InternalMessage, IServerAccess
+    from pubsub.jetstream.api.dispatcher import Dispatcher
+    from pubsub.jetstream.api.requests import Answer, ApiRequest, Row
+    from pubsub.jetstream.catalog.records import StreamRecord
+    from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.jetstream.replicas.replica import Replica
+
+__all__ = ["RequestRouter", "has_entered"]
+
+#: Seconds for which a request is held. Client libraries wait five.
+_PATIENCE = 4.5
+#: Seconds between two looks at the held requests.
+_PAUSE = 0.01
+#: The bytes of held requests above which further ones are dropped; each counts as 1 KiB more.
+_MOST_HELD = 64 * 1024 * 1024
+#: A request reaches the leader of a new stream within so many hops. After more, the servers
+#: disagree about the leader, and each one holds it for a moment.
+_HOPS = 3
+
+
+def has_entered(requester: object) -> bool:
+    """Whether a message has entered the cluster at this server.
+
+    :param requester: the handler of the link that has delivered it.
+    """
+    link = getattr(requester, "link", None)
+    return link is None or link.kind not in (PeerKind.ROUTE, PeerKind.GATEWAY) or link.peer.worker
+
+
+def _size(passage: Passage) -> int:
+    return len(passage.message.payload) + len(passage.message.headers) + 1024
+
+
+class RequestRouter:
+    """Routes the API requests of all accounts.
+
+    :param prefix: of the subjects between the servers.
+    :param dispatchers: those of the accounts that have JetStream here.
+    :param fetch: asks the resolver for an account.
+    :param is_addressed: whether a request from a link's handler is for this JetStream.
+    """
+
+    def __init__(
+        self,
+        server: IServerAccess,
+        prefix: bytes,
+        homes: Assignments,
+        dispatchers: Mapping[str, Dispatcher],
+        fetch: Callable[[str], object],
+        is_addressed: Callable[[object], bool],
+    ) -> None:
+        self._server = server
+        self._clock = server.clock
+        self._homes = homes
+        self._meta = homes.meta
+        self._dispatchers = dispatchers
+        self._fetch = fetch
+        self._is_addressed = is_addressed
+        #: by account and stream, in their order
+        self._held: dict[tuple[str, str], deque[Passage]] = {}
+        self._held_bytes = 0
+        #: the requests for which the catalog is being brought up to date, by their ``id``
+        self._refreshing: set[int] = set()
+        self._timer: IDelayedCall | None = None
+        self._is_closed = False
+        self._client = client = server.internal_client(server.system_account)
+        self._forwarding = Forwarding(client, self._clock, prefix, self._meta.server, self.route)
+        for subject in API_SUBJECTS:
+            client.subscribe(subject.encode(), self._imported, prefix)
+
+    # where requests begin
+
+    def received(self, account: str, message: InternalMessage) -> None:
+        """Take a request in an account, if it has entered here."""
+        self._forwarding.copy_received(account, message)
+        requester = self._server.router.requester()
+        if has_entered(requester):
+            client = describe_client(requester, message.headers, account, self._server.server_name)
+            deadline = self._clock.seconds() + _PATIENCE
+            self.route(Passage(account, message, client, self._meta.cluster, deadline))
+
+    def _imported(self, message: InternalMessage) -> None:
+        """Take a request that a server without JetStream has imported into the system account. The
+        queue group gives it to one server."""
+        requester = self._server.router.requester()
+        try:
+            client = decode_object(get_header(message.headers, b"Nats-Request-Info") or b"{}")
+        except InvalidJson:
+            return
+        account, cluster = client.get("svc") or client.get("acc"), client.get("cluster", "")
+        if not isinstance(account, str) or not isinstance(cluster, str):
+            return
+        if not has_entered(requester) and self._is_addressed(requester):
+            shown = {name: value for name, value in client.items() if name not in ("jwt", "alts")}
+            deadline = self._clock.seconds() + _PATIENCE
+            self.route(Passage(account, message, shown, cluster, deadline, is_imported=True))
+
+    def refuses(self, requester: object) -> bool:
+        """Whether this server tells a client that its account has no JetStream. For the clients of
+        servers without JetStream, the meta leader does."""
+        if has_entered(requester):
+            return True
+        name = getattr(requester, "remote_name", "")
+        if not self._meta.leads or cast("Any", requester).link.kind != PeerKind.ROUTE:
+            return False
+        return all(name != server.name for server in self._meta.catalog.servers.values())
+
+    # holding
+
+    def route(self, passage: Passage) -> None:
+        """Find the server for a request that this one has."""
+        found = find_row(passage.message.subject)
+        if found is None or self._is_closed:
+            return
+        key = passage.account, found[1][0] if found[1] else ""
+        if key in self._held or not self._try(passage):
+            self._hold(key, passage)
+
+    def _hold(self, key: tuple[str, str], passage: Passage) -> None:
+        if self._held_bytes >= _MOST_HELD or self._is_closed:
+            return
+        self._held_bytes += _size(passage)
+        waiting = self._held.setdefault(key, deque())
+        waiting.append(passage)
+        if self._timer is None:
+            self._timer = self._clock.callLater(_PAUSE, self._retry_all)
+
+    def _retry_all(self) -> None:
+        self._timer = None
+        for key in [*self._held]:
+            self._retry(key)
+        if self._held and self._timer is None:
+            self._timer = self._clock.callLater(_PAUSE, self._retry_all)
+
+    def _retry(self, key: tuple[str, str]) -> None:
+        waiting = self._held.get(key, deque())
+        # not those that come back meanwhile
+        for _ in range(len(waiting)):
+            if not self._try(waiting[0], was_held=True):
+                return
+            self._held_bytes -= _size(waiting.popleft())
+        if not waiting:
+            self._held.pop(key, None)
+
+    def _refresh(self, passage: Passage, name: str) -> None:
+        """Bring the catalog up to date for a request that is held meanwhile, and for those behind
+        it, which have arrived before, too."""
+        key = passage.account, name
+        if id(passage) in self._refreshing:
+            return
+        self._refreshing.add(id(passage))
+        covered = [passage, *self._held.get(key, ())]
+
+        def ended(result: Failure | None) -> None:
+            self._refreshing.discard(id(passage))
+            if result is not None:
+                result.trap(Unavailable)
+                return
+            for each in covered:
+                each.is_refreshed = True
+            self._clock.callLater(0, self._retry, key)
+
+        self._meta.refresh().addBoth(ended)
+
+    # deciding
+
+    def _try(self, passage: Passage, *, was_held: bool = False) -> bool:
+        """Answer a request, pass it on or drop it; return False to hold it."""
+        found, dispatcher = (
+            find_row(passage.message.subject),
+            self._dispatchers.get(passage.account),
+        )
+        assert found is not None, "route has checked that"
+        row, name = found[0], found[1][0] if found[1] else ""
+        if self._clock.seconds() > passage.deadline:
+            return True
+        if dispatcher is None:
+            self._fetch(passage.account)
+            return False
+        verdict = self._decide(passage, row, name, dispatcher)
+        if isinstance(verdict, int):
+            may_pass = bool(verdict) and (was_held or passage.hops < _HOPS)
+            return may_pass and self._forwarding.send(passage, verdict)
+        outlet = self._client if passage.is_imported else None
+        dispatcher.answer(passage.message, row._replace(answer=verdict), found[1], passage, outlet)
+        return True
+
+    def _decide(
+        self, passage: Passage, row: Row, name: str, dispatcher: Dispatcher
+    ) -> Callable[[ApiRequest], Answer] | int:
+        """Return the function that answers a request here, or the server to pass it to; 0 to hold
+        it."""
+        meta, record = self._meta, self._meta.catalog.find(passage.account, name)
+        if name in dispatcher.account.streams and record is not None:
+            return row.answer
+        replica = self._homes.replica(passage.account, name)
+        if record is not None and not record.offline and self._homes.is_open:
+            target = self._target(record, replica)
+            if target and target != meta.server:
+                return target
+            if replica is not None and replica.leaderless >= NO_QUORUM and not row.is_of_catalog:
+                return partial(_without_leader, replica)
+        if meta.leaderless >= NO_QUORUM:
+            return partial(_refuse, errors.CLUSTER_NOT_AVAIL)
+        if not self._homes.is_open:
+            return 0
+        # lists and sums do that themselves
+        if name and not passage.is_refreshed:
+            self._refresh(passage, name)
+            return 0
+        if record is None:
+            return 0 if name in dispatcher.account.streams else row.answer
+        return self._without_server(record, row, replica)
+
+    def _target(self, record: StreamRecord, replica: Replica | None) -> int:
+        """The server that is nearer to the leader of a stream, which may be this one; 0 if none is
+        online."""
+        meta = self._meta
+        if record.founding or not record.group:
+            candidates = [record.founding or record.present[0]]
+        elif replica is not None and replica.group_id == record.group and replica.leader:
+            candidates = [replica.leader]
+        elif replica is not None and replica.store is not None:
+            candidates = []
+        else:
+            staying = [server for server in record.wanted if server in record.present]
+            others = (*staying, *record.present, *record.wanted)
+            candidates = [server for server in others if server != meta.server]
+        return next(filter(meta.is_online, candidates), 0)
+
+    def _without_server(
+        self, record: StreamRecord, row: Row, replica: Replica | None
+    ) -> Callable[[ApiRequest], Answer] | int:
+        """Decide about a stream that exists, and runs nowhere at present."""
+        home = self._homes.find(record.account, record.name)
+        offline = record.offline or (home.offline if home is not None else "")
+        if not offline and self._target(record, replica):
+            # it is about to start here
+            return 0
+        if row.is_of_catalog:
+            return row.answer
+        if offline:
+            return partial(_refuse, errors.STREAM_OFFLINE_REASON, reason=offline)
+        if replica is not None or record.founding:
+            return 0
+        is_consumer = row.type == "consumer_info"
+        return partial(_refuse, errors.CONSUMER_OFFLINE if is_consumer else errors.STREAM_OFFLINE)
+
+    def takes_back(self, request: ApiRequest, error: BaseException) -> bool:
+        """Whether a request that has failed here gets no answer from here; it is routed again if it
+        has had no effect."""
+        passage = request.passage
+        if passage is None:
+            return False
+        is_lost = isinstance(error, OutcomeUnknown)
+        is_void = request.row.is_reading or not request.has_begun
+        if isinstance(error, Misdirected) and error.server:
+            cluster, passage.cluster = passage.cluster, None
+            if self._forwarding.send(passage, error.server):
+                return True
+            passage.cluster = cluster
+        elif isinstance(error, Unavailable):
+            return error.is_uncertain or self._meta.leaderless < NO_QUORUM
+        elif not isinstance(error, Misdirected) and not (is_lost and is_void):
+            return is_lost
+        passage.is_refreshed = False
+        self._hold((passage.account, request.names[0] if request.names else ""), passage)
+        return True
+
+    def close(self) -> None:
+        """Take no more requests, and drop those that are held."""
+        self._is_closed = True
+        self._held.clear()
+        self._forwarding.close()
+        self._client.close()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+
+def _refuse(problem: errors.Problem, request: ApiRequest, reason: str = "") -> Answer:
+    raise ApiError(problem, reason)
+
+
+def _without_leader(replica: Replica, request: ApiRequest) -> Answer:
+    """Show what a follower knows of a stream or a consumer, and refuse other requests."""
+    info: dict[str, Any] | None = None
+    if request.row.type == "stream_info" and (info := replica.describe()) is not None:
+        info = {**NO_PAGE, **info}
+    elif request.row.type == "consumer_info":
+        info = replica.describe_consumer(request.names[1])
+    if info is None:
+        raise ApiError(errors.CLUSTER_NOT_AVAIL)
+    return {**info, "config": with_versions(info["config"])}

@@ -1,0 +1,164 @@
+"""The streams of an account in the catalog of the meta group."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING
+
+from zope.interface import implementer
+
+from pubsub.gojson import InvalidJson, go_json
+from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.records import Origin
+from pubsub.jetstream.catalog.shared import SharedCatalog
+from pubsub.jetstream.catalog.state import Conflict
+from pubsub.jetstream.errors import ApiError, OutcomeUnknown
+from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.steps import awaited
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.catalog.members import Members
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.catalog.records import StreamRecord
+    from pubsub.jetstream.claims import SubjectClaims
+    from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.jetstream.streams.stream import Stream
+    from pubsub.steps import Steps
+
+__all__ = ["Misdirected", "ReplicatedCatalog"]
+
+#: Each conflict is a change of the same stream or of its servers; these do not come endlessly.
+_ATTEMPTS = 16
+
+
+class Misdirected(ApiError):
+    """A request has had no effect here, and has to find its server again.
+
+    :ivar server: the one that is chosen for a new stream; 0 to ask the catalog.
+    """
+
+    def __init__(self, server: int = 0) -> None:
+        super().__init__(errors.CLUSTER_NOT_AVAIL)
+        self.server = server
+
+
+@implementer(IStreamCatalog)
+class ReplicatedCatalog(SharedCatalog):
+    """All streams of an account, of which this server runs those that it leads.
+
+    Streams are created and deleted by :class:`~pubsub.jetstream.interfaces.IStreamHomes`.
+    """
+
+    def __init__(self, account: JetStreamAccount, meta: MetaGroup, members: Members) -> None:
+        super().__init__(account, members)
+        self._meta = meta
+
+    def _listed(self) -> tuple[Collection[str], SubjectClaims]:
+        streams = self._meta.catalog.account(self._account.name)
+        return streams.records, streams.subjects
+
+    def _record(self, stream: str) -> StreamRecord | None:
+        return self._meta.catalog.find(self._account.name, stream)
+
+    def is_responsible(self, stream: str) -> bool:
+        """True for a stream that runs here, or does not exist.
+
+        :raises Misdirected: it exists, and does not run here.
+        """
+        if stream not in self._account.streams and self._record(stream) is not None:
+            raise Misdirected
+        return True
+
+    def refresh(self) -> Steps[None]:
+        """Read the latest changes of the other servers."""
+        yield from awaited(self._meta.refresh())
+
+    def find(self, stream: str) -> StreamConfig | None:
+        """Return the configuration of a stream on any server."""
+        try:
+            return self._meta.catalog.account(self._account.name).config(stream)
+        except (InvalidField, InvalidJson):
+            return None
+
+    def reasons(self, names: Sequence[str]) -> dict[str, str]:
+        """Return why streams are offline, as far as the catalog or this server knows."""
+        records = filter(None, map(self._record, names))
+        known = {record.name: record.offline for record in records if record.offline}
+        return {**super().reasons(names), **known}
+
+    def remove(self, stream: str) -> Steps[None]:
+        """Do nothing: the record of a stream goes before its data."""
+        yield from ()
+
+    def add(self, config: StreamConfig) -> Steps[None]:
+        """Replace the configuration of a stream that runs here, and choose other servers if it
+        calls for them."""
+        stream = self._account.find(config.name).stream
+        yield from self._replace(stream, config, go_json(config.to_json()))
+
+    def correct(self, stream: Stream) -> Steps[None]:
+        """Give the catalog the configuration in force: an update may have ended between the two.
+        This has to be work of the stream, so that no update is under way."""
+        yield from self._replace(stream, stream.config, stream.store.config)
+
+    def _replace(self, stream: Stream, config: StreamConfig, encoded: bytes) -> Steps[None]:
+        for _ in range(_ATTEMPTS):
+            record = self._record(config.name)
+            if record is None or record.created != stream.store.created:
+                raise Misdirected
+            if record.config == encoded:
+                return
+            changed = self._placed(record, config, stream)._replace(config=encoded)
+            if stream.context.replication is not None:
+                # a deposed leader must not undo what its successor has written
+                yield from awaited(stream.context.commits.outcome())
+            try:
+                yield from awaited(self._meta.write(changed))
+            except Conflict:
+                continue
+            return
+        raise OutcomeUnknown
+
+    def _placed(self, record: StreamRecord, config: StreamConfig, stream: Stream) -> StreamRecord:
+        """Return the record with the servers that a configuration calls for.
+
+        :raises ApiError: there are none, or they cannot change now.
+        """
+        before, origin, meta = self.find(record.name) or config, record.origin, self._meta
+        scales = config.num_replicas != before.num_replicas
+        moves = config.placement is not None and config.placement != before.placement
+        if config is stream.config and origin is not None and origin.config == stream.store.config:
+            return record._replace(wanted=origin.servers, origin=None)
+        if not scales and not moves:
+            return record
+        if not IReplicatedStream.providedBy(stream.store):
+            text = "this server's store supports neither several replicas nor moves"
+            raise ApiError(errors.STREAM_INVALID_CONFIG, text)
+        if config is not stream.config:
+            _check_change(origin, scales=scales, moves=moves)
+        if moves:
+            wanted = meta.place(config, meta.cluster)
+        else:
+            # the leader stays, and rather one that is online than one that is not
+            keep = sorted(record.wanted, key=lambda k: (k != meta.server, not meta.is_online(k)))
+            wanted = meta.place(config, keep=keep)
+        if sorted(wanted) == sorted(record.wanted):
+            return record
+        origin = origin or Origin(record.wanted, record.config, self._account.now(), moves)
+        return record._replace(wanted=wanted, origin=origin)
+
+
+def _check_change(origin: Origin | None, *, scales: bool, moves: bool) -> None:
+    """Check that the servers of a stream may change, while ``origin`` says that they do.
+
+    :raises ApiError: they may not.
+    """
+    if scales and moves:
+        raise ApiError(errors.STREAM_MOVE_AND_SCALE)
+    if origin is not None and origin.is_move:
+        raise ApiError(errors.STREAM_MOVE_IN_PROGRESS)
+    if origin is not None and moves:
+        raise ApiError(errors.STREAM_RECONFIGURE_IN_PROGRESS)

@@ -1,0 +1,63 @@
+"""What the catalogs of several servers have in common, whether a database or a group keeps them."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Any
+
+from pubsub.jetstream.catalog.own import account_totals, own_infos
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.catalog.members import Members
+    from pubsub.jetstream.claims import SubjectClaims
+    from pubsub.jetstream.interfaces import StreamInfos
+    from pubsub.steps import Steps
+
+__all__ = ["SharedCatalog"]
+
+
+class SharedCatalog(ABC):
+    """Lists and sums the streams of an account that are on several servers."""
+
+    def __init__(self, account: JetStreamAccount, members: Members) -> None:
+        self._account = account
+        self._members = members
+
+    @abstractmethod
+    def refresh(self) -> Steps[None]:
+        """Read the latest changes of the other servers."""
+
+    @abstractmethod
+    def _listed(self) -> tuple[Collection[str], SubjectClaims]:
+        """The names and the subjects of all streams, as far as this server knows them."""
+
+    def names(self, subject: str) -> Steps[Sequence[str]]:
+        """Return the sorted names of the streams of all servers."""
+        yield from self.refresh()
+        names, subjects = self._listed()
+        return sorted(subjects.selecting(subject) if subject else names)
+
+    def infos(self, names: Sequence[str]) -> Steps[StreamInfos]:
+        """Describe streams, those of other servers as they answer."""
+        account = self._account
+        infos: dict[str, Any] = {**(yield from own_infos(account, names))}
+        distant = [name for name in names if name not in infos]
+        if distant:
+            for info in (yield from self._members.request([account.name], distant)):
+                infos[info["config"]["name"]] = info
+        found = [infos[name] for name in names if name in infos]
+        return found, [name for name in names if name not in infos]
+
+    def reasons(self, names: Sequence[str]) -> dict[str, str]:
+        """Return why streams are offline, as far as this server knows."""
+        return self._account.unserved.reasons(names)
+
+    def totals(self) -> Steps[dict[str, int]]:
+        """Return the sums for the streams of all servers."""
+        yield from self.refresh()
+        totals = account_totals(self._account)
+        for answer in (yield from self._members.request([self._account.name])):
+            totals = {name: value + answer[name] for name, value in totals.items()}
+        return {**totals, "streams": len(self._listed()[0])}

@@ -1,0 +1,132 @@
+"""What JetStream has in addition when its server is one of a cluster::
+
+    request ──▶ Dispatcher ──▶ RequestRouter ──▶ the server that answers
+                                     │
+                  MetaGroup ◀── ReplicatedCatalog ──▶ Members ──▶ lists and sums of the others
+                      │
+                      └───────▶ Assignments ──▶ Home ──▶ a single stream, or a Replica
+
+A server that is in no cluster does not load this module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, cast
+
+from twisted.internet.defer import Deferred, DeferredList
+
+from pubsub.jetstream.advisories import Advisories
+from pubsub.jetstream.api.routing import RequestRouter
+from pubsub.jetstream.catalog.members import Members
+from pubsub.jetstream.catalog.replicated import ReplicatedCatalog
+from pubsub.jetstream.replicas.assignments import Assignments
+from pubsub.jetstream.replicas.replica import ReplicaSite
+
+if TYPE_CHECKING:
+    from pubsub.consensus.interfaces import IHost
+    from pubsub.interfaces import IServerAccess
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.api.dispatcher import Dispatcher
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.owners import StreamOwners
+    from pubsub.jetstream.service import JetStream
+    from pubsub.steps import Slices
+
+__all__ = ["ClusteredJetStream"]
+
+
+class ClusteredJetStream:
+    """Connects a server's JetStream with the meta group.
+
+    :param dispatchers: those of the accounts that have JetStream here.
+    :ivar homes: this server's streams and replicas.
+    :ivar members: asks the other servers.
+    """
+
+    def __init__(
+        self,
+        service: JetStream,
+        server: IServerAccess,
+        meta: MetaGroup,
+        dispatchers: Mapping[str, Dispatcher],
+        owners: StreamOwners,
+        slices: Slices,
+        now: Callable[[], int],
+    ) -> None:
+        self.meta = meta
+        self._accounts = accounts = service.accounts
+        system, domain = server.system_account, service.domain
+        prefix = f"$NRG.API.{domain or '_'}".encode()
+        self._client = server.internal_client(system)
+        self.members = Members(
+            server.internal_client(system), server.clock, slices, self, accounts, prefix + b".ALL"
+        )
+        site = ReplicaSite(
+            cast("IHost", None),
+            service.stores,
+            service.usage,
+            server.clock,
+            slices,
+            now,
+            "",
+            system,
+            meta.name_of,
+            Advisories(self._client, domain, now, system),
+            lambda replica: None,
+        )
+        self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
+        self.router = RequestRouter(
+            server,
+            prefix,
+            self.homes,
+            dispatchers,
+            owners.fetch_once,
+            lambda requester: service.is_addressed(requester),
+        )
+        meta.watch(self._meta_changed)
+
+    def add_account(self, account: JetStreamAccount) -> None:
+        """Let a new account keep its streams in the cluster."""
+        account.catalog = ReplicatedCatalog(account, self.meta, self.members)
+        account.homes, account.cluster = self.homes, self.meta.cluster
+
+    def _meta_changed(self) -> None:
+        for account in self._accounts.values():
+            account.cluster = self.meta.cluster
+
+    def purge(self, account: str) -> Deferred[Any]:
+        """Delete all streams of an account, on all servers."""
+
+        def delete_all(_: None) -> Deferred[Any]:
+            names = [*self.meta.catalog.account(account).records]
+            deletions = [self.homes.delete(account, name) for name in names]
+            return DeferredList(deletions, consumeErrors=True)
+
+        return self.meta.refresh().addCallback(delete_all)
+
+    # for Members
+
+    @property
+    def database(self) -> str:
+        """Identifies the cluster."""
+        return str(self.meta.membership.group if self.meta.membership is not None else "")
+
+    def own_parts(self) -> Collection[int]:
+        """The key of this server."""
+        return (self.meta.server,)
+
+    def other_parts(self) -> Collection[int]:
+        """The keys of the other servers that are online."""
+        meta = self.meta
+        return [key for key in meta.catalog.servers if key != meta.server and meta.is_online(key)]
+
+    def close(self) -> Sequence[Deferred[None]]:
+        """Take no more requests; each Deferred fires when one replica is closed."""
+        self.router.close()
+        self.members.close()
+        return self.homes.close()
+
+    def leave(self) -> None:
+        """Stop publishing, after all replicas are closed."""
+        self._client.close()

@@ -1,0 +1,322 @@
+"""The streams that the catalog assigns to this server; each name has a :class:`Home`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred, DeferredList, ensureDeferred
+from twisted.internet.task import LoopingCall
+from zope.interface import implementer
+
+from pubsub.gojson import go_json
+from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.adoption import Adoption
+from pubsub.jetstream.catalog.records import Delete, StreamRecord
+from pubsub.jetstream.catalog.replicated import Misdirected
+from pubsub.jetstream.catalog.state import Conflict
+from pubsub.jetstream.catalog.writes import Unavailable
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.interfaces import IStreamHomes
+from pubsub.jetstream.replicas.home import FOUNDING, Home
+from pubsub.steps import for_each
+from pubsub.store_interfaces import StoreFailed, StoreProblem
+
+if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.replicas.replica import Replica, ReplicaSite
+    from pubsub.jetstream.singles import SingleStreams
+    from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.steps import Steps
+    from pubsub.store_interfaces import IStreamStore
+
+__all__ = ["Assignments"]
+
+#: Seconds until a step is taken again that has failed, or waits for some time to pass.
+_RETRY = 0.5
+#: Seconds that a new stream waits for a founder that is offline.
+_ABANDONED = 3.0
+
+
+@implementer(IStreamHomes)
+class Assignments:
+    """Opens, founds, joins and deletes the streams of this server.
+
+    :param site: what its replicas share; ``host``, ``cluster`` and ``changed`` are filled in here.
+    :param accounts: those that have JetStream at present.
+    :param fetch: called when an account with streams on this server may be unknown.
+    """
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        site: ReplicaSite,
+        accounts: Mapping[str, JetStreamAccount],
+        singles: SingleStreams,
+        fetch: Callable[[], object],
+    ) -> None:
+        self.meta = meta
+        self.accounts = accounts
+        self.singles = singles
+        self.stores, self.clock, self.now = site.stores, site.clock, site.now
+        self.adoption = Adoption(meta, site.clock, site.slices, self._align_all, self._opened)
+        self.is_closed = self._was_current = self._is_started = False
+        self._site = site
+        self._slices = site.slices
+        self._fetch = fetch
+        #: by account and name
+        self._homes: dict[str, dict[str, Home]] = {}
+        self._later: dict[Home, None] = {}
+        #: the streams that are being created, and since when this server knows that
+        self._founding: dict[tuple[str, str], tuple[int, float]] = {}
+        self._ticks = LoopingCall(self._tick)
+        self._ticks.clock = site.clock
+        singles.may_run = self._may_run
+
+    def start(self) -> None:
+        """Begin, when the stores are recovered."""
+        self._is_started = True
+        self.meta.listen(self._record_changed)
+        self.meta.watch(self._meta_changed)
+        self._ticks.start(_RETRY, now=False)
+        stored = [(account, stream.name) for account, stream in self.singles]
+        for account, name in stored:
+            self._home(account, name)
+        self._wake_all()
+        self._meta_changed()
+
+    def site(self) -> ReplicaSite:
+        """What a new replica needs."""
+        assert self.meta.host is not None, "the meta group has opened it"
+        return self._site._replace(
+            host=self.meta.host, cluster=self.meta.cluster, changed=self._replica_changed
+        )
+
+    @property
+    def is_open(self) -> bool:
+        """Whether streams may run, and requests be answered."""
+        return self.adoption.is_over
+
+    # homes
+
+    def __iter__(self) -> Iterator[Home]:
+        return (home for homes in self._homes.values() for home in homes.values())
+
+    def find(self, account: str, name: str) -> Home | None:
+        """The home of a stream, if this server has anything to do with it."""
+        homes = self._homes.get(account)
+        return homes.get(name) if homes is not None else None
+
+    def replica(self, account: str, name: str) -> Replica | None:
+        """This server's replica of a stream, if it has one."""
+        home = self.find(account, name)
+        return home.replica if home is not None else None
+
+    def replicas(self, account: str | None = None) -> Sequence[Replica]:
+        """This server's replicas, of all accounts or of one."""
+        homes: Iterable[Home] = self if account is None else self._homes.get(account, {}).values()
+        return [home.replica for home in homes if home.replica is not None]
+
+    def owners(self) -> Iterable[str]:
+        """The accounts that have streams on this server."""
+        return self._homes.keys()
+
+    def _home(self, account: str, name: str) -> Home:
+        is_new = account not in self._homes
+        homes = self._homes.setdefault(account, {})
+        if name not in homes:
+            homes[name] = Home(self, account, name)
+        if is_new and account not in self.accounts:
+            self._fetch()
+        return homes[name]
+
+    def forget_if_idle(self, home: Home) -> None:
+        """Forget a home that has nothing, and has nothing to do."""
+        if self.find(home.account, home.name) is home and home not in self._later and home.is_idle:
+            del self._homes[home.account][home.name]
+            if not self._homes[home.account]:
+                del self._homes[home.account]
+
+    def later(self, home: Home) -> None:
+        """Wake a home after a short time."""
+        self._later[home] = None
+
+    def _may_run(self, account: str, name: str) -> bool:
+        home = self.find(account, name)
+        return home is not None and home.is_released and not self.is_closed
+
+    # events
+
+    def _wake(self, key: tuple[str, str]) -> None:
+        """Let a stream follow the catalog, if it concerns this server."""
+        catalog = self.meta.catalog
+        record, me = catalog.find(*key), self.meta.server
+        listed = [record, *catalog.tombstones.get(key, {}).values()]
+        if record is not None and record.founding:
+            since = self._founding.get(key, (0, 0.0))
+            if since[0] != record.created:
+                self._founding[key] = record.created, self.clock.seconds()
+        else:
+            self._founding.pop(key, None)
+        if self.is_closed:
+            return
+        if self.find(*key) or any(each is not None and me in each.servers for each in listed):
+            self._home(*key).wake()
+
+    def _record_changed(self, account: str, name: str) -> None:
+        # not within the change: a step may stop the stream, or write to the catalog
+        self.clock.callLater(0, self._slices.call, lambda: self._wake((account, name)))
+
+    def _replica_changed(self, replica: Replica) -> None:
+        self._wake((replica.account_name, replica.name))
+
+    def _wake_all(self) -> None:
+        catalog = self.meta.catalog
+        keys = [(home.account, home.name) for home in self]
+        keys += [(record.account, record.name) for record in catalog.streams()]
+        self._slices.run(for_each(dict.fromkeys([*keys, *catalog.tombstones]), self._wake))
+
+    def _align_all(self) -> Deferred[Any]:
+        """Let all homes take their steps; the Deferred fails if one cannot."""
+        aligned = [home.align() for home in [*self]]
+        return DeferredList(aligned, consumeErrors=True, fireOnOneErrback=True)
+
+    def _opened(self) -> None:
+        self._wake_all()
+
+    def _meta_changed(self) -> None:
+        was_current, self._was_current = self._was_current, self.meta.is_current
+        self.adoption.check()
+        if self._was_current and not was_current:
+            self._wake_all()
+
+    def account_changed(self, name: str) -> None:
+        """An account has got JetStream, or is about to lose it and not among ``accounts``."""
+        for home in [*self._homes.get(name, {}).values()]:
+            home.steer()
+            self.later(home)
+
+    def _tick(self) -> None:
+        due, self._later = self._later, {}
+        if due:
+            self._slices.run(for_each([(home.account, home.name) for home in due], self._wake))
+        self._meta_changed()
+        if self.meta.leads:
+            self._undo_abandoned()
+
+    def _undo_abandoned(self) -> None:
+        """Delete the new streams whose founders are lost. No client has used them."""
+        now = self.clock.seconds()
+        for key, (created, since) in [*self._founding.items()]:
+            record = self.meta.catalog.find(*key)
+            if record is None or not record.founding or record.created != created:
+                continue
+            if now - since > (2 * FOUNDING if self.meta.is_online(record.founding) else _ABANDONED):
+                self._founding[key] = created, now
+                self.meta.write(Delete(*key, created, record.version)).addErrback(_is_tried_again)
+
+    # requests (IStreamHomes)
+
+    def place(self, config: StreamConfig, cluster: str | None) -> tuple[int, ...]:
+        """Choose the servers of a new stream, of which this one is the first."""
+        me = self.meta.server
+        if cluster is None:
+            return self.meta.place(config, keep=[me])
+        servers = self.meta.place(config, cluster)
+        if servers[0] != me:
+            raise Misdirected(servers[0])
+        return servers
+
+    def check_subjects(self, account: str, config: StreamConfig) -> Steps[None]:
+        """Check that no other stream has the subjects of a new one."""
+        return self.meta.catalog.account(account).subjects.check(config.name, config.subjects)
+
+    def _new_record(
+        self, account: JetStreamAccount, config: StreamConfig, created: int, servers: Sequence[int]
+    ) -> StreamRecord:
+        encoded, here = go_json(config.to_json()), (self.meta.server,)
+        return StreamRecord(account.name, config.name, created, encoded, 0, tuple(servers), here)
+
+    def create(
+        self, account: JetStreamAccount, config: StreamConfig, servers: Sequence[int]
+    ) -> Deferred[None]:
+        """Create a stream."""
+        record = self._new_record(account, config, self.now(), servers)
+        return self._home(account.name, config.name).create(record, _most_streams(account))
+
+    def restore(
+        self, account: JetStreamAccount, config: StreamConfig, store: IStreamStore
+    ) -> Deferred[None]:
+        """Add a stream whose store is complete, or delete the store."""
+        return ensureDeferred(self._restore(account, config, store))
+
+    async def _restore(
+        self, account: JetStreamAccount, config: StreamConfig, store: IStreamStore
+    ) -> None:
+        try:
+            record = self._new_record(account, config, store.created, self.place(config, None))
+            home = self._home(account.name, config.name)
+            await home.restore(record._replace(config=store.config), store, _most_streams(account))
+        except ApiError as error:
+            if isinstance(error, Unavailable) and error.is_uncertain:
+                raise
+            await store.destroy().addErrback(lambda failure: failure.trap(StoreFailed))
+            if isinstance(error, Misdirected):
+                raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED) from None
+            raise
+
+    def delete(self, account: str, name: str) -> Deferred[None]:
+        """Delete a stream, wherever it is."""
+        return ensureDeferred(self._delete(account, name))
+
+    async def _delete(self, account: str, name: str) -> None:
+        def deletion(record: StreamRecord | None) -> Delete:
+            if record is None:
+                raise ApiError(errors.STREAM_NOT_FOUND)
+            return Delete(account, name, record.created)
+
+        await self.meta.update(account, name, deletion)
+        home = self.find(account, name)
+        if home is not None:
+            # the stream is deleted, whatever becomes of this copy
+            await home.align().addErrback(lambda _: None)
+
+    # health, and the end
+
+    def problems(self) -> Sequence[StoreProblem]:
+        """Return what is assigned to this server, and unavailable or in danger."""
+        problems = []
+        for home in self:
+            record, replica = home.record, home.replica
+            text = home.trouble or (replica.problem if replica is not None else "")
+            offline = (record.offline if record else "") or (home.offline if home.is_lost else "")
+            if not offline and replica is None and not home.is_released and not self._was_current:
+                text = text or "it waits for the catalog of the cluster, which has no leader"
+            if offline or text:
+                problems.append(
+                    StoreProblem(offline or text, home.account, home.name, bool(offline))
+                )
+        return problems
+
+    def retire(self) -> Deferred[Any]:
+        """Hand all leaderships over, as the server will stop."""
+        return DeferredList([replica.retire() for replica in self.replicas()], consumeErrors=True)
+
+    def close(self) -> Sequence[Deferred[None]]:
+        """Take no more steps; each Deferred fires when one replica is closed."""
+        self.is_closed = True
+        self.adoption.close()
+        if self._ticks.running:
+            self._ticks.stop()
+        return [replica.close() for replica in self.replicas()]
+
+
+def _most_streams(account: JetStreamAccount) -> int:
+    return account.limits.max_streams if account.limits.max_streams > 0 else -1
+
+
+def _is_tried_again(failure: Failure) -> None:
+    failure.trap(ApiError, Conflict)

@@ -1,0 +1,585 @@
+"""What this server has of one stream name, and how that follows the catalog.
+
+Theory of operation. A server has at most one *copy* of a name: a single stream, which is in
+:class:`~pubsub.jetstream.singles.SingleStreams`, or a :class:`Replica`. :meth:`Home._step` compares
+it with the record, and does one thing. Each step is durable before the next one begins, so a
+restart goes on wherever the last process has ended:
+
+=========================================  ====================================================
+the catalog has                            this server
+=========================================  ====================================================
+a tombstone for the copy                   deletes the copy, and confirms that
+no record for the copy                     offers it, once; later it goes to ``lost+found``
+the copy's group, on other servers         deletes the copy
+``founding`` by this server, and no        deletes the record: the stream was never served
+creation is under way
+no group, and other servers are wanted     founds a group on its single stream, and records that
+a group                                    joins it; its leader records when the members are the
+                                           wanted ones, and ends the group if one is left
+no group, and only this server is wanted   runs the single stream
+=========================================  ====================================================
+
+A record without a group has exactly one ``present`` server, the *holder*. Only the holder founds a
+group, and only on the store that it has. So a server that has lost its data never begins an empty
+stream in the place of one that clients have written to, unless that was in memory.
+
+After a restart, this server's catalog may be behind. Replicas run all the same, as their groups
+decide what is committed. Everything else waits until the catalog is current.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
+
+from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred
+from twisted.logger import Logger
+
+from pubsub.consensus.interfaces import ConsensusError
+from pubsub.gojson import decode_object
+from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.records import Confirm, Delete
+from pubsub.jetstream.catalog.replicated import Misdirected, ReplicatedCatalog
+from pubsub.jetstream.catalog.state import Conflict
+from pubsub.jetstream.catalog.writes import Unavailable
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.replicas.replica import Replica
+from pubsub.jetstream.singles import group_of
+from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
+from pubsub.jetstream.streams.config import FILE, MEMORY
+from pubsub.jetstream.unserved import UnservedStream
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
+    from pubsub.jetstream.catalog.records import StreamRecord
+    from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.store_interfaces import IStreamStore
+
+__all__ = ["FOUNDING", "Copy", "Home", "stored_fields"]
+
+_T = TypeVar("_T")
+
+#: Seconds in which the replicas of a new stream have to join its group. Thousands of streams may be
+#: created at once.
+FOUNDING = 20.0
+#: Seconds after which a replica that should be the only voter of its group has lost its Raft log.
+#: With it, the election takes no time.
+_ALONE = 3.0
+
+_LOST = (
+    "its only server has lost its data; start that with the right store_dir, or delete the stream "
+    "and create or restore it again"
+)
+
+
+class Copy(NamedTuple):
+    """The data that this server has of a stream."""
+
+    #: its incarnation; 0 if its files could not be opened
+    created: int
+    group: int
+    storage: str
+    #: ``None`` also while a replica has none
+    store: IStreamStore | None
+
+
+def stored_fields(config: bytes) -> tuple[str, int, int]:
+    """Return ``storage``, ``num_replicas`` and ``first_seq`` of an encoded configuration, which may
+    be one that this release cannot run."""
+    try:
+        fields: Any = decode_object(config)
+        storage = MEMORY if fields.get("storage") == MEMORY else FILE
+        return storage, int(fields.get("num_replicas") or 1), int(fields.get("first_seq") or 1)
+    except (ValueError, TypeError):
+        return FILE, 1, 1
+
+
+class Home:
+    """One name of a stream on this server.
+
+    :ivar is_released: whether the catalog has confirmed that the single stream is to run here.
+    :ivar trouble: why this server cannot do what the catalog says; ``""`` if it can.
+    """
+
+    _log = Logger()
+
+    def __init__(self, homes: Assignments, account: str, name: str) -> None:
+        self.account, self.name = account, name
+        self.replica: Replica | None = None
+        self.is_released = self.is_lost = False
+        self.trouble = ""
+        self._homes = homes
+        self._meta = homes.meta
+        self._singles = homes.singles
+        self._me = homes.meta.server
+        #: held for each step, and for a creation
+        self._lock = DeferredLock()
+        self._is_due = self._is_correcting = False
+        #: the creation that waits for a change
+        self._waiting: Deferred[None] | None = None
+
+    # state
+
+    @property
+    def record(self) -> StreamRecord | None:
+        """That of the catalog, as this server knows it."""
+        return self._meta.catalog.find(self.account, self.name)
+
+    @property
+    def copy(self) -> Copy | None:
+        """What this server has."""
+        replica = self.replica
+        if replica is not None:
+            return Copy(replica.created, replica.group_id, replica.storage, replica.store)
+        single = self._singles.find(self.account, self.name)
+        if single is None:
+            return None
+        created = single.store.created if single.store is not None else 0
+        return Copy(created, group_of(single.store), single.storage, single.store)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether there is nothing to keep or to do."""
+        return not (self._lock.locked or self.is_lost or self.trouble) and self.copy is None
+
+    @property
+    def offline(self) -> str:
+        """Why a single stream that is assigned to this server will not run; ``""`` if it may."""
+        single = self._singles.find(self.account, self.name) if self.replica is None else None
+        return _LOST if self.is_lost else single.reason if single is not None else ""
+
+    def warn(self, text: str) -> None:
+        """Log something about the stream."""
+        self._log.warn(
+            "Stream {account} > {stream}: {text}", account=self.account, stream=self.name, text=text
+        )
+
+    # running the steps
+
+    def wake(self) -> None:
+        """Something has changed."""
+        waiting, self._waiting = self._waiting, None
+        if waiting is not None:
+            waiting.callback(None)
+        if not self._is_due:
+            self._is_due = True
+            self.align().addErrback(_is_repeated)
+
+    def wake_later(self) -> None:
+        """Look again after a short time."""
+        self._homes.later(self)
+
+    def align(self) -> Deferred[None]:
+        """Take all steps that are possible now. If one fails, it is repeated later."""
+        return self._locked(self._align)
+
+    def _locked(self, work: Callable[[], Coroutine[Deferred[Any], Any, _T]]) -> Deferred[_T]:
+        def ended(result: _T) -> _T:
+            self._homes.forget_if_idle(self)
+            return result
+
+        done: Deferred[_T] = self._lock.run(lambda: ensureDeferred(work()))
+        return done.addBoth(ended)
+
+    async def _align(self) -> None:
+        self._is_due = False
+        try:
+            while not self._homes.is_closed and await self._step():
+                pass
+            self.trouble = ""
+        except Exception as error:
+            self._homes.later(self)
+            if not isinstance(error, (Conflict, Unavailable, Misdirected)):
+                self._report(error)
+            raise
+
+    def _report(self, error: Exception) -> None:
+        text = f"this server cannot follow the catalog: {error}"
+        if text == self.trouble or self._homes.is_closed:
+            return
+        self.trouble = text
+        if isinstance(error, (ApiError, StoreFailed, ConsensusError, OSError)):
+            self.warn(text)
+        else:
+            self._log.failure("Stream {name} has failed to follow the catalog", name=self.name)
+
+    async def _step(self) -> bool:
+        """Do one thing; return whether there may be more."""
+        copy, catalog = self.copy, self._meta.catalog
+        if copy is not None and catalog.is_deleted(self.account, self.name, copy.created):
+            await self._destroy(deleted=True)
+            return True
+        if copy is not None and copy.group and self.replica is None:
+            return await self._reopen(copy)
+        self.steer()
+        if not self._meta.is_current:
+            return False
+        for tombstone in catalog.tombstones.get((self.account, self.name), {}).values():
+            if self._me in tombstone.servers:
+                await self._meta.write(Confirm(*tombstone[:3], self._me))
+                return True
+        if copy is not None and await self._homes.adoption.step(self, copy):
+            return True
+        record, self.is_lost = self.record, self.is_lost and self._holds(self.record, copy)
+        if copy is not None and self.is_stale(copy, record):
+            return await self._dispose(copy)
+        if record is None or record.offline or self._me not in record.servers:
+            await self.withdraw()
+            return False
+        return await self._follow(record)
+
+    async def _follow(self, record: StreamRecord) -> bool:
+        """Take a step for a stream that is assigned to this server."""
+        if record.founding == self._me:
+            await self._meta.write(Delete(*record[:3], record.version))
+            return True
+        if not self._homes.is_open:
+            return False
+        if record.group:
+            return await self._replicate(record)
+        return self._me in record.present and await self._hold(record)
+
+    def _holds(self, record: StreamRecord | None, copy: Copy | None) -> bool:
+        """Whether this server should have a single stream that it lacks."""
+        return record is not None and copy is None and record.present == (self._me,)
+
+    # copies that the catalog does not have
+
+    def is_stale(self, copy: Copy, record: StreamRecord | None) -> bool:
+        """Whether the catalog has no use for a copy."""
+        if record is None:
+            return bool(copy.created)
+        if record.offline or not copy.created:
+            return record.offline != "" and not self._is_listed(copy, record)
+        if copy.created != record.created or self._me not in record.servers:
+            return True
+        return copy.group != record.group if record.group else self._me not in record.present
+
+    def _is_listed(self, copy: Copy, record: StreamRecord) -> bool:
+        listed = [each[:2] for each in record.copies]
+        return copy.created in (0, record.created) or (self._me, copy.created) in listed
+
+    async def _dispose(self, copy: Copy) -> bool:
+        """Delete a replica that its group does not need; keep any other copy in ``lost+found``."""
+        await self._meta.refresh()
+        record = self.record
+        if copy != self.copy or not self.is_stale(copy, record):
+            return True
+        if self._meta.catalog.is_deleted(self.account, self.name, copy.created):
+            return True
+        if record is not None and copy.group and record.group in (0, copy.group):
+            was_rival = any(server == self._me for server, _, _ in record.copies)
+            if record.created == copy.created and not was_rival:
+                await self._destroy(deleted=False)
+                return True
+        stores = self._homes.stores[copy.storage]
+        if not IReplicatingStore.providedBy(stores):
+            await self.withdraw()
+            raise StoreFailed("its store has a copy that the cluster does not use; remove that")
+        store = await self._take()
+        place = await stores.put_aside(store) if store is not None else ""
+        if place:
+            self.warn(f"the cluster does not use this server's copy, which is kept in {place}")
+        return True
+
+    async def _take(self) -> IReplicatedStream | None:
+        """Stop the copy, whose store belongs to the caller then."""
+        replica, self.is_released = self.replica, False
+        if replica is None:
+            single = await self._singles.take(self.account, self.name)
+            return cast("IReplicatedStream | None", single.store)
+        self.replica = None
+        store: IReplicatedStream | None = await replica.leave()
+        return store
+
+    async def _destroy(self, *, deleted: bool) -> None:
+        replica, account = self.replica, self._homes.accounts.get(self.account)
+        self.is_released = False
+        if replica is not None:
+            self.replica = None
+            await replica.destroy(deleted)
+        elif account is not None and self.name in account.streams:
+            work = account.streams[self.name].stream.context.work
+            await work.run_request(account.delete_stream, self.name)
+        elif (store := await self._take()) is not None:
+            await store.destroy()
+
+    async def withdraw(self) -> None:
+        """Let a single stream wait."""
+        self.is_released = False
+        if self.replica is None:
+            await self._singles.stop(self.account, self.name)
+
+    # replicas
+
+    def _new_replica(self, storage: str, created: int, group: int) -> Replica:
+        site = self._homes.site()
+        self.replica = Replica(site, self.account, self.name, storage, created, group)
+        self.steer()
+        return self.replica
+
+    async def _reopen(self, copy: Copy) -> bool:
+        if self._meta.host is None:
+            return False
+        store = await self._take()
+        self._new_replica(copy.storage, copy.created, copy.group).open(store)
+        return True
+
+    def steer(self) -> None:
+        """Tell the replica where it runs the stream, and who should be in its group."""
+        replica, record = self.replica, self.record
+        if replica is None:
+            return
+        account = self._homes.accounts.get(self.account)
+        if record is None or record.created != replica.created or not self._homes.is_open:
+            replica.serve(account, founding=True)
+            return
+        is_own = record.group == replica.group_id or (
+            not record.group and self._me in record.present
+        )
+        replica.serve(account, founding=bool(record.founding or record.offline or not is_own))
+        # an older catalog would undo a change of members, and others may join a recorded group only
+        if self._meta.is_current and record.group == replica.group_id:
+            wanted = record.wanted
+            if record.founding == self._me:
+                wanted = tuple(filter(self._meta.is_online, wanted))
+            replica.want(wanted, self._desired(record))
+
+    def _desired(self, record: StreamRecord) -> dict[str, Any] | None:
+        """What ``cluster.desired`` shows of a change of servers."""
+        origin, first = record.origin, self._meta.catalog.servers.get(record.wanted[0])
+        if origin is None:
+            return None
+        before = {"replicas": len(origin.servers)}
+        with suppress(ValueError):
+            placement: Any = decode_object(origin.config).get("placement")
+            before.update({"placement": placement} if placement else {})
+        return {"created": origin.began, "name": first.cluster if first else "", "origin": before}
+
+    async def _replicate(self, record: StreamRecord) -> bool:
+        """Take a step for a stream with a group."""
+        replica = self.replica
+        if replica is None:
+            if self._me not in record.wanted:
+                return False
+            single = self._singles.find(self.account, self.name)
+            unopened = (await self._singles.take(self.account, self.name)).reason if single else ""
+            storage = stored_fields(record.config)[0]
+            self._new_replica(storage, record.created, record.group).open(None, unopened)
+            return True
+        self._correct(record)
+        if record.founding or not replica.leads or not replica.is_settled:
+            return False
+        settled = record._replace(present=record.wanted, origin=None)
+        if record.wanted == (self._me,):
+            settled = settled._replace(group=0)
+        if settled == record:
+            return False
+        await self._meta.write(settled)
+        return True
+
+    # single streams
+
+    async def _hold(self, record: StreamRecord) -> bool:
+        """Take a step for a stream without a group, whose data should be here."""
+        copy, stays = self.copy, record.wanted == (self._me,)
+        if copy is None:
+            return await self._replace_lost(record)
+        if self.replica is not None:
+            return await self._hold_replica(self.replica, record)
+        if self.offline:
+            return False
+        if not stays and IReplicatedStream.providedBy(copy.store):
+            await self._found(copy)
+            return True
+        if stays and record.origin is not None:
+            await self._meta.write(record._replace(origin=None))
+            return True
+        self.is_released = True
+        self._singles.serve(self.account, self.name)
+        self._correct(record)
+        return False
+
+    async def _found(self, copy: Copy) -> None:
+        """Make the single stream the only voter of a new group."""
+        account = self._homes.accounts.get(self.account)
+        if account is None or self.name not in account.streams:
+            await self._take()
+        self.is_released = False
+        replica = self._new_replica(copy.storage, copy.created, secrets.randbits(63) + 1)
+        try:
+            await replica.found(cast("IReplicatedStream", copy.store))
+        except Exception:
+            self._keep_single(copy.storage, copy.store)
+            raise
+
+    def _keep_single(self, storage: str, store: IStreamStore | None) -> None:
+        """Take a store back from a replica that has ended."""
+        self.replica = None
+        if self._singles.find(self.account, self.name) is None:
+            self._singles.of(self.account).add(UnservedStream(self.name, storage, store))
+        else:
+            self.is_released = True
+
+    async def _hold_replica(self, replica: Replica, record: StreamRecord) -> bool:
+        """Record a group that this server has founded, or end one that the catalog has ended."""
+        if replica.leads and record.wanted != (self._me,):
+            await self._meta.write(record._replace(group=replica.group_id))
+            return True
+        if not replica.leads:
+            # Its Raft log may have entries that the store lacks, until it has been elected.
+            if replica.leaderless < _ALONE and replica.storage == FILE:
+                self._homes.later(self)
+                return False
+            # an earlier attempt to record the group must not succeed after this
+            await self._meta.write(record)
+        self._keep_single(replica.storage, await replica.dissolve())
+        return True
+
+    async def _replace_lost(self, record: StreamRecord) -> bool:
+        storage, _, first_seq = stored_fields(record.config)
+        if storage == MEMORY:
+            await self.begin_empty(record, first_seq)
+            return True
+        if not self.is_lost:
+            self.is_lost = True
+            self._log.error(
+                "Stream {account} > {stream} is offline: {reason}",
+                account=self.account,
+                stream=self.name,
+                reason=_LOST,
+            )
+        return False
+
+    async def begin_empty(self, record: StreamRecord, first_seq: int) -> None:
+        """Replace a stream whose memory is lost by another incarnation, so that its mirrors and
+        sources notice that the sequences begin again."""
+        created = max(self._homes.now(), record.created + 1)
+        if self.replica is not None:
+            await self._destroy(deleted=False)
+        self._create_store(MEMORY, record.config, created, first_seq)
+        await self._meta.write(record._replace(created=created, group=0, present=(self._me,)))
+        self.warn("its messages were in memory and are lost; it begins again without them")
+
+    def _create_store(self, storage: str, config: bytes, created: int, first: int) -> IStreamStore:
+        stores = self._homes.stores[storage]
+        store: IStreamStore = stores.create(self.account, self.name, config, created, first)
+        self._singles.of(self.account).add(UnservedStream(self.name, storage, store))
+        return store
+
+    def _correct(self, record: StreamRecord) -> None:
+        """Let the stream, if it runs here, give the catalog the configuration in force."""
+        account = self._homes.accounts.get(self.account)
+        hosted = account.streams.get(self.name) if account is not None else None
+        if account is None or hosted is None or hosted.stream.store.config == record.config:
+            return
+
+        def failed(failure: Failure) -> None:
+            failure.trap(ApiError, StoreFailed)
+            self._homes.later(self)
+
+        if not self._is_correcting:
+            self._is_correcting = True
+            correct = cast("ReplicatedCatalog", account.catalog).correct
+            done = hosted.stream.context.work.run_request(correct, hosted.stream)
+            done.addErrback(failed).addBoth(self._corrected)
+
+    def _corrected(self, result: _T) -> _T:
+        self._is_correcting = False
+        return result
+
+    # new streams
+
+    def create(self, record: StreamRecord, max_streams: int) -> Deferred[None]:
+        """Create a stream, whose first server is this one. When the Deferred fires, the servers
+        that are online have its replicas, and it runs.
+
+        :raises Misdirected: (by the Deferred) another request has created one of that name.
+        """
+        return self._add(lambda: self._create(record._replace(founding=self._me), max_streams))
+
+    def restore(
+        self, record: StreamRecord, store: IStreamStore, max_streams: int
+    ) -> Deferred[None]:
+        """Run a complete store as a new stream; the other wanted servers copy it afterwards. If
+        that is refused, the store stays the caller's."""
+
+        async def add() -> None:
+            storage = stored_fields(record.config)[0]
+            self._singles.of(self.account).add(UnservedStream(self.name, storage, store))
+            try:
+                await self._meta.write(record, max_streams)
+            except (ApiError, Conflict) as error:
+                if not isinstance(error, Unavailable) or not error.is_uncertain:
+                    await self._take()
+                raise
+
+        return self._add(add)
+
+    def _add(self, add: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> Deferred[None]:
+        async def between_steps() -> None:
+            # an earlier stream of this name has to be gone
+            await self._align()
+            if self.record is not None:
+                raise Misdirected
+            if self.copy is not None:
+                raise ApiError(errors.STREAM_OFFLINE_REASON, self.offline or self.trouble)
+            try:
+                await add()
+            except Conflict:
+                raise Misdirected from None
+            finally:
+                with suppress(Exception):
+                    await self._align()
+
+        return self._locked(between_steps)
+
+    async def _create(self, record: StreamRecord, max_streams: int) -> None:
+        await self._meta.write(record, max_streams)
+        storage, _, first_seq = stored_fields(record.config)
+        try:
+            await self._create_store(storage, record.config, record.created, first_seq).commit()
+            if len(record.wanted) > 1:
+                await self._found(cast("Copy", self.copy))
+        except (StoreFailed, ConsensusError) as error:
+            raise ApiError(errors.STREAM_CREATE, error) from None
+        present = (self._me,)
+        if self.replica is not None:
+            await self._meta.write(self._own(record)._replace(group=self.replica.group_id))
+            present = await self._joined(self.replica, record)
+        await self._meta.write(self._own(record)._replace(founding=0, present=present))
+
+    def _own(self, created: StreamRecord) -> StreamRecord:
+        """The latest record of a stream that this server is creating.
+
+        :raises Conflict: the creation was undone.
+        """
+        record = self.record
+        if record is None or record.created != created.created:
+            raise Conflict
+        return record
+
+    async def _joined(self, replica: Replica, created: StreamRecord) -> Any:
+        """Wait until the wanted servers that are online vote, and are most of them; return these.
+
+        :raises ApiError: they do not.
+        """
+        deadline = self._homes.clock.seconds() + FOUNDING
+        while self._homes.clock.seconds() < deadline and not self._homes.is_closed:
+            self.steer()
+            if 2 * len(replica.servers) <= len(self._own(created).wanted):
+                break
+            if replica.is_settled and replica.leader:
+                return tuple(replica.servers)
+            self._waiting = Deferred()
+            self._homes.later(self)
+            await self._waiting
+        raise ApiError(errors.CLUSTER_NO_PEERS, "no suitable peers for placement, peer offline")
+
+
+def _is_repeated(failure: Failure) -> None:
+    """The step that has failed is reported, and will be taken again."""
