@@ -20,6 +20,8 @@ UNDER_WAY = 4
 #: deliveries: a follower applies it in a few milliseconds. A single commit is never divided.
 _SHARED_BYTES = 256 * 1024
 _SHARED_WORK = 16_384
+#: What a commit adds to that work, as the leader writes each one separately.
+_COMMIT = 64
 
 
 class Proposal:
@@ -39,7 +41,7 @@ class Proposal:
         self.parts = [part]
         self.size = len(part)
         self.totals = totals
-        self.work = work
+        self.work = work + _COMMIT
         self.erases = erases
         self.last = self.segment = 0
         self.body = b""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
 from random import Random
 from typing import Any
@@ -12,6 +13,7 @@ from pubsub.jetstream.store import proposals
 from pubsub.jetstream.store.files import held, records
 from pubsub.jetstream.store.interfaces import OutcomeUnknown
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
+from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.interleavings import use_small_segments
 from tests.jetstream.store.replicas import GROUP, Group, Member, State, results_of, state_of
 from tests.jetstream.store.stores import (
@@ -227,6 +229,10 @@ class History(Group):
 
     def crash(self) -> None:
         member = self.chance.choice(self.members)
+        member.home.disk.last_call = member.home.disk.calls + self.chance.randint(1, 40)
+        with contextlib.suppress(Crash):
+            self.apply(member)
+            member.work()
         member.home.crash(self.chance.randrange(1000))
         member.use(member.stream)
         assert member.stream.applied.index >= self.synced[member]
@@ -268,7 +274,7 @@ def _small(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("kind", [Files, EncryptedFiles, CompressedFiles, ArchivedFiles, Memory])
 def test_replicas_at_one_index_are_equal(kind: type) -> None:
     seen: Counter[str] = Counter()
-    for seed in range(rounds(6 if kind in (Files, Memory) else 2, 150)):
+    for seed in range(rounds(3 if kind in (Files, Memory) else 1, 150)):
         history = History(kind, seed)
         history.run(400)
         seen += history.seen

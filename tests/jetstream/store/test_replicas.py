@@ -89,13 +89,13 @@ def test_commits_share_an_entry_while_too_many_are_under_way(group: Group) -> No
 def test_shared_entries_are_bounded_in_bytes_and_in_removals(
     group: Group, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(proposals, "_SHARED_WORK", 100)
     monkeypatch.setattr(proposals, "_SHARED_BYTES", 5000)
     for _ in range(100):
         publish(group.stream, 10, 100)
         group.stream.commit()
     group.commit()
     assert 3000 < max(len(body) for _, body in group.log.values()) <= 5000 + changes.HEADER_SIZE
+    monkeypatch.setattr(proposals, "_SHARED_WORK", 100 + 3 * proposals._COMMIT - 1)
     for seq in range(1, 1000, 40):
         group.stream.remove_all(range(seq, seq + 40))
         group.stream.commit()

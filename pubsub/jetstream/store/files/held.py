@@ -11,8 +11,10 @@ here and is repeated: a replica never reverts a change.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
+from operator import attrgetter
 from typing import TYPE_CHECKING, Protocol
 
 from twisted.internet.defer import Deferred, fail
@@ -40,6 +42,8 @@ _SYNC_AFTER = 10.0
 #: Seconds until a failed write is repeated.
 _AGAIN = 1.0
 
+_place = attrgetter("place")
+
 
 class Holding(Maintained, Protocol):
     """What the held writes need to know about a stream."""
@@ -59,10 +63,10 @@ class _Write:
     :ivar waiting: the syncs that wait for this write.
     """
 
-    __slots__ = ("commit", "data", "offset", "position", "segment", "stamp", "waiting")
+    __slots__ = ("commit", "data", "place", "position", "segment", "stamp", "waiting")
 
     def __init__(self, segment: Segment, data: bytearray, stamp: int, commit: int) -> None:
-        self.segment, self.offset = segment, segment.size - len(data)
+        self.segment, self.place = segment, place_at(segment.number, segment.size - len(data))
         self.data, self.stamp, self.commit = data, stamp, commit
         self.position: Position | None = None
         self.waiting: list[Deferred[None]] = []
@@ -177,7 +181,7 @@ class HeldWrites:
                 error = str(store_failed(f"write {write.segment.path}", failure))
                 break
             self._released.popleft()
-            self.end = place_at(write.segment.number, write.offset + len(write.data))
+            self.end = write.place + len(write.data)
             if write.stamp >= 0:
                 self.written = write.position
                 self._plan(_SYNC_AFTER)
@@ -205,12 +209,12 @@ class HeldWrites:
             self._append(write)
 
     def _append(self, write: _Write) -> None:
-        log = self._stream.log
+        log, offset = self._stream.log, offset_of(write.place)
         try:
-            log.append(write.segment, write.data, write.offset)
+            log.append(write.segment, write.data, offset)
         except OSError:
             try:
-                log.remove_remains(write.segment, write.offset)
+                log.remove_remains(write.segment, offset)
             except OSError:
                 # the same bytes overwrite them, or the next start treats them like those of a crash
                 self._group.failed.add(log.directory)
@@ -260,14 +264,12 @@ class HeldWrites:
 
     def read(self, place: int, size: int) -> bytes | None:
         """Up to ``size`` bytes from a place on, of one write; ``None`` if they are in the file."""
-        key, offset = segment_of(place), offset_of(place)
-        if place >= self.end:
-            for writes in (self._held, self._released):
-                for each in reversed(writes):
-                    if each.segment.key == key and each.offset <= offset:
-                        start = offset - each.offset
-                        return bytes(memoryview(each.data)[start : start + size])
-        return None
+        writes = self._held if self._held and self._held[0].place <= place else self._released
+        at = bisect_right(writes, place, key=_place) - 1
+        if at < 0 or writes[at].segment.key != segment_of(place):
+            return None
+        start = place - writes[at].place
+        return bytes(memoryview(writes[at].data)[start : start + size])
 
     # the end
 

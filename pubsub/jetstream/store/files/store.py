@@ -734,7 +734,10 @@ class FileStore:
         yield self._in_thread(self._move_in, new.log.directory, directory)
         if old is not None:
             new.observer = new.observer or old.observer
-            yield from self._retire(old) if keep else (old.destroy(),)
+            try:
+                yield self.put_aside(old) if keep else old.destroy()
+            except StoreFailed as error:
+                self._log.warn("{error}; the next start puts the old replica aside", error=error)
         for path, problem in [*self._problems.items()]:
             if (problem.account, problem.stream) == (new.account, new.name):
                 yield self._in_thread(self._move_out, path)
