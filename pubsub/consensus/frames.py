@@ -49,6 +49,8 @@ class RecordKind:
     ANNOUNCEMENT: Final = 7
     #: :data:`MEMBERSHIP` from a leader: that replica is not a member, nor wanted
     DISMISSAL: Final = 8
+    #: :data:`MEMBERSHIP` of a leader that waits for the announcement of a replica on that server
+    INVITATION: Final = 9
 
 
 #: the engine's envelope: group, two bytes of its own, size of the message

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.consensus.compaction import LogCompaction
@@ -74,7 +75,7 @@ class RaftGroup:
         #: the bodies that were proposed in that term, and are not in the log yet
         self._proposed: deque[bytes] = deque()
         #: Entries up to this index may be applied, and these of them change the members.
-        self._committed = 0
+        self.committed = 0
         self._changes: dict[int, bytes] = {}
         self._declines = self._is_paused = False
         #: The log begins after ``applied``, or the leader's log begins after this one.
@@ -97,13 +98,14 @@ class RaftGroup:
         """Open the replica in the engine, in place of an earlier opening."""
         host, entries = self._host, self._entries
         self._is_cut_off, self._is_behind = applied.index < entries.base, False
-        self.applied, self._committed = applied, max(applied.index, entries.base)
+        self.applied, self.committed = applied, max(applied.index, entries.base)
+        self._may_restore = False
         self._changes.clear()
         entries.drop_bodies()
         self.compaction.drop_holds()
         self._set_restoring(self._is_cut_off or self._is_paused)
         handle = self.handle = host.register(self)
-        commit = max(min(entries.commit, entries.last), self._committed)
+        commit = max(min(entries.commit, entries.last), self.committed)
         state = _STATE.pack(entries.term, entries.vote, entries.base, entries.term_at(entries.base))
         host.command(Command.OPEN, handle, self.id, self.replica, commit, self.is_durable, state)
         for index, term, kind, data in entries.entries:
@@ -112,7 +114,7 @@ class RaftGroup:
         host.command(
             Command.START,
             handle,
-            self._committed,
+            self.committed,
             self.leader,
             self._condition,
             self._is_cut_off,
@@ -150,7 +152,7 @@ class RaftGroup:
 
     def _tolerance(self) -> int:
         """Committed entries that are here and only wait for their sync do not make it stale."""
-        return self._entries.last - self._committed if self._host.problem is None else 0
+        return self._entries.last - self.committed if self._host.problem is None else 0
 
     def followers(self) -> Sequence[Follower]:
         """Describe the other members."""
@@ -160,7 +162,7 @@ class RaftGroup:
                 replica,
                 is_voter=replica not in members.learners,
                 is_current=replica in progress and progress[replica].is_current,
-                lag=max(self._committed - progress[replica].match, 0) if replica in progress else 0,
+                lag=max(self.committed - progress[replica].match, 0) if replica in progress else 0,
                 silence=self._host.silence(server_of(replica)),
             )
             for replica in members.replicas
@@ -286,8 +288,8 @@ class RaftGroup:
 
     def takes_entries(self) -> bool:
         """A follower bounds its memory and its log by ignoring appends; the leader then stops."""
-        return self.applied.index == self._committed or (
-            self._entries.weight(self.applied.index, self._committed) <= self._host.limits.backlog
+        return self.applied.index == self.committed or (
+            self._entries.weight(self.applied.index, self.committed) <= self._host.limits.backlog
         )
 
     def bodies(self, first: int, count: int) -> list[bytes] | None:
@@ -308,9 +310,9 @@ class RaftGroup:
                 error=error,
             )
             if index > self.applied.index:
-                self._host.call_soon(self.end, f"the Raft log is damaged: {error}", True)
+                self.end(f"the Raft log is damaged: {error}", True)
             else:
-                self._host.call_soon(self.compaction.abandon, index)
+                self.compaction.abandon(index)
             return None
         return bodies
 
@@ -336,12 +338,12 @@ class RaftGroup:
                 "The replica of group {group:x} has stopped: {reason}", group=self.id, reason=reason
             )
         self.close(forget)
-        self._machine.ended(reason)
+        self._host.call_soon(self._machine.ended, reason)
 
     # The events of the engine
 
-    def append(self, entry: LoggedEntry, body: bytes | None) -> int:
-        """Log an entry, whose body is the next proposal if it is None; return its size."""
+    def append(self, entry: LoggedEntry, body: bytes | None) -> None:
+        """Log an entry, whose body is the next proposal if it is None."""
         if body is None:
             body = self._proposed.popleft()
         entries = self._entries
@@ -349,11 +351,6 @@ class RaftGroup:
         most = self._host.limits.entries
         if not entry.index % (most // 4 or 1) and len(entries.entries) > most // 2:
             self.compaction.shrink(entry.index - most // 2)
-        return len(body)
-
-    def commit(self, index: int) -> None:
-        """The entries up to this one are committed, and synced here."""
-        self._committed = index
 
     def handle_event(self, kind: int, flag: int, a: int, b: int, c: int, data: bytes) -> None:
         """Take one of the events that do not come with each entry."""
@@ -370,7 +367,7 @@ class RaftGroup:
             self._changes[a] = data
         elif kind == Event.FAULT:
             reason = data.decode(errors="replace")
-            self._host.call_soon(self.end, reason if flag else f"Raft has failed: {reason}", flag)
+            self.end(reason if flag else f"Raft has failed: {reason}", bool(flag))
         else:
             self._is_behind = self._is_behind or kind == Event.BEHIND
             self.review_soon()
@@ -390,7 +387,7 @@ class RaftGroup:
     def attend(self, budget: int) -> int:
         """Call the machine with all that is new; return what is left of the turn's budget."""
         entries, machine = self._entries, self._machine
-        while self.applied.index < self._committed and self._is_applying:
+        while self.applied.index < self.committed and self._is_applying:
             if budget <= 0:
                 self._host.attend_soon(self)
                 break
@@ -444,8 +441,6 @@ class RaftGroup:
     def _set_restoring(self, restoring: bool) -> None:
         """A machine that is ahead of the log shows that the log has lost entries, and maybe votes,
         unless the log has noted that a state may be fetched."""
-        if not restoring:
-            self._may_restore = False
         if restoring != self._entries.restoring:
             self._entries.set_restoring(restoring)
             if restoring and self.is_durable:
@@ -469,7 +464,7 @@ class RaftGroup:
             self._machine.lead()
 
     def _review_members(self) -> None:
-        if self.membership.is_dismissed(self._committed):
+        if self.membership.is_dismissed(self.committed):
             self.end("", True)
             return
         self.membership.review()
@@ -518,9 +513,10 @@ class RaftGroup:
             self._machine.catch_up()
         else:
             self._set_restoring(True)
-            self._entries.log.sync().addCallbacks(self._restoring_noted, lambda failure: None)
+            self._entries.log.sync().addBoth(self._restoring_noted, self.handle)
 
-    def _restoring_noted(self, _: None) -> None:
+    def _restoring_noted(self, failure: Failure | None, handle: int) -> None:
         # The host reports a failure of the log, and the leader's next heartbeat repeats the try.
-        self._may_restore = self._entries.restoring
-        self.review_soon()
+        if failure is None and handle == self.handle and self._entries.restoring:
+            self._may_restore = True
+            self.review_soon()

@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.consensus.compaction import SyncSlots
-from pubsub.consensus.entries import GroupLog
+from pubsub.consensus.entries import GroupLog, body_size
 from pubsub.consensus.frames import (
     APPEND_HEAD,
     CALL,
@@ -409,8 +409,7 @@ class RaftHost:
                 budget = group.attend(budget)
             except Exception as error:  # noqa: BLE001 - the other groups go on
                 self._log.failure("The state machine of group {group:x} has failed", group=group.id)
-                self.call_soon(group.end, f"its state machine has failed: {error!r}", False)
-                group.pause(True)
+                group.end(f"its state machine has failed: {error!r}", False)
         return budget
 
     def _make_calls(self) -> None:
@@ -446,7 +445,7 @@ class RaftHost:
                     self.command(Command.APPEND, 0, sender, len(sources), len(bodies), data=head)
             elif RecordKind.REQUEST <= kind <= RecordKind.REFUSAL and len(record) >= CALL.size:
                 self.call_soon(self.requests.receive, peer, kind, record)
-            elif kind in (RecordKind.ANNOUNCEMENT, RecordKind.DISMISSAL) and (
+            elif RecordKind.ANNOUNCEMENT <= kind <= RecordKind.INVITATION and (
                 len(record) == MEMBERSHIP.size
             ):
                 group_id, replica, index = MEMBERSHIP.unpack(record)
@@ -475,40 +474,57 @@ class RaftHost:
             kind, flag, size, handle, a, b, c = unpack(events, end)
             end += RECORD.size + size
             data = events[end - size : end]
-            group = handles.get(handle)
-            if kind == Event.APPEND:
-                peer = self.peer(a >> 32)
-                bodies = None if group is None else group.bodies(b, a & 0xFFFFFFFF)
-                if bodies is None:
-                    peer.refund(c)
-                else:
-                    peer.send(RecordKind.APPEND, (data, *bodies), c)
-            elif kind == Event.MESSAGES:
-                self.peer(a).send_urgent(RecordKind.MESSAGES, data)
-            elif kind == Event.SYNC:
-                self._sync_number, self._must_sync = a, True
-            elif group is None:
-                if kind == Event.LATER:
-                    self._later_call = self.clock.callLater(_LATER, self._run, Command.LATER)
-                elif kind == Event.REFUSED:
-                    self._refuse(data.decode(errors="replace"))
-            elif kind == Event.ENTRY:
-                body: bytes | None = None
-                if flag or not data:
-                    body = b""
-                elif c:
-                    start = c & 0xFFFFFFFF
-                    stop = start + int.from_bytes(data, "little")
-                    body = bytes(sources[(c >> 32) - 1][start:stop])
-                size = group.append(LoggedEntry(a, b, flag, data), body)
-                self._counts["entries"] += 1
-                if group.is_durable:
-                    self._written += size
-            elif kind == Event.COMMITTED:
-                group.commit(a)
-                self._attending[group] = None
-            else:
-                group.handle_event(kind, flag, a, b, c, data)
+            if not handle:
+                self._handle_own(kind, a, data)
+            elif (group := handles.get(handle)) is not None:
+                try:
+                    if kind == Event.ENTRY:
+                        self._append(group, LoggedEntry(a, b, flag, data), c, sources)
+                    elif kind == Event.COMMITTED:
+                        group.committed = a
+                        self._attending[group] = None
+                    elif kind == Event.APPEND:
+                        self._send_append(group, a, b, c, data)
+                    else:
+                        group.handle_event(kind, flag, a, b, c, data)
+                except Exception as error:  # noqa: BLE001 - the other groups go on
+                    # The engine must not confirm what has not reached the log. For a log in
+                    # memory it has done so already, which ends the id.
+                    self._log.failure("An event of group {group:x} has failed", group=group.id)
+                    group.end(f"an event has failed: {error!r}", not group.is_durable)
+            elif kind == Event.APPEND:
+                self.peer(a >> 32).refund(c)
+
+    def _handle_own(self, kind: int, number: int, data: bytes) -> None:
+        if kind == Event.MESSAGES:
+            self.peer(number).send_urgent(RecordKind.MESSAGES, data)
+        elif kind == Event.SYNC:
+            self._sync_number, self._must_sync = number, True
+        elif kind == Event.LATER:
+            self._later_call = self.clock.callLater(_LATER, self._run, Command.LATER)
+        else:
+            self._refuse(data.decode(errors="replace"))
+
+    def _append(
+        self, group: RaftGroup, entry: LoggedEntry, place: int, sources: list[memoryview]
+    ) -> None:
+        size, start = body_size(entry), place & 0xFFFFFFFF
+        if size and not place:
+            group.append(entry, None)
+        else:
+            body = bytes(sources[(place >> 32) - 1][start : start + size]) if size else b""
+            group.append(entry, body)
+        self._counts["entries"] += 1
+        if group.is_durable:
+            self._written += size
+
+    def _send_append(self, group: RaftGroup, to: int, first: int, cost: int, head: bytes) -> None:
+        peer = self.peer(to >> 32)
+        bodies = group.bodies(first, to & 0xFFFFFFFF)
+        if bodies is None:
+            peer.refund(cost)
+        else:
+            peer.send(RecordKind.APPEND, (head, *bodies), cost)
 
     # The log
 

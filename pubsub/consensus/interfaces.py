@@ -50,7 +50,7 @@ class Position(NamedTuple):
         machine stores them unchanged.
     """
 
-    index: int
+    index: int  # type: ignore[assignment]
     term: int
     members: bytes
 
@@ -74,7 +74,7 @@ class LoggedEntry(NamedTuple):
     :ivar data: what the engine knows of it: the size of the body, or a change of members.
     """
 
-    index: int
+    index: int  # type: ignore[assignment]
     term: int
     kind: int
     data: bytes

@@ -1,6 +1,7 @@
 """From the present members of a group to the wanted ones, by one procedure.
 
-1. A replica that is no member, or has no leader, announces itself.
+1. A replica that is no member, or has no leader, announces itself to the wanted servers. A leader
+   that is on none of them invites those announcements.
 2. The leader adds it as a learner, if its server is wanted.
 3. When it is current, it becomes a voter by joint consensus. The voters that it makes needless, be
    it an earlier replica of its server, become learners in the same change.
@@ -170,6 +171,7 @@ class Membership:
         self._dismissed = 0
         #: the tick of the next announcement, and the ticks to the one after it; 0 while not needed
         self._due = self._interval = 0
+        self._invitation_due = 0
 
     @property
     def is_settled(self) -> bool:
@@ -186,15 +188,17 @@ class Membership:
     def want(self, servers: Collection[int]) -> None:
         """Set the servers that should have the voters."""
         if (wanted := frozenset(servers)) != self.wanted:
-            self.wanted, self._interval = wanted, 0
+            self.wanted, self._interval, self._invitation_due = wanted, 0, 0
             self._host.watch(wanted)
 
     def receive(self, server: int, kind: int, replica: int, index: int) -> None:
-        """Take an announcement or a dismissal."""
+        """Take an announcement, a dismissal or an invitation."""
         group = self._group
         if kind == RecordKind.DISMISSAL:
             if replica == group.replica:
                 self._dismissed = max(self._dismissed, index)
+        elif kind == RecordKind.INVITATION:
+            self._send(server, RecordKind.ANNOUNCEMENT, group.replica)
         elif server_of(replica) == server and replica not in group.members.replicas:
             self._applicants[server] = replica, self._host.ticks
             if group.is_elected and self.wanted and server not in self.wanted:
@@ -248,8 +252,14 @@ class Membership:
         # The engine is ahead while a change is being applied.
         if members.outgoing or sorted([*progress, group.replica]) != self._known:
             return
-        if host.server not in self.wanted and group.hand_over(self.wanted):
-            return
+        if host.server not in self.wanted:
+            if group.hand_over(self.wanted):
+                return
+            if host.ticks >= self._invitation_due:
+                self._invitation_due = host.ticks + _RETRY_TICKS // 2
+                for server in sorted(self.wanted):
+                    self._send(server, RecordKind.INVITATION, group.replica)
+            group.remind(self._invitation_due - host.ticks)
         applicants = [replica for replica, _ in self._applicants.values()]
         if changes := next_change(members, group.replica, progress, self.wanted, applicants):
             data = b"".join(_CHANGE.pack(*change) for change in changes)

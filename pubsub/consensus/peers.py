@@ -90,9 +90,9 @@ class RaftPeer:
     def _queue_fragments(self, parts: Sequence[Buffer], total: int, cost: int) -> None:
         room = self._host.limits.frame - OVERHEAD - RECORD_HEAD.size - FRAGMENT_HEAD.size
         offset = 0
-        for part in map(memoryview, parts):
+        for part in parts:
             for start in range(0, len(part), room):
-                piece = part[start : start + room]
+                piece = memoryview(part)[start : start + room]
                 head = RECORD_HEAD.pack(RecordKind.FRAGMENT, FRAGMENT_HEAD.size + len(piece))
                 head += FRAGMENT_HEAD.pack(total, offset)
                 offset += len(piece)

@@ -27,6 +27,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.consensus import library
+from pubsub.consensus.frames import OVERHEAD
 from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import (
@@ -462,6 +463,14 @@ class RaftCluster:
     def run(self, seconds: float) -> None:
         self.clock.advance(seconds)
 
+    def busy_frames(self, seconds: float) -> int:
+        """Run, and count the frames that are more than the heartbeat between two servers."""
+        sizes: list[int] = []
+        tap, self.tap = self.tap, lambda sender, receiver, frame: sizes.append(len(frame))
+        self.run(seconds)
+        self.tap = tap
+        return sum(size > OVERHEAD for size in sizes)
+
     def until(self, condition: Callable[[], object], limit: float = 30) -> float:
         """Run until a condition holds, and return the seconds that this took."""
         start = self.clock.seconds()
@@ -486,6 +495,7 @@ class RaftCluster:
         machines = {first: self[first].found(number, names, durable)}
         machines |= {name: self[name].open(number, names, durable) for name in others}
         self.until(lambda: all(each.group.is_settled for each in machines.values()))
+        self.leader(number)
         return machines
 
     def machines(self, number: int) -> list[ListMachine]:

@@ -168,8 +168,6 @@ func (g *group) execute(r record) {
 	case r.kind == commandCondition:
 		g.stated = r.flag
 		g.rouse()
-	case r.kind == commandStatus:
-		g.status()
 	}
 }
 

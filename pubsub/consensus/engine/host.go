@@ -92,6 +92,11 @@ func (h *host) execute(r record) {
 		h.alarm(func(g *group) bool { return g.durable })
 	case commandFlush:
 		h.flush()
+	case commandStatus:
+		// This comes between turns, so it must not advance the group.
+		if g := h.handles[r.handle]; g != nil && g.node != nil {
+			g.status()
+		}
 	default:
 		// A group that has failed still gets the commands that were on their way.
 		if g := h.handles[r.handle]; g != nil {

@@ -250,10 +250,13 @@ func (g *group) receive(kind, condition byte, m *pb.Message) {
 		g.receiveCandidate(m)
 	case m.GetType() == pb.MsgAppResp && g.leadsIn(m.GetTerm()) && m.GetIndex() > g.last():
 		g.host.refuse(serverOf(from), "a follower confirms entries that do not exist")
-	default:
-		if m.GetType() == pb.MsgReadIndex && g.leads {
+	case m.GetType() == pb.MsgReadIndex:
+		// A follower would forward it in the name of the sender, which asks again anyway.
+		if g.leads {
 			g.wake()
+			_ = g.node.Step(m)
 		}
+	default:
 		// Raft refuses the responses of replicas that are no members.
 		_ = g.node.Step(m)
 	}
