@@ -96,6 +96,7 @@ class HostedStream:
         with stream.retention.postponed():
             yield from stream.recall()
             yield from consumers
+        stream.retention.recall()
         yield from self.listen()
         yield from self._pullers.notify()
         # a crash may leave messages without the removal of those that they replaced

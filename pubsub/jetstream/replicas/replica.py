@@ -224,7 +224,8 @@ class Replica:
         def failed(failure: Failure) -> Deferred[None]:
             return self._leave_group(store).addBoth(lambda _: failure)
 
-        founded: Deferred[IGroup] = self.site.host.found(self.group_id, self, declare)
+        durable = self.storage == FILE
+        founded: Deferred[IGroup] = self.site.host.found(self.group_id, self, declare, durable)
         return founded.addCallbacks(self._join, failed)
 
     def open(self, store: IReplicatedStream | None, unopened: str = "") -> None:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore, SubjectState
+    from pubsub.store_interfaces import IConsumerStore, IStreamStore, SubjectState
 
 __all__ = ["Retention"]
 
@@ -42,6 +42,9 @@ _FEW = 32
 _SEVERAL = 4
 #: Seconds for which consumers are asked at once whether they need acknowledged messages.
 _ASKING = TURN / 2
+#: The record of a replicated stream that may have messages which no consumer needs. A new leader
+#: would otherwise have to examine all messages.
+_RELEASING = "server.releasing"
 
 
 class Retention:
@@ -60,6 +63,7 @@ class Retention:
         self._trimming = self._releasing = False
         #: whether the stream does not have all its consumers yet
         self._is_postponed = False
+        self._record: IConsumerStore | None = None
         self._selection = Selection(stream)
         self.rollups = Rollups(stream)
         #: acknowledged messages that are examined later, since other consumers may need them
@@ -362,14 +366,35 @@ class Retention:
         self._stream.selection += 1
         if self._stream.config.retention == INTEREST and not self._releasing:
             self._releasing = True
+            self._begin_release()
+            self._stream.work.run(self.remove_unneeded)
+
+    def _begin_release(self) -> None:
+        stream = self._stream
+        if self._record is None and stream.replication is not None:
+            self._record = stream.store.add_consumer(_RELEASING, b"")
+            stream.commits.touched()
+
+    def recall(self) -> None:
+        """Go on with a removal of unneeded messages that an earlier leader has begun."""
+        if known := self._stream.store.consumers().get(_RELEASING):
+            self._record = known[1]
             self._stream.work.run(self.remove_unneeded)
 
     def remove_unneeded(self) -> Steps[None]:
         """Remove the messages that no consumer needs, in steps."""
         self._releasing = False
         stream = self._stream
-        if stream.config.retention != INTEREST or stream.closed:
-            return
+        if stream.config.retention == INTEREST and not stream.closed:
+            self._begin_release()
+            yield from self._remove_unneeded()
+        if self._record is not None and not self._releasing and not stream.closed:
+            self._record.destroy()
+            self._record = None
+            stream.commits.touched()
+
+    def _remove_unneeded(self) -> Steps[None]:
+        stream = self._stream
         if not stream.readers:
             yield from remove_selected(stream, None, stream.store.last_seq + 1)
             return

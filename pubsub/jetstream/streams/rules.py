@@ -154,6 +154,10 @@ _RULES: tuple[_Rule, ...] = (
         "async persist mode is only supported on file storage",
     ),
     _Rule(
+        lambda c: c.persist_mode == "async" and c.num_replicas > 1,
+        "async persist mode is not supported on replicated streams",
+    ),
+    _Rule(
         lambda c: c.persist_mode == "async" and c.allow_atomic,
         "async persist mode is not supported with atomic batch publish",
     ),
