@@ -65,6 +65,9 @@ __all__ = ["OriginReader"]
 _SILENCE, _MISSING = 10.0, 3
 #: Seconds to wait for an answer: for a new consumer, and for an existing one.
 _ANSWER, _RESET = 30.0, 5.0
+#: The same for the first attempt in a cluster, where an origin is silent while it elects a leader.
+#: It doubles with each attempt.
+_ELECTION = 2.0
 #: Minimum seconds between two requests; more for each failure in a row, up to a maximum.
 _PAUSE, _MORE, _LONGEST = 2.0, 10.0, 120.0
 #: Each delay is longer by a random time in this range, so that many streams do not begin together.
@@ -131,6 +134,8 @@ class OriginReader:
         self._inbox = b""
         self._level = LEVELS[0]
         self._failures = 0
+        #: the requests in a row that were repeated early
+        self._repeated = 0
         self._requested: float | None = None
         #: whether the origin's server has disconnected since the last request
         self._interrupted = False
@@ -256,7 +261,11 @@ class OriginReader:
         reply = self._requests.reply_subject(self._stream.account, consumer)
         self._inbox = self._client.subscribe(reply, self._answered)
         wait = _RESET if self._requests.is_given else _ANSWER
-        self._enter(_State.REQUESTING, wait, self._unanswered)
+        early = _ELECTION * 2**self._repeated
+        if self._stream.account.cluster is not None and early < wait:
+            self._enter(_State.REQUESTING, early, self._repeat)
+        else:
+            self._enter(_State.REQUESTING, wait, self._unanswered)
         if not self._client.publish(subject, payload, reply, headers):
             # Nothing was sent, so the next attempt costs nothing. The origin's server may connect
             # at any time, and the next request needs no pause then.
@@ -277,6 +286,13 @@ class OriginReader:
             " that imports and permissions allow the request and its answer on $JSC.R.>"
         )
 
+    def _repeat(self) -> None:
+        if self._repeated:
+            self._report(self._unreached("no answer to"))
+        self._repeated += 1
+        self._leave()
+        self._wait()
+
     def _unanswered(self) -> None:
         self._failed(self._unreached("no answer to"))
 
@@ -291,7 +307,7 @@ class OriginReader:
         if self._state != _State.REQUESTING:
             return
         self._client.unsubscribe(self._inbox)
-        self._inbox = b""
+        self._inbox, self._repeated = b"", 0
         # the origin answers all requests at once that have waited for the same commit
         self._in_turn(partial(self._take_answer, message))
 

@@ -641,6 +641,11 @@ class Replica:
             self._transfers -= 1
             self._update()
 
+    def resign(self) -> None:
+        """Hand the leadership over, as this server is not wanted any more."""
+        if not self._transfers:
+            self.step_down()
+
     def retire(self) -> Deferred[bool]:
         """Step down, and do not lead again, as the server will stop."""
         self._is_retired = True
