@@ -14,6 +14,8 @@ from pubsub.admin.transferred import Transferred
 from pubsub.errors import ConfigError
 from pubsub.jetstream.natsfiles.directory import user_of
 from pubsub.jetstream.natsfiles.writing import exported_consumers, write_stream
+from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
     from pubsub.admin.places import StorePlace
 
 __all__ = ["export_streams"]
+
+_REPLICA = "this is one replica, and another may have later messages; num_replicas is 1"
 
 
 def export_streams(
@@ -44,6 +48,15 @@ def export_streams(
                 error = f"{directory} exists already"
                 yield Transferred(account, stream.name, error=error)
                 continue
+            notes: tuple[str, ...] = ()
+            if IReplicatedStream.providedBy(stream) and stream.group:
+                if stream.applied is None:
+                    error = "this replica was catching up; export that of another server"
+                    yield Transferred(account, stream.name, error=error)
+                    continue
+                # in memory only: a single stream passes over damaged messages
+                stream.drop_position().addErrback(lambda failure: failure.trap(StoreFailed))
+                notes = (_REPLICA,)
             # nats-server removes directories with a dot when it starts
             unfinished = directory.with_name(f".{stream.name}")
             shutil.rmtree(unfinished, ignore_errors=True)
@@ -52,4 +65,4 @@ def export_streams(
             unfinished.rename(directory)
             consumers = len([*exported_consumers(stream)])
             faults = (f"damaged messages left out: {len(stream.lost)}",) if stream.lost else ()
-            yield Transferred(account, stream.name, count, consumers, "", faults)
+            yield Transferred(account, stream.name, count, consumers, "", faults, notes)

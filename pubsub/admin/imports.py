@@ -16,10 +16,12 @@ from pubsub.gojson import InvalidJson
 from pubsub.jetstream.api.streams import with_level
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
+from pubsub.jetstream.catalog.snapshot import has_been_member
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.natsfiles.directory import find_streams, nats_directory, user_of
 from pubsub.jetstream.natsfiles.stream import StreamFiles
+from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.rules import check_stream
 from pubsub.parts.stores import open_store, server_limits, store_extras
@@ -53,6 +55,11 @@ def import_streams(
     if backend not in {each.name for each in installed(IStoreBackend)}:
         raise ConfigError(
             f"streams cannot be imported into the store {backend!r}; use nats stream backup"
+        )
+    if has_been_member(Disk(), str(place.directory)):
+        raise ConfigError(
+            f"{place.directory} belongs to a cluster, whose catalog would not know the streams; "
+            "import them before the server first joins it, or use nats stream restore"
         )
     check_owner(place.directory)
     source = nats_directory(source)

@@ -1,18 +1,19 @@
-"""``pubsub-admin``: lists, verifies and repairs the streams in a store directory, and imports those
-of nats-server."""
+"""``pubsub-admin``: lists, verifies and repairs the streams in a store directory, imports those of
+nats-server, and forces new groups in a cluster."""
 
 from __future__ import annotations
 
 import argparse
 import json
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import asdict, replace
 from itertools import islice
 from pathlib import Path
 
 from pubsub.admin.bar import ProgressBar
 from pubsub.admin.exports import export_streams
+from pubsub.admin.force import Forced, StoppedServer, stopped_server
 from pubsub.admin.imports import import_streams
 from pubsub.admin.places import StorePlace, find_place
 from pubsub.admin.repair import acknowledge, repair
@@ -32,6 +33,17 @@ _COLUMNS = ("account", "stream", "messages", "bytes", "first", "last", "consumer
 _MOST_RANGES = 10
 #: The maximum number of lost sequences in JSON: a missing file can stand for billions.
 _MOST_LOST = 1_000_000
+
+_AT_RISK = """\
+Whatever only other servers have is lost to the cluster, even if it was acknowledged: later
+messages, acknowledgements, consumers and changes of streams. Their sequences are used again.
+Servers that return put their copies of chosen streams into lost+found.
+"""
+_DRY_RUN = """\
+Nothing was changed. Compare all servers that are left, and go on with one only: that with the
+highest term, and among those the highest index.
+"""
+_FORCED = "Start this server before the others.\n"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -72,6 +84,9 @@ def _parser() -> argparse.ArgumentParser:
             default="",
             help="the server's configuration file: its store_dir, and its encryption key",
         )
+        if name == "choose":
+            command.add_argument("account", metavar="ACCOUNT", help="such as '$G'")
+            command.add_argument("stream", metavar="STREAM")
         if name in ("import", "export"):
             command.add_argument(
                 "theirs", metavar="NATS_STORE_DIR", nargs="?", help="store_dir of nats-server"
@@ -85,12 +100,20 @@ def _parser() -> argparse.ArgumentParser:
         )
         if name == "list":
             command.add_argument("--json", action="store_true", help="print JSON")
+        if name == "force":
+            text = "also choose this server's replica of each stream"
+            command.add_argument("--streams", action="store_true", help=text)
+        if name in ("choose", "force"):
+            text = "show what this server has, and change nothing"
+            command.add_argument("--dry-run", action="store_true", help=text)
 
     add("list", _list, "List the streams")
     add("verify", _verify, "Read all messages, and report damage; nothing is changed")
     add("repair", _repair, "Copy damaged streams without the damage, and keep the originals")
     add("import", _import, "Import the streams of nats-server, which must be stopped")
     add("export", _export, "Write the streams to files of nats-server, which must be stopped")
+    add("choose", _choose, "Make this server's copy of a stream the one of its cluster")
+    add("force", _force, "Make this server's catalog the one of its cluster, which has no quorum")
     return parser
 
 
@@ -113,10 +136,12 @@ def _list(options: argparse.Namespace) -> int:
 
 
 def _print_table(streams: Sequence[StreamReport]) -> None:
-    rows: list[tuple[str, ...]] = [_COLUMNS]
+    rows: list[tuple[str, ...]] = [(*_COLUMNS, "replica")]
     for each in streams:
         numbers = each.messages, each.size, each.first_seq, each.last_seq, each.consumers
-        rows.append((each.account, each.name, *map(str, numbers)))
+        rows.append((each.account, each.name, *map(str, numbers), each.replica or "-"))
+    if not any(each.replica for each in streams):
+        rows = [row[:-1] for row in rows]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
         names = [text.ljust(width) for text, width in zip(row[:2], widths[:2], strict=True)]
@@ -164,7 +189,8 @@ def _examine(place: StorePlace) -> Survey:
     for stream in found.streams:
         if stream.lost:
             lost = _in_words(stream.lost)
-            sys.stdout.write(f"{stream.account} > {stream.name} has lost {lost}\n")
+            verb = "is a replica that lacks" if stream.replica else "has lost"
+            sys.stdout.write(f"{stream.account} > {stream.name} {verb} {lost}\n")
     return found
 
 
@@ -198,6 +224,12 @@ def _repair(options: argparse.Namespace) -> int:
         return _DAMAGED if found.unusable else 0
     if damaged and not is_database(place):
         _copy_streams(place, damaged)
+    for each in damaged:
+        if each.replica:
+            sys.stdout.write(
+                f"{each.account} > {each.name} is a replica: "
+                "the server rebuilds it from the others at its next start\n"
+            )
     for text in acknowledge(place):
         sys.stdout.write(f"{text}\n")
     found = survey(place, thorough=bool(found.unusable))
@@ -206,7 +238,7 @@ def _repair(options: argparse.Namespace) -> int:
 
 
 def _copy_streams(place: StorePlace, damaged: Sequence[StreamReport]) -> None:
-    bar = ProgressBar(sys.stderr, sum(stream.size for stream in damaged))
+    bar = ProgressBar(sys.stderr, sum(each.size for each in damaged if not each.replica))
     bar.label = "Copying"
     try:
         repaired = repair(place, [(each.account, each.name) for each in damaged], bar.add)
@@ -287,3 +319,45 @@ def _report(result: Transferred) -> int:
     messages = _counted(result.messages, "message")
     sys.stdout.write(f"{name}: {messages}, {_counted(result.consumers, 'consumer')}\n")
     return _DAMAGED if result.faults else 0
+
+
+def _choose(options: argparse.Namespace) -> int:
+    return _new_groups(options, lambda server: [server.choose(options.account, options.stream)])
+
+
+def _force(options: argparse.Namespace) -> int:
+    def force(server: StoppedServer) -> Iterator[Forced]:
+        # the catalog is last: until then, the command can be repeated
+        for account, name in server.replicas(whole=True) if options.streams else ():
+            yield server.choose(account, name)
+        for account, name in server.replicas(whole=False) if options.streams else ():
+            note = "it was catching up; choose it by its name if no server has a better replica"
+            yield Forced(f"{account} > {name}", None, "is left out", [note])
+        for (account, name), reason in server.unopened.items() if options.streams else ():
+            yield Forced(f"{account} > {name}", None, "is left out", [reason])
+        yield server.force_catalog()
+
+    return _new_groups(options, force)
+
+
+def _new_groups(
+    options: argparse.Namespace, force: Callable[[StoppedServer], Iterable[Forced]]
+) -> int:
+    """Force groups, and print what they begin with and what may be lost."""
+    place, notes = find_place(options.config, options.directory), False
+    bar = ProgressBar(
+        sys.stderr, sum(each.stat().st_size for each in place.directory.glob("raft/*"))
+    )
+    bar.label = "Applying the Raft log"
+    try:
+        with stopped_server(place, dry_run=options.dry_run, progress=bar.add) as server:
+            for each in force(server):
+                bar.clear()
+                at = each.position and f"term {each.position.term}, index {each.position.index}, "
+                sys.stdout.write(f"{each.name}: {at or ''}{each.contents}\n")
+                sys.stdout.writelines(f"  {note}\n" for note in each.notes)
+                notes |= bool(each.notes)
+    finally:
+        bar.clear()
+    sys.stdout.write(_AT_RISK + (_DRY_RUN if options.dry_run else _FORCED))
+    return _DAMAGED if notes else 0

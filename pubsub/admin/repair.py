@@ -3,6 +3,9 @@
 A damaged stream is copied: all readable messages, with their sequences, and all consumers. The
 original stays in ``lost+found``. The copy replaces it in one step, when it is complete: until then,
 it has an earlier time of creation, and the store keeps the latest of two streams with one name.
+
+A replica is not copied, since it would differ from the others. It only loses its hints: so the
+server finds the damage at its start, and rebuilds the replica from the others.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ def repair(
     found = store.recover()
     try:
         for account, stream in found:
-            if (account, stream.name) in streams:
+            if (account, stream.name) in streams and not stream.group:
                 aside = f"{place.directory}/lost+found"
                 repaired.append(_copy(store, account, stream, clock, progress, aside))
     finally:

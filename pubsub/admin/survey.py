@@ -8,11 +8,13 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from pubsub.admin.offline import OfflineClock
+from pubsub.admin.replicas import StoppedLog
 from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.store.files.damage import Decision
 from pubsub.jetstream.store.files.store import ACKNOWLEDGEABLE, FileStore
 from pubsub.jetstream.store.files.unchanged import UnchangedArchive, UnchangedDisk
+from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.store.sqlite.offline import has_database, unchanged_database
 from pubsub.parts.stores import store_extras
 
@@ -30,6 +32,7 @@ class StreamReport:
 
     :ivar lost: the sequences of damaged messages.
     :ivar damaged: whether there is any damage.
+    :ivar replica: ``TERM/INDEX`` of its last entry, or ``incomplete``; ``""`` if it is no replica.
     """
 
     account: str
@@ -41,6 +44,7 @@ class StreamReport:
     consumers: int
     lost: Sequence[int] = ()
     damaged: bool = False
+    replica: str = ""
 
 
 @dataclass(frozen=True)
@@ -135,19 +139,20 @@ def unchanged_streams(
 ) -> Iterator[Sequence[tuple[str, IStreamStore]]]:
     """Recover the streams of a store within a ``with`` block, without changing its files.
 
-    The parameters and errors are those of :class:`UnchangedDisk` and :func:`survey`.
+    Replicas get the rest of their Raft log. The parameters and errors are those of
+    :class:`UnchangedDisk` and :func:`survey`.
     """
     if is_database(place):
         with unchanged_database(place.directory, thorough=False, progress=progress) as database:
             yield [each for each in database.streams if each[1].config != INCOMPLETE]
     else:
-        with _unchanged_store(place, ignored, progress) as (_, found):
+        with _unchanged_store(place, ignored, progress, with_log=True) as (_, found):
             yield found
 
 
 @contextmanager
 def _unchanged_store(
-    place: StorePlace, ignored: str, progress: Callable[[int], object]
+    place: StorePlace, ignored: str, progress: Callable[[int], object], with_log: bool = False
 ) -> Iterator[tuple[FileStore, Sequence[tuple[str, FileStream]]]]:
     place.check_existing()
     extras, clock = store_extras(place.options), OfflineClock()
@@ -158,7 +163,12 @@ def _unchanged_store(
         # time does not pass, so nothing happens in the background
         store = FileStore(str(place.directory), clock, clock.in_thread, disk=disk, extras=extras)
         # the server removes streams whose restore was interrupted
-        yield store, [each for each in store.recover() if each[1].config != INCOMPLETE]
+        found = [each for each in store.recover() if each[1].config != INCOMPLETE]
+        if replicas := [stream for _, stream in found if with_log and stream.group]:
+            log = StoppedLog(place, disk, clock)
+            for stream in replicas:
+                log.complete(stream, progress)
+        yield store, found
     finally:
         disk.release()
 
@@ -174,4 +184,11 @@ def _describe(account: str, stream: IStreamStore, damaged: bool) -> StreamReport
         sum(not is_record(name) for name in stream.consumers()),
         stream.lost or (),
         damaged,
+        _position_of(stream),
     )
+
+
+def _position_of(stream: IStreamStore) -> str:
+    if not IReplicatedStream.providedBy(stream) or not stream.group:
+        return ""
+    return f"{stream.applied.term}/{stream.applied.index}" if stream.applied else "incomplete"

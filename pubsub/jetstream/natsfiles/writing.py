@@ -282,6 +282,13 @@ def write_stream(directory: Path, stream: IStreamStore, progress: Callable[[int]
 
     consumers = exported_consumers(stream)
     config = decode_object(stream.config)
+    if config.get("num_replicas", 1) != 1:
+        # the files are those of a single server, which would not load the stream
+        config["num_replicas"] = 1
+        consumers = (
+            WrittenConsumer(name, {**it, "config": {**it["config"], "num_replicas": 0}}, kept)
+            for name, it, kept in exported_consumers(stream)
+        )
     for file in stream_files(
         stream, config, consumers, messages(), stream.last_seq, time.time_ns()
     ):
