@@ -13,8 +13,10 @@ connect to the other one again, the next attempt is planned.
 
 from __future__ import annotations
 
+from collections import deque
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel
 from twisted.python.failure import Failure
 
@@ -59,6 +61,8 @@ class ServerConnection(Connection):
         self.dialled = dialled
         self.no_reconnect = False
         self.credentials = ("", "")
+        #: one for each PING since :meth:`synchronize` that has no PONG yet
+        self.unanswered: deque[Deferred[None]] = deque()
 
     # methods that routes and gateways define
 
@@ -164,6 +168,21 @@ class ServerConnection(Connection):
                 pieces.clear()
                 size = 0
         self.send(b"".join(pieces))
+
+    def synchronize(self) -> Deferred[None]:
+        """Return a Deferred that fires when the other server has processed everything that was sent
+        so far. It never does if the connection ends before."""
+        if not self.unanswered:
+            self.unanswered.extend(Deferred() for _ in range(self.pings_out))
+        self.unanswered.append(Deferred())
+        self.send(b"PING\r\n")
+        return self.unanswered[-1]
+
+    def pong_received(self) -> None:
+        """Process the answer to the earliest PING."""
+        super().pong_received()
+        if self.unanswered:
+            self.unanswered.popleft().callback(None)
 
     # closing
 

@@ -12,18 +12,22 @@ A server that is in no cluster does not load this module.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
-from twisted.internet.defer import Deferred, DeferredList
+from twisted.internet.defer import Deferred, gatherResults, succeed
 
+from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories
-from pubsub.jetstream.api.routing import RequestRouter
+from pubsub.jetstream.api.routing import RequestRouter, has_entered
 from pubsub.jetstream.catalog.members import Members
 from pubsub.jetstream.catalog.replicated import ReplicatedCatalog
+from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.replicas.assignments import Assignments
-from pubsub.jetstream.replicas.replica import ReplicaSite
+from pubsub.jetstream.replicas.replica import NO_QUORUM, ReplicaSite
 
 if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
     from pubsub.consensus.interfaces import IHost
     from pubsub.interfaces import IServerAccess
     from pubsub.jetstream.account import JetStreamAccount
@@ -33,7 +37,17 @@ if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Slices
 
-__all__ = ["ClusteredJetStream"]
+__all__ = ["ClusteredJetStream", "Flush"]
+
+
+class Flush(Protocol):
+    """Tells when other servers know the subscriptions that this one has made, or are too slow."""
+
+    def routes(self, account: str) -> Deferred[Any]:
+        """Wait for the servers of this cluster."""
+
+    def gateways(self) -> Deferred[Any]:
+        """Wait for the servers of other clusters that have a gateway to this one."""
 
 
 class ClusteredJetStream:
@@ -55,6 +69,7 @@ class ClusteredJetStream:
         now: Callable[[], int],
     ) -> None:
         self.meta = meta
+        self._service, self._server, self._slices = service, server, slices
         self._accounts = accounts = service.accounts
         system, domain = server.system_account, service.domain
         prefix = f"$NRG.API.{domain or '_'}".encode()
@@ -62,6 +77,7 @@ class ClusteredJetStream:
         self.members = Members(
             server.internal_client(system), server.clock, slices, self, accounts, prefix + b".ALL"
         )
+        self.members.actions["flush"] = self._flush_gateways
         site = ReplicaSite(
             cast("IHost", None),
             service.stores,
@@ -83,6 +99,7 @@ class ClusteredJetStream:
             dispatchers,
             owners.fetch_once,
             lambda requester: service.is_addressed(requester),
+            self.announced,
         )
         meta.watch(self._meta_changed)
 
@@ -95,13 +112,40 @@ class ClusteredJetStream:
         for account in self._accounts.values():
             account.cluster = self.meta.cluster
 
+    def announced(self, account: str, cluster: object) -> Deferred[Any]:
+        """Fires when a client can reach new subscriptions of this server through any server of its
+        cluster, which is the argument, and of this one."""
+        flush, servers = self._service.flush, self.meta.catalog.servers
+        if flush is None:
+            return succeed(None)
+        done = flush.routes(account)
+        if cluster and cluster != self.meta.cluster:
+            # each server passes the interest of its cluster on to the gateways that end at it
+            near = [key for key in self.other_parts() if servers[key].cluster == self.meta.cluster]
+            done.addCallback(
+                lambda _: gatherResults(
+                    [flush.gateways(), self._slices.begin(self.members.perform("flush", near))]
+                )
+            )
+        return done
+
+    def _flush_gateways(self) -> Deferred[Any]:
+        return succeed(None) if self._service.flush is None else self._service.flush.gateways()
+
+    def answers_operator(self) -> bool:
+        """Whether this server answers the current request in the system account, which all servers
+        get: the meta leader does, and without one the server at which it has entered."""
+        if self.meta.leaderless < NO_QUORUM:
+            return self.meta.leads
+        return has_entered(self._server.router.requester())
+
     def purge(self, account: str) -> Deferred[Any]:
         """Delete all streams of an account, on all servers."""
 
         def delete_all(_: None) -> Deferred[Any]:
             names = [*self.meta.catalog.account(account).records]
-            deletions = [self.homes.delete(account, name) for name in names]
-            return DeferredList(deletions, consumeErrors=True)
+            deletions = [self.homes.delete(account, name).addErrback(_is_gone) for name in names]
+            return gatherResults(deletions, consumeErrors=True)
 
         return self.meta.refresh().addCallback(delete_all)
 
@@ -130,3 +174,11 @@ class ClusteredJetStream:
     def leave(self) -> None:
         """Stop publishing, after all replicas are closed."""
         self._client.close()
+
+
+def _is_gone(failure: Failure) -> Failure | None:
+    """Another request may have deleted the stream."""
+    is_gone = (
+        isinstance(failure.value, ApiError) and failure.value.problem == errors.STREAM_NOT_FOUND
+    )
+    return None if is_gone else failure

@@ -149,6 +149,12 @@ class IStreamCatalog(Interface):
     def infos(names: Sequence[str]) -> Steps[StreamInfos]:
         """Describe streams."""
 
+    def alternates(config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
+        """Return the origin of a stream and its mirrors with their clusters, if it has any.
+
+        :param cluster: that of the client, whose streams come first.
+        """
+
     def reasons(names: Sequence[str]) -> dict[str, str]:
         """Return why streams are offline, for those of the names for which that is known."""
 
@@ -180,6 +186,9 @@ class IStreamHomes(Interface):
         account: JetStreamAccount, config: StreamConfig, store: IStreamStore
     ) -> Deferred[None]:
         """Add a stream whose store is complete."""
+
+    def scaled(account: str, name: str) -> Deferred[None]:
+        """Fires when a stream has its new number of replicas, or after a short time."""
 
     def delete(account: str, name: str) -> Deferred[None]:
         """Delete a stream, also if its servers are offline."""

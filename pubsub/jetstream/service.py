@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILink, InternalMessage, IServerAccess, IStreamHook
     from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.clustered import ClusteredJetStream
+    from pubsub.jetstream.clustered import ClusteredJetStream, Flush
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.store_interfaces import IStore
@@ -66,6 +66,7 @@ class JetStream:
     :ivar database: identifies the database that this server shares with others, if it has one.
     :ivar stores: the same as the argument.
     :ivar directory: the directory of ``storage: file``, for monitoring pages.
+    :ivar flush: tells when other servers know the subscriptions of this one.
     :ivar cluster: ``None`` until :meth:`join`.
     """
 
@@ -94,6 +95,7 @@ class JetStream:
         self.directory = ""
         self.is_addressed: Callable[[object], bool] = lambda requester: True
         self.database = ""
+        self.flush: Flush | None = None
         self._is_silent = False
         self.api_level = API_LEVEL
         self._refusals: dict[str, Refusals] = {}
@@ -161,7 +163,7 @@ class JetStream:
 
     def _start(self, cluster: ClusteredJetStream) -> None:
         assert self._purge is not None, "JetStream is open"
-        self._purge.in_cluster = cluster.purge
+        self._purge.cluster = cluster
         cluster.homes.start()
 
     def retire(self) -> Deferred[Any]:

@@ -8,7 +8,6 @@ monitoring pages do not see this cluster.
 from __future__ import annotations
 
 import os
-from collections import deque
 from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -61,7 +60,6 @@ class WorkerRoute(RouteProtocol):
         super().__init__(members, target)
         self.no_reconnect = True
         self._lost = lost
-        self._answered: deque[Deferred[None]] = deque()
 
     def first_peer(self) -> ServerPeer:
         """The other end is a worker of this server."""
@@ -74,34 +72,27 @@ class WorkerRoute(RouteProtocol):
     def synchronize(self) -> Deferred[None]:
         """Return a Deferred that fires when the other worker has processed everything that was sent
         so far, or has ended."""
-        done: Deferred[None] = Deferred()
-        self._answered.append(done)
         if self.pool_idx >= 0:
-            self.send(b"PING\r\n")
-        return done
+            return super().synchronize()
+        self.unanswered.append(Deferred())
+        return self.unanswered[-1]
 
     def info_received(self, argument: bytes) -> None:
         """Process INFO. The first one ends the handshake, and all interest was sent after it."""
         first = self.info is None
         super().info_received(argument)
         if first:
-            self.send(b"PING\r\n" * len(self._answered))
+            self.send(b"PING\r\n" * len(self.unanswered))
 
     def ping_postponed(self) -> float:
         """Send no PINGs for other reasons: the kernel closes the connection when a worker ends."""
         return _NEVER
 
-    def pong_received(self) -> None:
-        """Process the answer to the earliest PING."""
-        super().pong_received()
-        if self._answered:
-            self._answered.popleft().callback(None)
-
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Clean up after the other worker has ended."""
         super().connectionLost(reason)
-        while self._answered:
-            self._answered.popleft().callback(None)
+        while self.unanswered:
+            self.unanswered.popleft().callback(None)
         if self.dialled and self.remote_name and not self.members.closing:
             self._lost(int(self.remote_name.rpartition("-")[2]))
 

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.clustered import ClusteredJetStream
 
 __all__ = ["AccountPurge"]
 
@@ -33,7 +34,7 @@ class AccountPurge:
     :param accounts: the accounts with JetStream.
     :param answers: whether this server answers; others delete their streams, too.
     :param purge_waiting: deletes the streams of an account that is unknown, or has no JetStream.
-    :ivar in_cluster: deletes the streams of an account on all servers, if JetStream is clustered.
+    :ivar cluster: deletes the streams on all servers, if JetStream is clustered.
     """
 
     _log = Logger()
@@ -45,7 +46,7 @@ class AccountPurge:
         answers: Callable[[], bool] = lambda: True,
         purge_waiting: Callable[[str], Sequence[Deferred[None]]] = lambda name: (),
     ) -> None:
-        self.in_cluster: Callable[[str], Deferred[Any]] | None = None
+        self.cluster: ClusteredJetStream | None = None
         self._client = client
         self._answers = answers
         self._purge_waiting = purge_waiting
@@ -57,23 +58,23 @@ class AccountPurge:
         # nats-server imports the whole API into each account, and describes the requester
         if get_header(message.headers, b"Nats-Request-Info") is not None:
             return
-        if self.in_cluster is not None and not self._answers():
+        if self.cluster is not None and not self.cluster.answers_operator():
             return
         name = message.subject.rpartition(b".")[2].decode(errors="replace")
         done: Deferred[Any] = maybeDeferred(self._purge, name)
         done.addCallbacks(lambda _: {"initiated": True}, _refuse)
         done.addCallback(lambda fields: go_json({"type": _TYPE, **fields}))
-        if self._answers():
+        if self.cluster is not None or self._answers():
             done.addCallback(lambda answer: self._client.publish(message.reply, answer))
         done.addErrback(lambda failure: self._log.failure("Purging an account failed", failure))
 
     def _purge(self, name: str) -> Deferred[Any]:
         account = self._accounts.get(name)
-        if account is not None and self.in_cluster is None:
+        if account is not None and self.cluster is None:
             return self._delete_streams(account)
         self._log.info("The system account deletes all streams of account {account}", account=name)
-        if self.in_cluster is not None:
-            return self.in_cluster(name)
+        if self.cluster is not None:
+            return self.cluster.purge(name)
         return gatherResults(self._purge_waiting(name), consumeErrors=True)
 
     def _delete_streams(self, account: JetStreamAccount) -> Deferred[Any]:

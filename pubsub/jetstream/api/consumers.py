@@ -111,6 +111,8 @@ def _make(
     if is_continued:
         # the mirror may have lost messages that it has not acknowledged
         yield from consumer.reset(0)
+    # the messages of a push consumer must not overtake the answer
+    request.has_subscribed = consumer.sender.push is None
     if consumer.sender.is_paused:
         consumer.announce_pause()
     # An older mirror begins after the last delivered message of the answer. So a new consumer

@@ -302,6 +302,9 @@ class Dispatcher:
             send()
             return None
         stored = request.hosted.stream.context.commits.outcome(request.commits_before)
+        if self._router is not None and request.has_subscribed:
+            announced, cluster = self._router.announced, request.describe_requester().get("cluster")
+            stored.addCallback(lambda _: announced(self.account.name, cluster))
         return stored.addCallbacks(lambda _: send(), partial(self._not_stored, message, request))
 
     def _not_stored(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:

@@ -128,6 +128,8 @@ class ApiRequest:
         self.requester: ILinkHandler | None = None
         self.passage: Passage | None = None
         self.outlet: IOutlet = account.client
+        #: whether the client will send to subjects to which the request has subscribed
+        self.has_subscribed = False
         #: whether its handler was called
         self.has_begun = False
         #: when it arrived, in seconds of the reactor's clock
@@ -146,6 +148,11 @@ class ApiRequest:
             return self.passage.client
         account = self.account
         return describe_client(self.requester, self.headers, account.name, account.server_name)
+
+    @property
+    def cluster(self) -> str | None:
+        """The cluster of the requester; ``None`` if this server is to have a new stream anyway."""
+        return self.passage.cluster if self.passage is not None else None
 
     def check(self) -> None:
         """Check the required API level and the kind of payload.

@@ -40,6 +40,7 @@ from pubsub.values.jetstream import API_SUBJECTS
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IDelayedCall
     from twisted.python.failure import Failure
 
@@ -83,6 +84,7 @@ class RequestRouter:
     :param dispatchers: those of the accounts that have JetStream here.
     :param fetch: asks the resolver for an account.
     :param is_addressed: whether a request from a link's handler is for this JetStream.
+    :param announced: see :meth:`pubsub.jetstream.clustered.ClusteredJetStream.announced`.
     """
 
     def __init__(
@@ -93,7 +95,9 @@ class RequestRouter:
         dispatchers: Mapping[str, Dispatcher],
         fetch: Callable[[str], object],
         is_addressed: Callable[[object], bool],
+        announced: Callable[[str, object], Deferred[Any]],
     ) -> None:
+        self.announced = announced
         self._server = server
         self._clock = server.clock
         self._homes = homes
@@ -236,7 +240,8 @@ class RequestRouter:
         """Return the function that answers a request here, or the server to pass it to; 0 to hold
         it."""
         meta, record = self._meta, self._meta.catalog.find(passage.account, name)
-        if name in dispatcher.account.streams and record is not None:
+        hosted = dispatcher.account.streams.get(name)
+        if hosted and record is not None and record.created == hosted.stream.store.created:
             return row.answer
         replica = self._homes.replica(passage.account, name)
         if record is not None and not record.offline and self._homes.is_open:
@@ -247,14 +252,14 @@ class RequestRouter:
                 return partial(_without_leader, replica)
         if meta.leaderless >= NO_QUORUM:
             return partial(_refuse, errors.CLUSTER_NOT_AVAIL)
-        if not self._homes.is_open:
+        if not self._homes.is_open or not meta.leader:
             return 0
         # lists and sums do that themselves
         if name and not passage.is_refreshed:
             self._refresh(passage, name)
             return 0
         if record is None:
-            return 0 if name in dispatcher.account.streams else row.answer
+            return 0 if hosted else row.answer
         return self._without_server(record, row, replica)
 
     def _target(self, record: StreamRecord, replica: Replica | None) -> int:
@@ -291,7 +296,7 @@ class RequestRouter:
         is_consumer = row.type == "consumer_info"
         return partial(_refuse, errors.CONSUMER_OFFLINE if is_consumer else errors.STREAM_OFFLINE)
 
-    def takes_back(self, request: ApiRequest, error: BaseException) -> bool:
+    def takes_back(self, request: ApiRequest, error: object) -> bool:
         """Whether a request that has failed here gets no answer from here; it is routed again if it
         has had no effect."""
         passage = request.passage

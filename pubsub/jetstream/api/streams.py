@@ -134,27 +134,30 @@ def _create(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
-    account, passage = request.account, request.passage
-    if passage is None or config.name in account.streams:
+    account = request.account
+    if account.homes is None or config.name in account.streams:
         return _created((yield from account.create_stream(config, pedantic=pedantic)), request)
     # other requests do not wait for the other servers
-    created = yield from account.create_in_cluster(config, passage.cluster, pedantic=pedantic)
+    created = yield from account.create_in_cluster(config, request.cluster, pedantic=pedantic)
     return created.addCallback(_created, request)
 
 
 def _created(hosted: HostedStream, request: ApiRequest) -> dict[str, Any]:
-    request.hosted = hosted
+    request.hosted, request.has_subscribed = hosted, True
     answer = {**describe_stream(hosted), "did_create": True}
     # only this answer of nats-server lacks it
     answer.pop("domain", None)
     return answer
 
 
-def _update(request: ApiRequest) -> Steps[dict[str, Any]]:
+def _update(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
-    name = request.names[0]
-    request.hosted = yield from request.account.update_stream(name, config, pedantic=pedantic)
-    return describe_stream(request.hosted)
+    account, name = request.account, request.names[0]
+    hosted = request.hosted = yield from account.update_stream(name, config, pedantic=pedantic)
+    request.has_subscribed = True
+    if account.homes is None:
+        return describe_stream(hosted)
+    return account.homes.scaled(account.name, name).addCallback(lambda _: describe_stream(hosted))
 
 
 def _delete(request: ApiRequest) -> Steps[Deferred[dict[str, Any]]]:
@@ -207,7 +210,14 @@ def _full_info(
     shown = describe_stream(hosted, **details)
     cluster = shown.pop("cluster", {"leader": request.account.server_name})
     state = shown.pop("state")
-    return {**fields, **shown, "state": state, "cluster": cluster}
+    alternates = request.account.catalog.alternates(hosted.stream.config, request.cluster)
+    return {
+        **fields,
+        **shown,
+        "state": state,
+        "cluster": cluster,
+        **omit_empty(alternates=alternates),
+    }
 
 
 def _detailed_info(

@@ -158,7 +158,8 @@ class Adoption:
     def _offered(self, home: Home, copy: Copy, record: StreamRecord | None) -> StreamRecord | None:
         """The change by which the catalog learns of a copy, if it needs one."""
         me = self._meta.server
-        if copy.group and copy.store is None:
+        if copy.group and getattr(copy.store, "applied", None) is None:
+            # it has not caught up
             return None
         if record is None:
             return self._taken(home, copy, None)

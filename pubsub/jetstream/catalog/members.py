@@ -14,7 +14,7 @@ from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.catalog.own import account_totals, own_infos
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.streams.config import FILE, MEMORY
-from pubsub.steps import collect
+from pubsub.steps import awaited, collect
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -88,6 +88,7 @@ class Members:
     :param accounts: those of this server.
     :param subject: that of the requests.
     :param tick: called as often as the space of accounts is measured.
+    :ivar actions: what other servers can let this one :meth:`perform`, by name.
     """
 
     def __init__(
@@ -100,6 +101,7 @@ class Members:
         subject: bytes,
         tick: Callable[[], object] = lambda: None,
     ) -> None:
+        self.actions: dict[str, Callable[[], Deferred[Any]]] = {}
         self._subject = subject
         self._tick = tick
         self._client = client
@@ -132,6 +134,8 @@ class Members:
             self._slices.run(self._answer(request, message.reply))
 
     def _answer(self, request: Mapping[str, Any], reply: bytes) -> Steps[None]:
+        if request.get("action") in self.actions:
+            yield from awaited(self.actions[request["action"]]())
         accounts = [self._accounts[name] for name in request["accounts"] if name in self._accounts]
         answer = [" ".join(map(str, self._parts.own_parts())).encode()]
         for account in accounts:
@@ -155,15 +159,22 @@ class Members:
         :param streams: the names of streams to describe; ``None`` to request the totals of the
             accounts.
         """
-        waiting = set(self._parts.other_parts())
-        if not waiting:
+        named = {} if streams is None else {"streams": streams}
+        return self._gather({"accounts": accounts, **named}, self._parts.other_parts())
+
+    def perform(self, action: str, parts: Collection[int]) -> Steps[object]:
+        """Let the other servers do something, and wait for those with these parts."""
+        return self._gather({"accounts": [], "action": action}, parts)
+
+    def _gather(
+        self, request: Mapping[str, Any], parts: Collection[int]
+    ) -> Steps[Sequence[Mapping[str, Any]]]:
+        if not parts:
             return []
         inbox = f"{self._inbox}.{next(self._numbers)}".encode()
-        gathering = self._gathering[inbox] = _Gathering(waiting, self._clock)
-        request = {"database": self._parts.database, "accounts": accounts}
-        if streams is not None:
-            request["streams"] = streams
-        self._client.publish(self._subject, go_json(request), inbox)
+        gathering = self._gathering[inbox] = _Gathering(set(parts), self._clock)
+        encoded = go_json({"database": self._parts.database, **request})
+        self._client.publish(self._subject, encoded, inbox)
         yield gathering.done
         del self._gathering[inbox]
         return (yield from collect(map(decode_object, gathering.answers)))

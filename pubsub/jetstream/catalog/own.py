@@ -85,6 +85,10 @@ class OwnCatalog:
         infos = yield from own_infos(self._account, names)
         return list(infos.values()), [name for name in names if name in self._account.unserved]
 
+    def alternates(self, config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
+        """Return none: there is one server."""
+        return ()
+
     def reasons(self, names: Sequence[str]) -> dict[str, str]:
         """Return why streams are offline."""
         return self._account.unserved.reasons(names)

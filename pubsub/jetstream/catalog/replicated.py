@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from zope.interface import implementer
 
-from pubsub.gojson import InvalidJson, go_json
+from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import Origin
 from pubsub.jetstream.catalog.shared import SharedCatalog
@@ -55,6 +55,11 @@ class ReplicatedCatalog(SharedCatalog):
     def __init__(self, account: JetStreamAccount, meta: MetaGroup, members: Members) -> None:
         super().__init__(account, members)
         self._meta = meta
+        #: the names of mirrors by that of their origin, and the version of the catalog with them
+        self._mirrors: dict[str, list[str]] = {}
+        self._version = -1
+        #: the origin of each mirror, and the version of its record
+        self._origins: dict[str, tuple[int, str]] = {}
 
     def _listed(self) -> tuple[Collection[str], SubjectClaims]:
         streams = self._meta.catalog.account(self._account.name)
@@ -82,6 +87,35 @@ class ReplicatedCatalog(SharedCatalog):
             return self._meta.catalog.account(self._account.name).config(stream)
         except (InvalidField, InvalidJson):
             return None
+
+    def alternates(self, config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
+        """Return the origin of a stream and its mirrors with their clusters, if it has any."""
+        origin, servers = _origin_of(config) or config.name, self._meta.catalog.servers
+        records = [*filter(None, map(self._record, [origin, *self._mirrors_of(origin)]))]
+        found = [
+            {
+                "name": record.name,
+                **omit_empty(domain=self._account.domain),
+                "cluster": home.cluster,
+            }
+            for record in records
+            if (home := servers.get(record.wanted[0])) is not None
+        ]
+        return sorted(found, key=lambda each: each["cluster"] != cluster) if len(found) > 1 else ()
+
+    def _mirrors_of(self, origin: str) -> Sequence[str]:
+        catalog = self._meta.catalog
+        if self._version != catalog.version:
+            known, self._origins = self._origins, {}
+            self._version, self._mirrors = catalog.version, {}
+            for name, record in catalog.account(self._account.name).records.items():
+                if b'"mirror":' not in record.config:
+                    continue
+                if known.get(name, (0, ""))[0] != record.version:
+                    known[name] = record.version, _origin_of(self.find(name))
+                self._origins[name] = known[name]
+                self._mirrors.setdefault(known[name][1], []).append(name)
+        return self._mirrors.get(origin, ())
 
     def reasons(self, names: Sequence[str]) -> dict[str, str]:
         """Return why streams are offline, as far as the catalog or this server knows."""
@@ -149,6 +183,12 @@ class ReplicatedCatalog(SharedCatalog):
             return record
         origin = origin or Origin(record.wanted, record.config, self._account.now(), moves)
         return record._replace(wanted=wanted, origin=origin)
+
+
+def _origin_of(config: StreamConfig | None) -> str:
+    """The stream of the same account and domain that one mirrors; ``""`` if there is none."""
+    mirror = config.mirror if config is not None else None
+    return mirror.name if mirror is not None and mirror.external is None else ""
 
 
 def _check_change(origin: Origin | None, *, scales: bool, moves: bool) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredList, ensureDeferred
-from twisted.internet.task import LoopingCall
+from twisted.internet.task import LoopingCall, deferLater
 from zope.interface import implementer
 
 from pubsub.gojson import go_json
@@ -19,6 +19,7 @@ from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamHomes
 from pubsub.jetstream.replicas.home import FOUNDING, Home
+from pubsub.jetstream.replicas.scrub import Scrub
 from pubsub.steps import for_each
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
@@ -39,6 +40,9 @@ __all__ = ["Assignments"]
 _RETRY = 0.5
 #: Seconds that a new stream waits for a founder that is offline.
 _ABANDONED = 3.0
+#: Seconds for which the answer to an update waits for new replicas, and between two looks. That is
+#: enough for a small stream; for a large one, the answer shows the progress.
+_SCALING, _GLANCE = 1.0, 0.01
 
 
 @implementer(IStreamHomes)
@@ -63,7 +67,8 @@ class Assignments:
         self.singles = singles
         self.stores, self.clock, self.now = site.stores, site.clock, site.now
         self.adoption = Adoption(meta, site.clock, site.slices, self._align_all, self._opened)
-        self.is_closed = self._was_current = self._is_started = False
+        self.is_closed = self._was_current = self._has_tidied = False
+        self._scrub: Scrub | None = None
         self._site = site
         self._slices = site.slices
         self._fetch = fetch
@@ -78,7 +83,7 @@ class Assignments:
 
     def start(self) -> None:
         """Begin, when the stores are recovered."""
-        self._is_started = True
+        self._scrub = Scrub(self.clock, self.replicas)
         self.meta.listen(self._record_changed)
         self.meta.watch(self._meta_changed)
         self._ticks.start(_RETRY, now=False)
@@ -206,6 +211,20 @@ class Assignments:
         self._meta_changed()
         if self.meta.leads:
             self._undo_abandoned()
+        if self.meta.is_current and self.is_open and not self._has_tidied:
+            self._has_tidied = True
+            self._forget_groups()
+
+    def _forget_groups(self) -> None:
+        """Remove the groups from the Raft log whose stores are gone; they would stay for good."""
+        meta = self.meta
+        assert meta.host is not None, "the catalog is current"
+        assert meta.membership is not None
+        needed = {meta.membership.group, *(copy.group for home in self if (copy := home.copy))}
+        needed.update(each.group for each in meta.catalog.streams() if meta.server in each.servers)
+        for group in [*meta.host.closed_groups()]:
+            if group not in needed:
+                meta.host.forget(group)
 
     def _undo_abandoned(self) -> None:
         """Delete the new streams whose founders are lost. No client has used them."""
@@ -268,6 +287,19 @@ class Assignments:
                 raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED) from None
             raise
 
+    def scaled(self, account: str, name: str) -> Deferred[None]:
+        """Fires when a stream has its new number of replicas, or after a short time."""
+        return ensureDeferred(self._scaled(account, name, self.clock.seconds() + _SCALING))
+
+    async def _scaled(self, account: str, name: str, deadline: float) -> None:
+        while self.clock.seconds() < deadline and not self.is_closed:
+            record, replica = self.meta.catalog.find(account, name), self.replica(account, name)
+            if record is None or (record.origin is not None and record.origin.is_move):
+                return
+            if record.origin is None and bool(record.group) == (replica is not None):
+                return
+            await deferLater(self.clock, _GLANCE)
+
     def delete(self, account: str, name: str) -> Deferred[None]:
         """Delete a stream, wherever it is."""
         return ensureDeferred(self._delete(account, name))
@@ -309,7 +341,8 @@ class Assignments:
         """Take no more steps; each Deferred fires when one replica is closed."""
         self.is_closed = True
         self.adoption.close()
-        if self._ticks.running:
+        if self._scrub is not None:
+            self._scrub.stop()
             self._ticks.stop()
         return [replica.close() for replica in self.replicas()]
 

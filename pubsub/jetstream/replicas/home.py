@@ -45,6 +45,7 @@ from pubsub.jetstream.catalog.replicated import Misdirected, ReplicatedCatalog
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.replicas.info import advise
 from pubsub.jetstream.replicas.replica import Replica
 from pubsub.jetstream.singles import group_of
 from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
@@ -69,6 +70,8 @@ FOUNDING = 20.0
 #: Seconds after which a replica that should be the only voter of its group has lost its Raft log.
 #: With it, the election takes no time.
 _ALONE = 3.0
+#: Seconds without a leader after which a group in memory may have ended.
+_ELECTION = 1.0
 
 _LOST = (
     "its only server has lost its data; start that with the right store_dir, or delete the stream "
@@ -251,17 +254,16 @@ class Home:
 
     def is_stale(self, copy: Copy, record: StreamRecord | None) -> bool:
         """Whether the catalog has no use for a copy."""
-        if record is None:
-            return bool(copy.created)
-        if record.offline or not copy.created:
-            return record.offline != "" and not self._is_listed(copy, record)
-        if copy.created != record.created or self._me not in record.servers:
+        if record is None or self._me not in record.servers:
             return True
+        if not copy.created:
+            return False
+        if copy.created != record.created:
+            listed = [each[:2] for each in record.copies]
+            return not record.offline or (self._me, copy.created) not in listed
+        if record.offline:
+            return False
         return copy.group != record.group if record.group else self._me not in record.present
-
-    def _is_listed(self, copy: Copy, record: StreamRecord) -> bool:
-        listed = [each[:2] for each in record.copies]
-        return copy.created in (0, record.created) or (self._me, copy.created) in listed
 
     async def _dispose(self, copy: Copy) -> bool:
         """Delete a replica that its group does not need; keep any other copy in ``lost+found``."""
@@ -277,11 +279,13 @@ class Home:
                 await self._destroy(deleted=False)
                 return True
         stores = self._homes.stores[copy.storage]
-        if not IReplicatingStore.providedBy(stores):
+        if copy.store is not None and not IReplicatingStore.providedBy(stores):
             await self.withdraw()
             raise StoreFailed("its store has a copy that the cluster does not use; remove that")
         store = await self._take()
-        place = await stores.put_aside(store) if store is not None else ""
+        place = (
+            await cast("IReplicatingStore", stores).put_aside(store) if store is not None else ""
+        )
         if place:
             self.warn(f"the cluster does not use this server's copy, which is kept in {place}")
         return True
@@ -372,6 +376,8 @@ class Home:
             self._new_replica(storage, record.created, record.group).open(None, unopened)
             return True
         self._correct(record)
+        if not replica.leader and replica.storage == MEMORY:
+            return await self._inherit(replica, record)
         if record.founding or not replica.leads or not replica.is_settled:
             return False
         settled = record._replace(present=record.wanted, origin=None)
@@ -380,6 +386,21 @@ class Home:
         if settled == record:
             return False
         await self._meta.write(settled)
+        return True
+
+    async def _inherit(self, replica: Replica, record: StreamRecord) -> bool:
+        """Become the holder of a stream in memory whose group has ended, if that falls to this
+        server."""
+        self.wake_later()
+        if replica.leaderless < _ELECTION or record.founding:
+            return False
+        servers = [server for server in record.servers if server in self._meta.catalog.servers]
+        is_stable = sorted(record.wanted) == sorted(record.present) and not record.origin
+        if not await replica.recovery.inherits(servers, is_stable=is_stable):
+            return False
+        await self._meta.write(record._replace(group=0, present=(self._me,)))
+        self.warn("most replicas have lost their memory, so a new group begins with this one")
+        advise(replica, "QUORUM_LOST")
         return True
 
     # single streams
@@ -432,18 +453,30 @@ class Home:
             return True
         if not replica.leads:
             # Its Raft log may have entries that the store lacks, until it has been elected.
-            if replica.leaderless < _ALONE and replica.storage == FILE:
+            if replica.leaderless < (_ALONE if replica.storage == FILE else _ELECTION):
                 self._homes.later(self)
                 return False
             # an earlier attempt to record the group must not succeed after this
             await self._meta.write(record)
-        self._keep_single(replica.storage, await replica.dissolve())
+        if replica.leads or replica.storage == FILE:
+            self._keep_single(replica.storage, await replica.dissolve())
+        elif (store := await self._take()) is not None:
+            await self._keep_remains(store)
         return True
+
+    async def _keep_remains(self, store: IReplicatedStream) -> None:
+        """Make a single stream of what a replica in memory has, if it has anything."""
+        kept = store.former or store
+        if kept.applied is None and not kept.messages:
+            await store.destroy()
+        else:
+            await kept.drop_position()
+            self._keep_single(MEMORY, kept)
 
     async def _replace_lost(self, record: StreamRecord) -> bool:
         storage, _, first_seq = stored_fields(record.config)
         if storage == MEMORY:
-            await self.begin_empty(record, first_seq)
+            await self._begin_empty(record, first_seq)
             return True
         if not self.is_lost:
             self.is_lost = True
@@ -455,12 +488,10 @@ class Home:
             )
         return False
 
-    async def begin_empty(self, record: StreamRecord, first_seq: int) -> None:
+    async def _begin_empty(self, record: StreamRecord, first_seq: int) -> None:
         """Replace a stream whose memory is lost by another incarnation, so that its mirrors and
         sources notice that the sequences begin again."""
         created = max(self._homes.now(), record.created + 1)
-        if self.replica is not None:
-            await self._destroy(deleted=False)
         self._create_store(MEMORY, record.config, created, first_seq)
         await self._meta.write(record._replace(created=created, group=0, present=(self._me,)))
         self.warn("its messages were in memory and are lost; it begins again without them")
@@ -530,11 +561,15 @@ class Home:
                 raise ApiError(errors.STREAM_OFFLINE_REASON, self.offline or self.trouble)
             try:
                 await add()
-            except Conflict:
-                raise Misdirected from None
-            finally:
+            except Exception as error:
+                # a creation that has failed is undone before the client learns of it
                 with suppress(Exception):
                     await self._align()
+                if isinstance(error, Conflict):
+                    raise Misdirected from None
+                raise
+            with suppress(Exception):
+                await self._align()
 
         return self._locked(between_steps)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -66,6 +66,10 @@ class ShardedCatalog(SharedCatalog):
     def find(self, stream: str) -> StreamConfig | None:
         """Return the configuration of a stream on any server."""
         return self._known.configs.get(stream)
+
+    def alternates(self, config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
+        """Return none: the servers of a database are equally near."""
+        return ()
 
     def add(self, config: StreamConfig) -> Steps[None]:
         """Add a stream to the catalog in the database, or replace its configuration."""
