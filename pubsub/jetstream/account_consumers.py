@@ -221,8 +221,12 @@ class AccountConsumers:
             raise ApiError(errors.CONSUMER_ALREADY_EXISTS)
         if hosted.stream.config.retention == WORK_QUEUE and not config.is_for_copies:
             yield from hosted.check_unique(config, known.name)
+        # The name is that of one copy, which has another leader. A server that has lost its power
+        # keeps its subscriptions until its route has timed out.
+        is_taken_over = before.sourcing and config.sourcing and self._account.cluster is not None
+        has_interest = self._account.client.has_interest
         check_consumer_update(
-            before, config, lambda subject: self._account.client.has_interest(subject.encode())
+            before, config, lambda subject: not is_taken_over and has_interest(subject.encode())
         )
         yield from self.update(hosted, known, config)
 

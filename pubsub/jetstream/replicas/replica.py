@@ -291,11 +291,13 @@ class Replica:
     def _count(self) -> None:
         self._following.update(self.store, is_running=self._leadership is not None)
 
-    def headers_applied(self, messages: Sequence[Headed]) -> None:
+    def headers_applied(
+        self, messages: Sequence[Headed], added: Sequence[tuple[str, bytes]] = ()
+    ) -> None:
         """Note the ids and TTLs of new messages."""
         notes = self._following.notes
-        if notes is not None and self.store is not None and not self.recovery.busy:
-            notes.add(messages, self.store.subject_of)
+        if notes is not None and not self.recovery.busy:
+            notes.add(messages, added)
 
     def erased(self) -> None:
         """Overwrite an erased message in the Raft log, too."""

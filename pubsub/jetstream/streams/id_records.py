@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_right
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from itertools import chain, starmap
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.store_interfaces import IConsumerStore
 
-__all__ = ["IdRecords"]
+__all__ = ["IdRecords", "ids_after"]
 
 _NAME = "server.ids"
 _VERSION = 1
@@ -89,11 +90,23 @@ def _heads(pages: bytes) -> Iterator[tuple[int, int, int, int, int]]:
         raise ValueError("the format is unknown")
 
 
-def _decode(pages: bytes) -> Iterator[IdColumns]:
-    for start, end, count, _, _ in _heads(pages):
-        numbers = struct.unpack_from(f"<{2 * count}Q", pages, start)
-        ids = pages[start + 16 * count : end].split(b"\r\n")
-        yield IdColumns(numbers[:count], numbers[count:], ids)
+def _decode(pages: bytes, after: int = -1) -> Iterator[IdColumns]:
+    """Decode the pages that have a sequence above ``after``."""
+    for start, end, count, _, seq in _heads(pages):
+        if seq > after:
+            numbers = struct.unpack_from(f"<{2 * count}Q", pages, start)
+            ids = pages[start + 16 * count : end].split(b"\r\n")
+            yield IdColumns(numbers[:count], numbers[count:], ids)
+
+
+def ids_after(records: Iterable[tuple[str, bytes]], seq: int) -> Iterator[IdColumns]:
+    """The ids of the messages after a sequence in some records of a store, which have any names."""
+    for name, pages in records:
+        # the start of the stream reports a record that cannot be read
+        with suppress(ValueError):
+            for page in _decode(pages, seq) if name.startswith(f"{_NAME}.") else ():
+                start = bisect_right(page.seqs, seq)
+                yield IdColumns(page.seqs[start:], page.times[start:], page.ids[start:])
 
 
 class IdRecords:

@@ -20,7 +20,6 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.answers import Answers
 from pubsub.jetstream.streams.checks import Checks, Duplicate
-from pubsub.jetstream.streams.context import BY_INTEREST
 from pubsub.jetstream.streams.groups import Groups
 from pubsub.jetstream.streams.last_sequences import LastSequences
 from pubsub.jetstream.streams.republishing import Republisher
@@ -364,7 +363,9 @@ class Intake:
         ttl = h.read_ttl(given[h.TTL]) if given.get(h.TTL) else 0
         message_id, rollup = given.get(h.MSG_ID, b""), given.get(h.ROLLUP, b"").lower()
         if not interest:
-            self._skip(subject, message_id, now)
+            store.skip()
+            stream.commits.changed()
+            self._ids.skipped(message_id, now)
             self._roll_up(rollup, subject)
             if stream.config.allow_msg_schedules:
                 self.scheduler.stored(0, subject, given, now)
@@ -387,20 +388,6 @@ class Intake:
             last = before.last if before is not None else 0
             self.republisher.publish(subject, headers, payload, seq, now, last)
         return seq
-
-    def _skip(self, subject: bytes, message_id: bytes, now: int) -> None:
-        """Use a sequence for a message that no consumer needs."""
-        stream = self._stream
-        if message_id and stream.replication is not None:
-            # followers note the ids of messages, and would not notice one without a message
-            headers = h.add_headers(b"", [(h.MSG_ID, message_id)])
-            seq = stream.store.append(now, subject, headers, b"")
-            self._ids.recent.add(message_id, seq, now)
-            stream.remove(seq, BY_INTEREST)
-        else:
-            stream.store.skip()
-            self._ids.skipped(message_id, now)
-        stream.commits.changed()
 
     def _roll_up(self, kind: bytes, subject: bytes) -> None:
         """Remove the messages that the one with the last sequence replaces."""

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import heapq
 import re
-from collections.abc import Callable, Sequence
-from itertools import compress
+from collections.abc import Sequence
+from itertools import chain, compress, starmap
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
+from pubsub.jetstream.streams.id_records import ids_after
 from pubsub.router.large_dicts import SequenceDict
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ __all__ = ["MessageNotes", "MessageTtls"]
 
 #: the first header of a name, as :func:`~pubsub.jetstream.streams.headers.read_headers` finds it
 _ID, _TTL = (re.compile(rb"(?s)\r\n%b(?::|(?=\r\n))(.*?)\r\n" % name) for name in (h.MSG_ID, h.TTL))
+#: The number of removed messages whose TTLs are forgotten with each entry.
+_FEW = 1024
 
 
 class MessageTtls:
@@ -64,12 +67,13 @@ class MessageNotes:
     """The ids and TTLs of the messages in a store.
 
     :param now: nanoseconds since 1970.
+    :ivar last_seq: that of the store after the last entry.
     :ivar unread: the ids up to this sequence are only in the store; 0 if there are none.
     :ivar unread_at: a time after that of all those messages.
     """
 
     def __init__(self, config: StreamConfig, store: IStreamStore, now: int) -> None:
-        self.config = config
+        self.config, self.last_seq = config, store.last_seq
         self.ids = Duplicates(config.duplicate_window)
         self.unread, self.unread_at = store.last_seq, max(now, store.last_time)
         self.ttls = MessageTtls.of(config, store)
@@ -83,31 +87,42 @@ class MessageNotes:
             config.mirror is None,
         )
 
-    def add(self, messages: Sequence[Headed], exists: Callable[[int], object]) -> None:
-        """Note messages that follow all earlier ones. There is no Python code for each id.
+    def add(self, messages: Sequence[Headed], records: Sequence[tuple[str, bytes]]) -> None:
+        """Note the messages after ``last_seq``. There is no Python code for each id.
 
-        :param exists: tells whether the store has the message with a sequence.
+        :param records: the new ones of the store, with the ids of messages that are gone already.
         """
-        seqs, times, _, headers = zip(*messages, strict=True)
+        seqs, times, _, headers = zip(*messages, strict=True) if messages else ((),) * 4
         if self.config.mirror is None:
-            self.ids.add_all(_values(_ID, seqs, times, headers))
-            self.ids.forget(times[-1])
+            ids = _values(_ID, seqs, times, headers)
+            if gone := [*ids_after(records, self.last_seq)]:
+                # the time 0 only keeps the id of the last message, and is in no window
+                rows = filter(itemgetter(1), chain.from_iterable(starmap(zip, (ids, *gone))))
+                ids = (
+                    IdColumns(*zip(*ordered, strict=True)) if (ordered := sorted({*rows})) else ids
+                )
+            if ids.ids:
+                self.ids.add_all(ids)
+                self.ids.forget(ids.times[-1])
         if self.config.allow_msg_ttl:
-            ends = self.ttls.ends
-            # about as many as were added: all of them could take too long
-            for _ in range(2 * len(seqs)):
-                if ends and not exists(ends[0][1]):
-                    heapq.heappop(ends)
-                else:
-                    break
             for seq, time, value in zip(*_values(_TTL, seqs, times, headers), strict=True):
                 # a copied message can have an invalid one
                 if h.is_ttl(value):
                     self.ttls.add(seq, time, h.read_ttl(value))
 
+    def applied(self, store: IStreamStore) -> None:
+        """An entry was applied, and its messages are noted."""
+        ends, added, self.last_seq = self.ttls.ends, store.last_seq - self.last_seq, store.last_seq
+        # some more than were added: all of them could take too long
+        for _ in range(2 * added + _FEW) if ends else ():
+            if not ends or store.subject_of(ends[0][1]):
+                break
+            heapq.heappop(ends)
+
     def revert(self, store: IStreamStore, slices: Slices) -> None:
         """Forget the changes that a leader had not committed. It may have let messages expire."""
         self.ids.revert(store.last_seq, b"")
+        self.last_seq, self.unread = store.last_seq, min(self.unread, store.last_seq)
         self.ttls.free(slices)
         self.ttls = MessageTtls.of(self.config, store)
 
