@@ -1,0 +1,184 @@
+"""Gives a stream other servers: the rules for scaling, moving, and replacing one of them.
+
+Each function returns the record to write. It changes only which servers are *wanted*. The group
+keeps its voters until the new ones have everything, so no record can cost a stream its data.
+
+Changes of the number of replicas may follow each other at once, and a server may be replaced at any
+time. A move needs a stream at rest, and allows no other move and no scaling until it has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from pubsub.gojson import decode_object, go_json
+from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.records import Origin
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.streams.config import Placement, StreamConfig
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.catalog.records import ServerRecord, StreamRecord
+
+__all__ = [
+    "UNMOVABLE",
+    "cancelled",
+    "check_change",
+    "fits",
+    "is_move",
+    "moved",
+    "replaced",
+    "updated",
+]
+
+UNMOVABLE = "this server's store supports neither several replicas nor moves"
+
+
+def is_move(before: StreamConfig, after: StreamConfig) -> bool:
+    """Whether an update asks for other servers. Without a placement, a stream stays where it is."""
+    return after.placement is not None and after.placement != before.placement
+
+
+def check_change(record: StreamRecord, before: StreamConfig, after: StreamConfig) -> None:
+    """Check that an update fits the change of servers that is under way.
+
+    :raises ApiError: it does not.
+    """
+    scales = (before.num_replicas, before.retention) != (after.num_replicas, after.retention)
+    if is_move(before, after):
+        if scales:
+            raise ApiError(errors.STREAM_MOVE_AND_SCALE)
+        _check_at_rest(record)
+    elif scales and record.origin is not None and record.origin.is_move:
+        raise ApiError(errors.STREAM_MOVE_IN_PROGRESS)
+
+
+def _check_at_rest(record: StreamRecord) -> None:
+    if record.origin is not None and record.origin.is_move:
+        raise ApiError(errors.STREAM_MOVE_IN_PROGRESS)
+    if record.origin is not None or not {*record.present} <= {*record.wanted}:
+        raise ApiError(errors.STREAM_RECONFIGURE_IN_PROGRESS)
+
+
+def _wanting(record: StreamRecord, wanted: Sequence[int], now: int, *, moves: bool) -> StreamRecord:
+    """Return the record with these servers. A cancellation undoes all changes that are stacked."""
+    if sorted(wanted) == sorted(record.wanted):
+        return record
+    origin = record.origin
+    if origin is None or not origin.config:
+        origin = Origin(record.wanted, record.config, now, moves)
+    return record._replace(wanted=tuple(wanted), origin=origin)
+
+
+def updated(
+    meta: MetaGroup, record: StreamRecord, before: StreamConfig, after: StreamConfig, now: int
+) -> StreamRecord:
+    """Return the record with the servers that an update calls for. This server leads the stream.
+
+    :raises ApiError: there are too few suitable ones.
+    """
+    # the leader stays, and rather one that is online than one that is not
+    keep = sorted(record.wanted, key=lambda key: (key != meta.server, not meta.is_online(key)))
+    if is_move(before, after):
+        return _wanting(record, _placed_again(meta, after, keep), now, moves=True)
+    if after.num_replicas == before.num_replicas:
+        return record
+    only = meta.catalog.servers.get(keep[0]) if len(keep) == 1 < after.num_replicas else None
+    if only is not None and 0 < only.max_ha_assets <= meta.catalog.load[only.key, "replicated"]:
+        raise ApiError(errors.INSUFFICIENT_RESOURCES)
+    return _wanting(record, meta.place(after, keep=keep), now, moves=False)
+
+
+def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int]) -> Sequence[int]:
+    """Choose servers for a new placement. Those that fit it stay, and need not copy anything."""
+    known = meta.catalog.servers
+    keep = [
+        key for key in servers if key in known and fits(config.placement or Placement(), known[key])
+    ]
+    if keep:
+        # another cluster may have enough suitable servers
+        with suppress(ApiError):
+            return meta.place(config, keep=keep)
+    return meta.place(config, meta.cluster)
+
+
+def fits(placement: Placement, server: ServerRecord) -> bool:
+    """Whether a server has the cluster and the tags of a placement."""
+    return placement.cluster in ("", server.cluster) and all(
+        (tag.removeprefix("!").lower() in server.tags) != tag.startswith("!")
+        for tag in placement.tags
+    )
+
+
+def moved(
+    meta: MetaGroup,
+    record: StreamRecord,
+    config: StreamConfig,
+    server: int,
+    tags: Sequence[str],
+    now: int,
+) -> StreamRecord:
+    """Return the record with another server in the place of one. If its cluster has none, the
+    whole stream goes to another cluster.
+
+    :param server: the one that leaves; 0 for any.
+    :param tags: those that the new servers need, beside those of the stream's placement.
+    :raises ApiError: the server does not have the stream, or the stream cannot move.
+    """
+    if server and server not in record.wanted:
+        raise ApiError(errors.CLUSTER_PEER_NOT_MEMBER)
+    _check_at_rest(record)
+    placement = config.placement or Placement()
+    config = replace(config, placement=replace(placement, tags=(*placement.tags, *tags)))
+    leaving = server or min(record.wanted, key=meta.is_online)
+    keep = [key for key in record.wanted if key != leaving]
+    try:
+        wanted = meta.place(config, meta.cluster, keep, [leaving])
+    except ApiError as error:
+        near = [key for key, each in meta.catalog.servers.items() if each.cluster == meta.cluster]
+        try:
+            wanted = meta.place(config, avoid=near)
+        except ApiError:
+            raise error from None
+    return _wanting(record, wanted, now, moves=True)
+
+
+def replaced(meta: MetaGroup, record: StreamRecord, server: int, now: int) -> StreamRecord:
+    """Return the record with another server of the same cluster in the place of a wanted one. That
+    cannot be cancelled, and a cancelled move does not return to that server either.
+
+    :raises ApiError: there is no other one.
+    """
+    known = meta.catalog.servers
+    changed = meta.without(record, server, shrink=False)
+    (added,) = {*changed.wanted} - {*record.wanted}
+    if server in known and known[added].cluster != known[server].cluster:
+        raise ApiError(errors.PEER_REMAP)
+    origin = record.origin or Origin(record.wanted, b"", now, is_move=False)
+    if origin.config and added not in origin.servers:
+        former = tuple(added if key == server else key for key in origin.servers)
+        origin = origin._replace(servers=former)
+    return changed._replace(origin=origin)
+
+
+def cancelled(
+    meta: MetaGroup, record: StreamRecord, config: StreamConfig
+) -> tuple[StreamRecord, StreamConfig]:
+    """Return the record and the configuration with the servers, the number of replicas and the
+    placement from before the change that is under way. The way back counts as that change.
+
+    :raises ApiError: there is no such change.
+    """
+    origin = record.origin
+    if origin is None or not origin.config:
+        raise ApiError(errors.STREAM_RECONFIGURE_NOT_IN_PROGRESS)
+    before = StreamConfig.from_json(decode_object(origin.config), unknown=lambda name: None)
+    config = replace(config, num_replicas=before.num_replicas, placement=before.placement)
+    wanted = tuple(key for key in origin.servers if key in meta.catalog.servers)
+    if wanted != origin.servers:
+        wanted = meta.place(config, meta.cluster, wanted)
+    return record._replace(wanted=wanted, config=go_json(config.to_json())), config
