@@ -616,6 +616,7 @@ class FileStore:
     def remove_log(self, log: StreamLog) -> Deferred[None]:
         """Delete the files of a closed stream."""
         self._open.remove(log)
+        self._problems.pop(log.directory, None)
         removed = self._in_thread(self._remove_in_thread, log.directory, log.stream_id)
         return removed.addErrback(_failed_to_remove, log.directory).addCallback(lambda _: None)
 
@@ -688,16 +689,21 @@ class FileStore:
         findings = FileFindings()
         try:
             contents = yield self._in_thread(self._read_again, directory, evidence, findings)
+        except (OSError, StoreFailed) as error:
+            # as at a start: the stream keeps its name and its files until it is replaced
+            self._keep_closed(directory, error)
+            raise
         finally:
+            self._open.remove(old.log)
+            old.free()
             for finding in findings.take():
                 finding.log()
         if self._moving is None:
             raise StoreFailed(f"the store in {self._directory} is closed")
         contents.losses.text = contents.losses.text.replace(DIRECTORY, directory)
-        self._open.remove(old.log)
+        self._problems.pop(directory, None)
         stream = self._open_stream(directory, contents)
         stream.replace(old)
-        old.free()
         return stream
 
     def _read_again(self, directory: str, evidence: Evidence, findings: FileFindings) -> Contents:
@@ -760,6 +766,7 @@ class FileStore:
         # otherwise only the journal has the last writes; one that stays is logged
         yield self._group.forget_journal().addErrback(lambda _: None)
         self._open.remove(stream.log)
+        self._problems.pop(stream.log.directory, None)
         path: str = yield self._in_thread(self._move_out, stream.log.directory)
         stream.free()
         return path

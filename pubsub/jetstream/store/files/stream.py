@@ -7,6 +7,7 @@ or proposes them as an entry of a group (see ``held``).
 from __future__ import annotations
 
 import contextlib
+import errno
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn, Protocol
@@ -20,6 +21,7 @@ from pubsub.jetstream.store.files.checkpoint import Checkpoints
 from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.erase import Erased, Eraser
+from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.held import HeldWrites
 from pubsub.jetstream.store.files.hint_writer import HintWriter
 from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
@@ -579,8 +581,10 @@ class FileStream(ReplicatedStream):
         try:
             data = self.log.read(found[1], size)
         except OSError as error:
-            self.losses.read_failed(self.log.path_of(found[1]), error)
-            raise store_failed(f"read {self.log.directory}", error) from error
+            if not self._counts_as_damage(error):
+                self.losses.read_failed(self.log.path_of(found[1]), error)
+                raise store_failed(f"read {self.log.directory}", error) from error
+            data = b""
         if self.losses.unreadable:
             self.losses.readable(self.log.path_of(found[1]))
         record = records.read_record(data, 0, self.log.salt)
@@ -591,6 +595,13 @@ class FileStream(ReplicatedStream):
             self.losses.message_damaged(seq, self.log.path_of(found[1]), offset_of(found[1]))
             raise StoreFailed(f"message {seq} of stream {self.name} is damaged")
         return StoredMessage(seq, record.time, record.subject, record.headers, record.payload)
+
+    def _counts_as_damage(self, error: OSError) -> bool:
+        """Whether a failed read is a reason to take the message from another replica. An archive
+        that fails would do so for all of them."""
+        disk = self.log.files.disk
+        is_local = not isinstance(disk, FramedDisk) or disk.archive is None
+        return bool(self.group) and is_local and error.errno in (errno.EIO, errno.ENOENT)
 
     def peek(self, seq: int) -> StoredMessage | None:
         """Load an existing message; ``None``, without a report, if it cannot be read at once."""

@@ -297,6 +297,19 @@ def test_leader_does_not_pass_a_damaged_message_over(group: Group) -> None:
     assert "is damaged" in group.stream.damage
 
 
+def test_leader_that_cannot_read_its_disk_stops_until_it_can(group: Group) -> None:
+    publish(group.stream)
+    group.commit()
+    fail_calls(group.leader, "read")
+    with pytest.raises(StoreFailed):
+        group.stream.load(1)
+    assert group.leader.observer.events == ["damaged"]
+    group.leader.home.disk.on_call = lambda name, path: None
+    group.leader.follow()
+    assert (group.stream.damage, group.leader.home.store.problems()) == ("", [])
+    assert state_of(group.stream) == state_of(group.members[1].stream)
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_piece_ends_before_a_damaged_message(group: Group, restarts: bool) -> None:
     publish(group.stream, 3)

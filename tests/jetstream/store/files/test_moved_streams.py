@@ -126,7 +126,10 @@ def test_stream_is_read_in_a_thread_for_which_the_store_waits() -> None:
     assert not home.disk.open_files
 
 
-def test_unreadable_files_fail_the_reopening_until_they_can_be_read() -> None:
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_stream_that_cannot_be_reopened_is_a_problem_until_it_is_read_or_replaced(
+    is_replaced: bool,
+) -> None:
     group = filled()
     member = group.members[1]
 
@@ -137,5 +140,11 @@ def test_unreadable_files_fail_the_reopening_until_they_can_be_read() -> None:
     member.home.disk.on_call = fail
     assert "Input/output" in member.settle(member.home.store.reopen(member.stream)).value.args[0]
     member.home.disk.on_call = lambda name, path: None
-    member.follow()
+    store = member.home.store
+    assert [(each.stream, each.unopened) for each in store.problems()] == [("S", True)]
+    if is_replaced:
+        member.use(member.settle(store.swap(None, build(group, member))))
+    else:
+        member.follow()
+    assert (store.problems(), len(listed(member, "streams/A"))) == ([], 1)
     assert state_of(member.stream) == state_of(group.stream)
