@@ -35,14 +35,14 @@ __all__ = [
     "IReplicaObserver",
     "IReplicatedStream",
     "IReplicatingStore",
-    "OutcomeUnknown",
+    "CommitAbandoned",
 ]
 
 #: A message with headers: its sequence, time, subject and headers.
 Headed: TypeAlias = tuple[int, int, bytes, bytes]
 
 
-class OutcomeUnknown(Exception):
+class CommitAbandoned(Exception):
     """A commit has ended without a result: another leader may or may not commit its changes."""
 
 
@@ -121,7 +121,7 @@ class IReplicatedStream(IStreamStore):
         """
 
     def follow() -> Deferred[IReplicatedStream]:
-        """Stop leading: commits under way fail with :class:`OutcomeUnknown`, as on ``close``.
+        """Stop leading: commits under way fail with :class:`CommitAbandoned`, as on ``close``.
 
         The result has exactly the applied entries. It is this store, at once, if nothing was
         uncommitted, damaged or diverged. Otherwise this store is closed, and the result is another

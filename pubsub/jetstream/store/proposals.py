@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from pubsub.consensus.interfaces import NotLeader
 from pubsub.jetstream.store.changes import Totals, encode_entry
-from pubsub.jetstream.store.interfaces import OutcomeUnknown
+from pubsub.jetstream.store.interfaces import CommitAbandoned
 
 __all__ = ["Proposal", "Proposals", "end_unknown"]
 
@@ -125,4 +125,4 @@ class Proposals:
 def end_unknown(waiting: list[Deferred[None]]) -> None:
     """End commits whose entries another leader may commit."""
     for done in waiting:
-        done.errback(OutcomeUnknown("the leadership has ended"))
+        done.errback(CommitAbandoned("the leadership has ended"))

@@ -11,7 +11,7 @@ import pytest
 
 from pubsub.jetstream.store import proposals
 from pubsub.jetstream.store.files import held, records
-from pubsub.jetstream.store.interfaces import OutcomeUnknown
+from pubsub.jetstream.store.interfaces import CommitAbandoned
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.interleavings import use_small_segments
@@ -155,7 +155,7 @@ class History(Group):
             before = old.stream
             old.follow()
             self.seen["reopened"] += old.stream is not before
-            assert all(results[0].check(OutcomeUnknown) for _, results in under_way)
+            assert all(results[0].check(CommitAbandoned) for _, results in under_way)
         # the new leader has some of the entries that the old one did not see committed
         for body in self.proposed[: self.chance.randint(0, len(self.proposed))]:
             self.add(body)

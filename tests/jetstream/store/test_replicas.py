@@ -18,10 +18,10 @@ from pubsub.jetstream.store import changes, proposals
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import (
+    CommitAbandoned,
     Diverged,
     IReplicatedStream,
     IReplicatingStore,
-    OutcomeUnknown,
 )
 from pubsub.jetstream.store.postgresql.store import DatabaseStore
 from tests.jetstream.store.replicas import FIRST, GROUP, Group, Member, results_of, state_of
@@ -119,7 +119,7 @@ def test_refused_proposal_waits_for_the_end_of_the_leadership(group: Group) -> N
     results = results_of(stream.commit()), results_of(stream.commit())
     assert results == ([], [])
     group.members[1].follow()
-    assert all(each[0].check(OutcomeUnknown) for each in results)
+    assert all(each[0].check(CommitAbandoned) for each in results)
     assert group.members[1].stream.messages == 0
 
 
@@ -134,7 +134,7 @@ def test_end_of_a_leader_leaves_the_outcome_unknown(group: Group, end: str) -> N
     publish(group.stream)
     results = results_of(group.stream.commit())
     assert group.leader.settle(getattr(group.stream, end)()) is None
-    assert results[0].check(OutcomeUnknown)
+    assert results[0].check(CommitAbandoned)
 
 
 def test_leader_refuses_an_entry_of_another(group: Group) -> None:

@@ -15,16 +15,15 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
 from operator import attrgetter
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred, fail
 from twisted.logger import Logger
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import is_full, store_failed
-from pubsub.jetstream.store.files.interfaces import Maintained
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
-from pubsub.jetstream.store.files.positions import Standing, blank_payload, stamp
+from pubsub.jetstream.store.files.positions import blank_payload, stamp
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
 
     from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.store.files.commit import GroupCommit
+    from pubsub.jetstream.store.files.interfaces import Holding
     from pubsub.jetstream.store.files.log import Segment
 
 __all__ = ["HeldWrites"]
@@ -43,14 +43,6 @@ _SYNC_AFTER = 10.0
 _AGAIN = 1.0
 
 _place = attrgetter("place")
-
-
-class Holding(Maintained, Protocol):
-    """What the held writes need to know about a stream."""
-
-    @property
-    def standing(self) -> Standing:
-        """Its present position."""
 
 
 class _Write:

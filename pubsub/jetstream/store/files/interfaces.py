@@ -1,14 +1,19 @@
-"""The interfaces of a stream in files to the group commit, and to the work on its segments."""
+"""The interfaces of a stream in files to the group commit, to the work on its segments, and
+to its store."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
     from pubsub.jetstream.store.files.log import StreamLog
+    from pubsub.jetstream.store.files.positions import ReplicaStanding
+    from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["Committed", "Maintained"]
+__all__ = ["Committed", "Containing", "Holding", "Maintained"]
 
 
 class Committed(Protocol):
@@ -35,3 +40,24 @@ class Maintained(Committed, Protocol):
     @property
     def is_written(self) -> bool:
         """Whether the log has all removals, and the beginning of the active segment."""
+
+
+class Holding(Maintained, Protocol):
+    """What the held writes need to know about a stream."""
+
+    @property
+    def standing(self) -> ReplicaStanding:
+        """Its present position."""
+
+
+class Containing(Protocol):
+    """What a stream needs from its store."""
+
+    def remove_log(self, log: StreamLog) -> Deferred[None]:
+        """Delete the files of a log."""
+
+    def expect_replicas(self) -> None:
+        """Record durably that logs may have positions; raises ``OSError``."""
+
+    def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
+        """Close a stream, and read it again."""

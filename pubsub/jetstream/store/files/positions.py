@@ -23,12 +23,12 @@ from pubsub.jetstream.store.files import records
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.records import Record
 
-__all__ = ["RecoveredPosition", "Standing", "blank_payload", "stamp"]
+__all__ = ["RecoveredPosition", "ReplicaStanding", "blank_payload", "stamp"]
 
 _fields = struct.Struct("<QQQI")
 
 
-class Standing(NamedTuple):
+class ReplicaStanding(NamedTuple):
     """The attributes of a replica that its log records; by default those of a single stream."""
 
     group: int = 0
@@ -42,7 +42,7 @@ def blank_payload(members: bytes) -> bytes:
     return bytes(_fields.size) + members
 
 
-def stamp(data: bytearray, at: int, standing: Standing, flags: int, salt: int) -> None:
+def stamp(data: bytearray, at: int, standing: ReplicaStanding, flags: int, salt: int) -> None:
     """Complete the entry at an offset, which is the last one of ``data``."""
     _, _, kind, before, _, entry, _, _ = records.unpack_record(data, at)
     index, term, members = standing.applied or (0, 0, b"")
@@ -60,7 +60,7 @@ class RecoveredPosition:
     """
 
     def __init__(self) -> None:
-        self.standing = Standing()
+        self.standing = ReplicaStanding()
         self.end = 0
         self._members = b""
 
@@ -75,6 +75,6 @@ class RecoveredPosition:
             # damage has cost the members
             applied = self.standing.applied if group == self.standing.group else None
             until = max(until, record.seq)
-        self.standing = Standing(group, applied, until, erased_at)
+        self.standing = ReplicaStanding(group, applied, until, erased_at)
         if not record.flags & records.CONTINUED:
             self.end = end

@@ -59,7 +59,7 @@ from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.files.unencrypted import find_unencrypted
 from pubsub.jetstream.store.files.unsalted import add_salt
-from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore, OutcomeUnknown
+from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream, IReplicatingStore
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import (
     ICompressingStore,
@@ -513,7 +513,7 @@ class FileStore:
             stream.skip(UNKNOWN_SEQUENCES)
         if contents.new_segment or contents.has_unknown_end:
             # a disk that fails is reported by the group commit
-            stream.commit().addErrback(lambda failure: failure.trap(StoreFailed, OutcomeUnknown))
+            stream.commit().addErrback(lambda failure: failure.trap(StoreFailed, CommitAbandoned))
         return stream
 
     def _put_aside(self, directory: str) -> None:

@@ -10,7 +10,7 @@ import contextlib
 import errno
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn, Protocol
+from typing import TYPE_CHECKING, NoReturn
 
 from twisted.internet.defer import fail, inlineCallbacks, succeed
 from twisted.logger import Logger
@@ -27,13 +27,13 @@ from pubsub.jetstream.store.files.hint_writer import HintWriter
 from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
-from pubsub.jetstream.store.files.positions import Standing
+from pubsub.jetstream.store.files.positions import ReplicaStanding
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
-from pubsub.jetstream.store.interfaces import IReplicatedStream, OutcomeUnknown
+from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposal, Proposals, end_unknown
 from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 
     from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.store.files.commit import GroupCommit
+    from pubsub.jetstream.store.files.interfaces import Containing
 
 __all__ = ["FileStream"]
 
@@ -59,19 +60,6 @@ _SHORT_SEGMENT = 16 * 1024
 _ATTEMPTS = 3
 #: A place after every possible entry.
 _END = 2**63
-
-
-class Home(Protocol):
-    """What a stream needs from its store."""
-
-    def remove_log(self, log: StreamLog) -> Deferred[None]:
-        """Delete the files of a log."""
-
-    def expect_replicas(self) -> None:
-        """Record durably that logs may have positions; raises ``OSError``."""
-
-    def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
-        """Close a stream, and read it again."""
 
 
 @implementer(IFetchingStreamStore, IReplicatedStream)
@@ -91,7 +79,7 @@ class FileStream(ReplicatedStream):
         log: StreamLog,
         group: GroupCommit,
         contents: Contents,
-        home: Home,
+        home: Containing,
         kept: int = 0,
     ) -> None:
         self.log = log
@@ -687,9 +675,9 @@ class FileStream(ReplicatedStream):
     # as a replica
 
     @property
-    def standing(self) -> Standing:
+    def standing(self) -> ReplicaStanding:
         """The position, as the log records it."""
-        return Standing(self.group, self.applied, self.ahead_until, self.erased_at)
+        return ReplicaStanding(self.group, self.applied, self.ahead_until, self.erased_at)
 
     @property
     def damage(self) -> str:
@@ -758,7 +746,7 @@ class FileStream(ReplicatedStream):
         self._move_to(0, None, 0)
         held.release_all()
         for done in proposals.abandon() if proposals is not None else ():
-            held.sync().addErrback(_unknown).chainDeferred(done)
+            held.sync().addErrback(self._not_synced).chainDeferred(done)
         written = self._write_position(held)
         if held.is_empty:
             self._end_holding(held)
@@ -803,14 +791,20 @@ class FileStream(ReplicatedStream):
 
     def _commit_locally(self, held: HeldWrites) -> Deferred[None]:
         if self._failure is not None:
-            return fail(OutcomeUnknown(str(self._failure)))
+            return fail(CommitAbandoned(str(self._failure)))
         if not self.group and held.is_empty:
             self._end_holding(held)
             return self.commit()
         self._write()
         if held.is_empty and self.log.is_synced:
             return succeed(None)
-        return held.sync().addErrback(_unknown)
+        return held.sync().addErrback(self._not_synced)
+
+    def _not_synced(self, failure: Failure) -> Failure:
+        """Unlike a single stream, a replica does not revert the changes that it could not sync."""
+        if self.log.held is not None and failure.check(StoreFailed):
+            raise CommitAbandoned(failure.getErrorMessage())
+        return failure
 
     def _advance(self, position: Position) -> None:
         assert self.applied is not None
@@ -924,9 +918,3 @@ class FileStream(ReplicatedStream):
             forgotten = self._group.forget_journal(erase=True)
             return forgotten.addBoth(lambda _: self._home.remove_log(self.log))
         return self._home.remove_log(self.log)
-
-
-def _unknown(failure: Failure) -> NoReturn:
-    """A replica does not revert the changes that it could not sync."""
-    failure.trap(StoreFailed)
-    raise OutcomeUnknown(failure.getErrorMessage())

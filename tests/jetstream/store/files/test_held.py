@@ -9,7 +9,7 @@ import pytest
 
 from pubsub.jetstream.store.files import records, recovery
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.jetstream.store.interfaces import OutcomeUnknown
+from pubsub.jetstream.store.interfaces import CommitAbandoned
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.interleavings import use_small_segments
@@ -271,7 +271,7 @@ def test_failed_sync_stops_the_leader_until_it_is_read_again(group: Group) -> No
     publish(group.stream)
     results = results_of(group.stream.commit())
     leader.follow()
-    assert (results[0].check(OutcomeUnknown), group.proposed) == (OutcomeUnknown, [])
+    assert (results[0].check(CommitAbandoned), group.proposed) == (CommitAbandoned, [])
     assert (group.stream.damage, leader.home.store.problems()) == ("", [])
     leader.home.crash(0)
     assert (group.stream.applied, state_of(group.stream)) == (group.last, state)
