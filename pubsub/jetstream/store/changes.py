@@ -79,6 +79,7 @@ class Applier:
 
     :param ahead: whether the store may have some of the messages already.
     :ivar headed: the new messages with headers.
+    :ivar added: the names and configurations of the new consumers and records.
     :ivar has_erased: whether a record has erased messages.
     """
 
@@ -86,6 +87,7 @@ class Applier:
         self._store = store
         self._ahead = ahead
         self.headed: list[Headed] = []
+        self.added: list[tuple[str, bytes]] = []
         self.has_erased = False
 
     def apply(self, data: bytes | memoryview, at: int, salt: int) -> None:
@@ -176,6 +178,7 @@ class Applier:
             # in a newer state, a later entry has deleted it
             if record.kind == records.CONSUMER:
                 self._store.add_consumer(name, record.payload)
+                self.added.append((name, record.payload))
         elif record.kind == records.CONSUMER:
             consumer.update(record.payload)
         elif record.kind == records.CONSUMER_REMOVED:

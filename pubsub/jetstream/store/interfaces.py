@@ -54,8 +54,12 @@ class IReplicaObserver(Interface):
     """Learns what happens in the store of a replica. The calls come from within the store, also
     from its reads: they must not change or close it at once."""
 
-    def headers_applied(messages: Sequence[Headed]) -> None:
-        """A follower has stored these messages with headers, from one entry or piece."""
+    def headers_applied(messages: Sequence[Headed], added: Sequence[tuple[str, bytes]]) -> None:
+        """A follower has stored these messages with headers, from one entry or piece.
+
+        :param added: the names and configurations of its new consumers and records. Those have the
+            ids of messages that were never stored, or only within one commit.
+        """
 
     def erased() -> None:
         """An applied entry has erased a message, which the Raft log may still contain."""

@@ -189,8 +189,8 @@ class ReplicatedStream(IndexedStream):
 
     def _report(self, applier: Applier) -> None:
         if self.observer is not None:
-            if applier.headed:
-                self.observer.headers_applied(applier.headed)
+            if applier.headed or applier.added:
+                self.observer.headers_applied(applier.headed, applier.added)
             if applier.has_erased:
                 self.observer.erased()
 

@@ -48,9 +48,11 @@ class Observer:
 
     def __init__(self) -> None:
         self.headed: list[Headed] = []
+        self.added: list[tuple[str, bytes]] = []
         self.events: list[str] = []
 
-    def headers_applied(self, messages: Sequence[Headed]) -> None:
+    def headers_applied(self, messages: Sequence[Headed], added: Sequence[Any]) -> None:
+        self.added += added
         self.headed += messages
 
     def erased(self) -> None:

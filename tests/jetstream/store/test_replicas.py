@@ -215,6 +215,12 @@ def test_follower_reports_messages_with_headers_and_all_report_erasures(group: G
         assert (member.observer.events, member.stream.erased_at) == (["erased"], group.last.index)
 
 
+def test_follower_reports_new_records(group: Group) -> None:
+    group.stream.add_consumer("server.ids.1", b"ids").update(b"more")
+    group.commit()
+    assert [each.observer.added for each in group.members] == [[], [("server.ids.1", b"ids")]]
+
+
 def test_huge_gap_takes_no_time(group: Group) -> None:
     publish(group.stream, 5 * BLOCK + 1, 0)
     group.stream.skip(2**40)
