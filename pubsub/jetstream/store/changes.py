@@ -42,6 +42,8 @@ _fields = struct.Struct("<III4Q")
 #: Messages are removed one by one, by compiled code, up to this number of blocks of the index.
 #: ``remove_before`` is for more: it takes a Python call for each remaining message if they are few.
 _FEW = 4
+#: The first sequence of an empty stream is one more, and needs 64 bits, too.
+_HIGHEST = 2**64 - 2
 
 
 class Totals(NamedTuple):
@@ -95,25 +97,30 @@ class Applier:
 
         :raises Diverged: one is malformed; those before it were applied.
         """
-        store, end = self._store, len(data)
-        while at < end:
-            if end - at < records.FIXED:
-                raise Diverged(f"the record at {at} is incomplete")
-            if data[at + 8] == records.MESSAGE:
-                start = at
-                at = append_messages(store, data, at, salt, self._ahead, self.headed, blocks.BLOCK)
-                if at == start:
-                    raise Diverged(f"the message at {at} is damaged, or not after {store.last_seq}")
-                continue
-            size = records.record_size(data, at)
+        while at < len(data):
             try:
-                record = records.read_record(bytes(data[at : at + size]), 0, salt)
-                if record is None:
-                    raise Diverged(f"the record at {at} is damaged")
-                self._apply(record)
-            except (ValueError, struct.error) as error:
+                at = self._apply_next(data, at, salt)
+            except (ValueError, OverflowError, struct.error) as error:
                 raise Diverged(f"the record at {at} is malformed: {error}") from error
-            at += size
+            if self._store.last_seq > _HIGHEST:
+                raise Diverged("there is no sequence after the last one")
+
+    def _apply_next(self, data: bytes | memoryview, at: int, salt: int) -> int:
+        """Apply one record, or a run of messages; return the offset after it."""
+        store = self._store
+        if len(data) - at < records.FIXED:
+            raise ValueError("it is incomplete")
+        if data[at + 8] == records.MESSAGE:
+            end = append_messages(store, data, at, salt, self._ahead, self.headed, blocks.BLOCK)
+            if end == at:
+                raise ValueError(f"the message is damaged, or not after {store.last_seq}")
+            return end
+        end = at + records.record_size(data, at)
+        record = records.read_record(bytes(data[at:end]), 0, salt)
+        if record is None:
+            raise ValueError("it is damaged")
+        self._apply(record)
+        return end
 
     def _apply(self, record: Record) -> None:
         store, kind = self._store, record.kind

@@ -30,6 +30,7 @@ COVERS = {
     "republishing": "jetstream/native/test_agreement.py",
     "reader": "jetstream/native/test_reader.py",
     "stored": "jetstream/native/test_delivery.py",
+    "changes": "jetstream/store/test_replica_histories.py",
     "pages": "jetstream/native/test_pages.py",
     "delivery": "jetstream/native/test_delivery.py",
     "runs": "jetstream/store/files/test_runs.py",
@@ -70,6 +71,7 @@ def _numbers(unit: str) -> dict[str, int]:
 
 
 def test_numbers_are_those_of_python() -> None:
+    assert _numbers("replay") == {"APPLIED": records.APPLIED}
     for name, value in _numbers("records").items():
         if name != "HEADERS_LENGTH":
             assert getattr(records, name) == value

@@ -26,6 +26,7 @@ from pubsub.jetstream.store.interfaces import (
 from pubsub.jetstream.store.postgresql.store import DatabaseStore
 from tests.jetstream.store.replicas import FIRST, GROUP, Group, Member, results_of, state_of
 from tests.jetstream.store.stores import CREATED, Files, Memory
+from tests.thorough import rounds
 
 HEADERS = b"NATS/1.0\r\nNats-Msg-Id: 1\r\n\r\n"
 
@@ -299,6 +300,30 @@ def test_any_changed_bit_of_an_entry_is_noticed() -> None:
         changed[at] ^= 1 << chance.randrange(8)
         with pytest.raises(Diverged):
             Member(Memory()).stream.apply(position, memoryview(changed))
+
+
+@pytest.mark.parametrize("kind", [Files, Memory])
+def test_nonsense_with_right_checksums_is_applied_or_refused(kind: type) -> None:
+    chance, refused = Random(2), 0
+    edges = (0, 1, 2, 3, 2**31, 2**32 - 1, 2**48, 2**63, 2**64 - 1)
+    for _ in range(rounds(150, 5000)):
+        stream, piece = Member(kind()).stream, b""
+        stream.apply_piece(record(records.CONSUMER, 0, b"C") + record(records.MESSAGE, 2, b"a"), 1)
+        for _ in range(chance.randint(1, 3)):
+            numbers = chance.choices(edges[: chance.choice((3, 9))], k=chance.choice((0, 2, 5, 9)))
+            payload = struct.pack(f"<{len(numbers)}Q", *numbers)
+            made = bytearray(record(chance.randint(1, 12), chance.choice(edges), b"C", payload))
+            if chance.random() < 0.3:
+                made[chance.randint(9, 11)] = chance.choice((1, 255))
+            made[4:8] = crc32(made[8:]).to_bytes(4, "little")
+            piece += made
+        try:
+            stream.apply_piece(piece, 1)
+        except Diverged:
+            refused += 1
+        else:
+            assert len(state_of(stream).messages) == stream.messages
+    assert 0 < refused < rounds(150, 5000)
 
 
 def test_missing_entry_is_noticed(group: Group) -> None:
