@@ -164,15 +164,29 @@ class Cluster:
         return condition()
 
     def settle(self, seconds: float = 30.0) -> None:
-        """Wait until the servers that run are connected, and agree."""
-        self.until(self._is_settled, seconds)
+        """Wait until :meth:`is_settled`."""
+        self.until(self.is_settled, seconds)
         self.advance(0.1)
 
-    def _is_settled(self) -> bool:
+    def is_settled(self) -> bool:
+        """Whether the servers that run are connected, and are voters of one meta group."""
         active = self._active()
+        if not all(each.is_ready for each in active):
+            return False
+        if any(len(each.server.cluster.members.remotes) < len(active) - 1 for each in active):
+            return False
+        metas = [each.meta for each in active if each.server.jetstream]
+        if sum("enabled: false" not in each.config for each in self) < 2:
+            return True
         return all(
-            each.is_ready and len(each.server.cluster.members.remotes) >= len(active) - 1
-            for each in active
+            meta and meta.is_current and meta.group.is_current and meta.group.is_settled
+            for meta in metas
+        ) and all(
+            one.leader == other.leader
+            and one.server in other.catalog.servers
+            and other.is_online(one.server)
+            for one in metas
+            for other in metas
         )
 
     def _active(self) -> list[Machine]:

@@ -6,8 +6,12 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from twisted.logger import Logger
+
 from pubsub.config.build import configure
+from pubsub.errors import PubSubError
 from pubsub.server import PubSubServer
+from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.world import START
 from tests.simulation.scheduler import Reactor
@@ -26,6 +30,7 @@ class Process(Reactor):
     """
 
     server: PubSubServer
+    is_stopping = False
 
     def __init__(self, machine: Machine) -> None:
         super().__init__(machine.network.scheduler)
@@ -78,6 +83,11 @@ class Machine:
         return self.process.server
 
     @property
+    def meta(self) -> Any:
+        """Its member of the meta group; ``None`` before it is clustered."""
+        return self.server.part("jetstream").meta  # type: ignore[attr-defined]
+
+    @property
     def is_up(self) -> bool:
         """Whether the server runs, or is paused."""
         return bool(self.processes) and self.process.is_alive
@@ -87,23 +97,33 @@ class Machine:
         """Whether the server accepts clients."""
         return self.is_up and not self.server.not_ready()
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the server is shutting down."""
+        return self.is_up and self.process.is_stopping
+
     def wall(self) -> int:
         """Nanoseconds since 1970."""
         return START + round((self.network.scheduler.now + self.skew) * 1e9)
 
-    def start(self) -> None:
-        """Start the server, which must be down. If it refuses, the reason is logged as a
-        failure."""
+    def start(self, *, may_refuse: bool = False) -> str:
+        """Start the server, which must be down; return the reason if it refuses at once.
+
+        :param may_refuse: whether that is expected. Otherwise it is logged as a failure.
+        """
         assert not self.is_up
         self.network.powered.add(self.address)
         self.network.retransmit()
         process = Process(self)
         self.processes.append(process)
         options = configure(text=self.config, flags={"dont_listen": True}).options
+        reasons = []
 
         def refused(failure: Any) -> None:
             if process.is_alive:
-                process._log.failure("The server has not started", failure)
+                reasons.append(failure.getErrorMessage())
+                if not may_refuse or not failure.check(PubSubError, StoreFailed):
+                    Logger().failure("The server has not started", failure)
                 self.crash()
 
         with process.entered():
@@ -111,9 +131,11 @@ class Machine:
             # the budget of the router's turns is measured in real time
             process.server.router.share_turns(None)
             process.server.open().addErrback(refused)
+        return "".join(reasons)
 
     def stop(self) -> None:
         """Begin to shut the server down, as SIGTERM does."""
+        self.process.is_stopping = True
         self.process.arrive(self.server.shutdown)
 
     def crash(self) -> None:

@@ -61,9 +61,13 @@ _TOKEN = re.compile(rb"<token \d+>")
 _COPIES = (".new", ".pack", ".hint", ".erase")
 
 
-def use_small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let a few messages cause all the work that otherwise takes gigabytes."""
-    use_small_blocks(monkeypatch)
+def use_small_segments(monkeypatch: pytest.MonkeyPatch, blocks: bool = True) -> None:
+    """Let a few messages cause all the work that otherwise takes gigabytes.
+
+    :param blocks: false with the compiled router, whose intake knows the size of a block.
+    """
+    if blocks:
+        use_small_blocks(monkeypatch)
     for module, name, value in (
         (rollover, "SMALLEST_SEGMENT", 1500),
         (rollover, "LARGEST_SEGMENT", 3000),

@@ -1,0 +1,129 @@
+"""Runs random histories of clusters with faults, and checks the promises of replication.
+
+    python -m tests.simulation --minutes 30
+    python -m tests.simulation --seed 17 --log 300
+
+A seed always gives the same history. Each finding is printed with the command that repeats it, and
+the search goes on. The exit status is 1 after a finding. ``simulation.py`` lists the invariants.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import gc
+import io
+import random
+import re
+import signal
+import sys
+import time
+import traceback
+from collections import Counter
+from collections.abc import Sequence
+from itertools import count
+
+from twisted.logger import globalLogBeginner
+
+from tests.simulation.controls import CONTROLS
+from tests.simulation.model import Violation
+from tests.simulation.simulation import Simulation
+
+#: Seconds between two lines of progress.
+_PROGRESS = 30.0
+#: Seconds of CPU time after which a history counts as an endless loop.
+_ENDLESS = 60.0
+#: the lines of each start, and those about routes
+_ROUTINE = re.compile(
+    r" n\d (  [A-Z]|Starting|Plaintext|Cluster name|Listening|Error trying|192\.)"
+)
+
+
+def _interrupt(*_: object) -> None:
+    raise TimeoutError("the history does not end")
+
+
+def _say(text: str) -> None:
+    sys.stdout.write(f"{text}\n")
+    sys.stdout.flush()
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(
+        "python -m tests.simulation",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("--seed", type=int, help="the first seed; by default a random one")
+    parser.add_argument("--minutes", type=float, default=0, help="go on with the next seeds")
+    parser.add_argument("--first", action="store_true", help="stop at the first finding")
+    parser.add_argument("--log", type=int, default=0, metavar="LINES", help="print the last lines")
+    parser.add_argument("--details", action="store_true", help="log requests and entries, too")
+    parser.add_argument("--control", choices=CONTROLS, help="build a fault into the servers")
+    options = parser.parse_args(arguments)
+    globalLogBeginner.beginLoggingTo([], redirectStandardIO=False)
+    first = random.randrange(10**9) if options.seed is None else options.seed
+    totals: Counter[str] = Counter()
+    findings: dict[str, list[int]] = {}
+    gc.freeze()
+    began = shown = time.monotonic()
+    with contextlib.suppress(KeyboardInterrupt):
+        for seed in count(first):
+            _examine(seed, options, totals, findings)
+            # no finalizer of one history may run during the next one
+            gc.collect()
+            now = time.monotonic()
+            if now - began >= 60 * options.minutes or (findings and options.first):
+                break
+            if now - shown >= _PROGRESS:
+                shown = now
+                _say(f"{now - began:.0f} s: {_summary(first, totals, findings)}")
+    for name, number in sorted(totals.items()):
+        _say(f"{number:>10,} {name}")
+    for kind, seeds in findings.items():
+        _say(f"{kind}\n    seeds {' '.join(map(str, seeds[:20]))}")
+    _say(_summary(first, totals, findings))
+    return int(bool(findings))
+
+
+def _summary(first: int, totals: Counter[str], findings: dict[str, list[int]]) -> str:
+    faults = sum(number for name, number in totals.items() if name.startswith("fault"))
+    return (
+        f"{totals['histories']:,} histories from seed {first}, {totals['acks']:,} acknowledged "
+        f"messages, {faults:,} faults, {sum(map(len, findings.values()))} findings"
+    )
+
+
+def _examine(
+    seed: int, options: argparse.Namespace, totals: Counter[str], findings: dict[str, list[int]]
+) -> None:
+    """Run one history, and add its seed to the findings of its kind if it has one."""
+    simulation, text = Simulation(seed, details=options.details), ""
+    signal.signal(signal.SIGVTALRM, _interrupt)
+    signal.setitimer(signal.ITIMER_VIRTUAL, _ENDLESS, 1)
+    try:
+        with contextlib.redirect_stdout(io.StringIO()):
+            simulation.live(CONTROLS.get(options.control, id))
+    except Violation as violation:
+        text = str(violation)
+    except Exception:  # noqa: BLE001  the search goes on
+        text = traceback.format_exc()
+    signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+    totals.update(simulation.totals, histories=1)
+    totals["simulated seconds"] += round(simulation.now)
+    log = [line for line in simulation.cluster.log if options.details or not _ROUTINE.search(line)]
+    for line in log[-options.log :] if options.log else ():
+        _say(line)
+    if text:
+        lines = text.strip().splitlines()
+        line = lines[-1] if "Traceback" in text else lines[0]
+        kind = re.sub(r"(?<!invariant )\b(\w*\d\w*|LOG|KV|QUEUE|INTEREST)", "#", line)[:100]
+        control = f" --control {options.control}" if options.control else ""
+        _say(f"seed {seed}, at {simulation.now:.4f} s; {simulation}")
+        _say(f"  as seed {findings[kind][0]}: {line}" if kind in findings else "\n".join(lines))
+        _say(f"  repeat: python -m tests.simulation --seed {seed} --log 200{control}\n")
+        findings.setdefault(kind, []).append(seed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

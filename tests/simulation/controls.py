@@ -1,0 +1,134 @@
+"""Faults that the test builds into the servers, to show that the simulation would find them.
+
+Each control also narrows the faults of the run to those that expose it soon.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import tempfile
+from collections.abc import Callable
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pubsub.consensus import library
+from pubsub.consensus.entries import GroupLog
+from pubsub.consensus.group import RaftGroup
+from pubsub.consensus.host import RaftHost
+from pubsub.consensus.interfaces import server_of
+from pubsub.jetstream.replicas.leadership import Leadership
+from pubsub.jetstream.store.files.held import HeldWrites
+from pubsub.jetstream.streams.commits import Commits
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from tests.simulation.hooks import Hooks
+    from tests.simulation.simulation import Simulation
+
+__all__ = ["CONTROLS", "forget_votes"]
+
+
+def _only(simulation: Simulation, *kinds: str) -> Hooks:
+    faults = simulation.faults
+    faults.kinds, faults.interval = [getattr(faults, kind) for kind in kinds], 0.7
+    return simulation.watch.hooks
+
+
+def acknowledge_before_the_sync(simulation: Simulation) -> None:
+    def confirm(host: RaftHost) -> None:
+        host.clock.callLater(0, host._sync_ended, None, host._sync_number, host._written)
+
+    _only(simulation, "power_cut_of_all").before(RaftHost, "_sync", confirm)
+
+
+def forget_votes(hooks: Hooks) -> None:
+    """Let a replica begin without the vote that its log has."""
+    hooks.after(GroupLog, "__init__", lambda log, *_: setattr(log, "vote", 0))
+
+
+def forget_a_vote(simulation: Simulation) -> None:
+    """Random faults hardly ever expose this one; ``test_controls.py`` has a history that does."""
+    forget_votes(_only(simulation, "kill", "partition", "lossy_network"))
+
+
+def keep_an_id_after_a_wipe(simulation: Simulation) -> None:
+    ids: dict[tuple[int, int], int] = {}
+
+    def begin(begin: Any, log: Any, group: int, replica: int, *position: int) -> Any:
+        return begin(log, group, ids.setdefault((group, server_of(replica)), replica), *position)
+
+    simulation.faults.victim = simulation.cluster["n1"]
+    _only(simulation, "wipe").around(GroupLog, "begin", begin)
+
+
+def serve_before_the_first_own_entry(simulation: Simulation) -> None:
+    def lead(group: RaftGroup) -> None:
+        if group.is_elected and not group.leads and group._is_applying:
+            group.leads, group._leading_term = True, group.term
+            group._machine.lead()
+
+    _only(simulation, "kill").after(RaftGroup, "_review_role", lead)
+
+
+def skip_the_read_barrier(simulation: Simulation) -> None:
+    hooks = _only(simulation, "isolation", "pause")
+    hooks.around(Leadership, "_confirm", lambda _, leadership, done: leadership._confirmed(done))
+
+
+@cache
+def _eager_engine() -> tuple[Path, Any]:
+    """Build an engine that holds no proposal back; return it, and what keeps its directory."""
+    kept, source = tempfile.TemporaryDirectory(), library._PATH.with_name("group.go")
+    changed, overlay, built = (Path(kept.name) / each for each in ("go", "overlay", "libraft.so"))
+    text, waiting = source.read_text(), "\tcase changing || g.isFailing():\n"
+    proposing = text[text.index("\tcase g.successor == 0 && len(g.proposals) > 0:\n") :]
+    assert waiting in text
+    changed.write_text(text.replace(waiting, proposing[: proposing.index("\tdefault:")] + waiting))
+    overlay.write_text(json.dumps({"Replace": {str(source): str(changed)}}))
+    options = ["-buildmode=c-shared", "-buildvcs=false", "-trimpath", "-ldflags=-s -w"]
+    subprocess.run(
+        ["go", "build", *options, f"-overlay={overlay}", "-o", built, "."],
+        cwd=source.parent,
+        env={**os.environ, "CGO_ENABLED": "1", "GOWORK": "off"},
+        check=True,
+    )
+    return built, kept
+
+
+def propose_during_a_change_of_members(simulation: Simulation) -> None:
+    """This needs a process of its own, which has not loaded the real engine."""
+    simulation.cluster.patch.setattr(library, "_PATH", _eager_engine()[0])
+    simulation.faults.victim = simulation.cluster["n1"]
+    _only(simulation, "wipe")
+
+
+def write_before_the_commit(simulation: Simulation) -> None:
+    hooks = _only(simulation, "isolation")
+    hooks.after(HeldWrites, "hold", lambda held: held.release(held.commit, None))
+
+
+def answer_an_unknown_outcome_with_an_error(simulation: Simulation) -> None:
+    def refuse(commits: Commits) -> None:
+        for waiting in [each for group in commits._under_way for each in group if each.callback]:
+            waiting.failed(StoreFailed("the leadership has ended"))
+
+    hooks = _only(simulation, "one_way_partition", "reset", "pause")
+    hooks.before(Commits, "abandon", refuse)
+
+
+CONTROLS: dict[str, Callable[[Simulation], None]] = {
+    control.__name__.replace("_", "-"): control
+    for control in (
+        acknowledge_before_the_sync,
+        forget_a_vote,
+        keep_an_id_after_a_wipe,
+        serve_before_the_first_own_entry,
+        skip_the_read_barrier,
+        propose_during_a_change_of_members,
+        write_before_the_commit,
+        answer_an_unknown_outcome_with_an_error,
+    )
+}

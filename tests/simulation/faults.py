@@ -1,0 +1,279 @@
+"""What goes wrong during a simulation, and what the operator does meanwhile.
+
+Any number of servers may crash, lose power, pause or be cut off. Only one, the *victim*, loses or
+damages its data, as nothing is promised otherwise. A run with a victim has no stream with one
+replica.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
+    from tests.simulation.simulation import Simulation
+
+__all__ = ["Faults"]
+
+
+class Faults:
+    """The faults of one run, which uses a random part of all kinds.
+
+    :ivar loss: the share of frames that are lost, and of those that are repeated or late.
+    :ivar interval: the mean seconds between two faults.
+    :ivar ailing: the machines whose disk is full or failing, or has a flipped bit. Their servers
+        may refuse to start.
+    :ivar damaged: those whose disk has ever failed, or had a flipped bit.
+    """
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._cluster = simulation.cluster
+        self._chance = chance = simulation.chance
+        self.loss = 0.0
+        self.ailing: dict[Machine, str] = {}
+        self.damaged: set[Machine] = set()
+        self.is_active = False
+        self.victim = chance.choice(self._cluster.machines) if chance.random() < 0.5 else None
+        self.scales_to_one = self.victim is None and chance.random() < 0.4
+        kinds: list[Callable[[Machine], None]] = [
+            *(self.kill, self.power_cut, self.crash_at_a_disk_call, self.power_cut_of_all),
+            *(self.shutdown, self.pause, self.isolation, self.partition, self.one_way_partition),
+            *(self.reset, self.lossy_network, self.clock_jump, self.slow_disk, self.full_disk),
+            *(self.step_down, self.scaling, self.scaling, self.peer_removal),
+        ]
+        self.kinds = [kind for kind in kinds if chance.random() < 0.6] or kinds
+        damage = [self.wipe, self.flipped_bit, self.flipped_bit, self.failing_disk]
+        self.kinds += chance.sample(damage, 2) * 2 if self.victim else []
+        self.interval = chance.choice((0.3, 1.0, 1.0, 2.5))
+        self._eagerness = chance.choice((0.0, 0.05, 0.3))
+
+    def begin(self) -> None:
+        """Let faults happen from now on."""
+        self.is_active = True
+        self._next()
+        self._revive()
+
+    def end(self) -> None:
+        """End all faults, but start no server."""
+        self.is_active, self.loss = False, 0.0
+        self._cluster.heal()
+        for machine in self._cluster:
+            machine.disk.last_call, machine.disk.free = 2**63, 2**40
+            machine.pause(False)
+            machine.process.thread_delay = self._simulation.thread_delay
+            if self.ailing.get(machine) == "failing":
+                self._mend(machine)
+
+    def _next(self) -> None:
+        if self.is_active:
+            self._simulation.burst()
+            self._simulation.after(self._chance.random() ** 3 / 50, self._strike)
+            self._simulation.after(self._chance.expovariate(1 / self.interval), self._next)
+
+    def opportunity(self, machine: Machine) -> None:
+        """Something rare has begun on a machine: perhaps disturb it."""
+        if self._chance.random() < self._eagerness:
+            target = machine if self._chance.random() < 0.5 else None
+            self._simulation.after(self._chance.random() ** 2 / 30, self._strike, target)
+
+    def _strike(self, machine: Machine | None = None) -> None:
+        if not self.is_active:
+            return
+        leaders = self._cluster.serving(self._chance.choice(self._simulation.workloads).name)
+        machine = machine or self._chance.choice([*leaders * 3, *self._cluster])
+        kind = self._chance.choice(self.kinds)
+        if kind in (self.wipe, self.flipped_bit, self.failing_disk):
+            assert self.victim is not None
+            machine = self.victim
+        name = kind.__name__.replace("_", " ")
+        self._simulation.totals[f"fault: {name}"] += 1
+        self._cluster.note(f"FAULT: {name}", machine.name)
+        kind(machine)
+
+    def _later(self, function: Callable[..., object], *arguments: Any) -> None:
+        """End a fault: before the others notice it, about when they do, or long after."""
+        seconds = self._chance.random() * self._chance.choice((0.3, 2.5, 2.5, 6.0))
+        self._simulation.after(seconds, lambda: self.is_active and function(*arguments))
+
+    def _revive(self) -> None:
+        if self.is_active:
+            for machine in self._cluster:
+                if not machine.is_up and self._chance.random() < 0.15:
+                    self.start(machine)
+            self._simulation.after(0.15, self._revive)
+
+    def start(self, machine: Machine) -> None:
+        """Start a server. If it refuses because of a flipped bit, replace its disk."""
+        if self.is_active and self._chance.random() < 0.1:
+            machine.crash_at(self._chance.randint(1, 150), power=self._chance.random() < 0.5)
+        self._cluster.note("START", machine.name)
+        is_full = not machine.disk.free
+        refusal = machine.start(may_refuse=is_full or machine in self.ailing)
+        machine.process.thread_delay = self._simulation.thread_delay
+        if refusal:
+            self._simulation.totals["refused starts"] += 1
+            self._cluster.note(f"REFUSED: {refusal}", machine.name)
+            if not is_full and self.ailing[machine] == "flipped":
+                self.wipe(machine)
+                self.start(machine)
+
+    # processes
+
+    def kill(self, machine: Machine) -> None:
+        machine.crash()
+
+    def power_cut(self, machine: Machine) -> None:
+        machine.power_cut()
+
+    def crash_at_a_disk_call(self, machine: Machine) -> None:
+        calls = self._chance.randint(1, self._chance.choice((5, 40, 300)))
+        machine.crash_at(calls, power=self._chance.random() < 0.7)
+
+    def power_cut_of_all(self, machine: Machine) -> None:
+        for each in self._cluster:
+            each.power_cut()
+
+    def shutdown(self, machine: Machine) -> None:
+        machine.stop()
+
+    def pause(self, machine: Machine) -> None:
+        machine.pause()
+        self._later(machine.process.pause, False)
+
+    def clock_jump(self, machine: Machine) -> None:
+        if self._chance.random() < 0.5:
+            machine.process.jump(self._chance.choice((0.5, 3.0, 30.0)))
+        else:
+            machine.skew = self._chance.uniform(-60, 60)
+
+    # the network
+
+    def isolation(self, machine: Machine) -> None:
+        self._cluster.partition(machine)
+        self._later(self._heal)
+
+    def partition(self, machine: Machine) -> None:
+        """Cut a random part of the machines off, perhaps with a bridge that reaches both sides."""
+        machines = self._chance.sample(self._cluster.machines, len(self._cluster.machines))
+        cut = self._chance.randint(1, len(machines) // 2)
+        one, other = machines[:cut], machines[cut + self._chance.randrange(2) :]
+        self._cluster.note(f"{one} | {other}")
+        self._cluster.block(one, other)
+        self._cluster.block(other, one)
+        self._later(self._heal)
+
+    def one_way_partition(self, machine: Machine) -> None:
+        others = self._cluster.others(machine)
+        sides = [[machine], self._chance.sample(others, self._chance.randint(1, len(others)))]
+        self._chance.shuffle(sides)
+        self._cluster.note(f"{sides[0]} cannot reach {sides[1]}")
+        self._cluster.block(*sides)
+        self._later(self._heal)
+
+    def _heal(self) -> None:
+        self._cluster.note("HEALED")
+        if self._chance.random() < 0.3:
+            self.reset(self._chance.choice(self._cluster.machines))
+        self._cluster.heal()
+
+    def reset(self, machine: Machine) -> None:
+        other = self._chance.choice(self._cluster.others(machine))
+        self._cluster.network.reset(machine.address, other.address)
+
+    def lossy_network(self, machine: Machine) -> None:
+        self.loss = self._chance.choice((0.02, 0.1, 0.3))
+        self._later(setattr, self, "loss", 0.0)
+
+    def carry(self, deliver: Callable[[], object], later: Callable[..., object]) -> None:
+        """Deliver a frame: at once, never, twice, or after later ones."""
+        fate = self._chance.random() / self.loss if self.loss else 3.0
+        if fate >= 2:
+            deliver()
+        if 1 <= fate < 3:
+            self._simulation.after(self._chance.random() ** 4 * 3, later, deliver)
+        if fate < 3:
+            self._simulation.totals[
+                ("frames lost", "frames late", "frames repeated")[int(fate)]
+            ] += 1
+
+    # disks
+
+    def slow_disk(self, machine: Machine) -> None:
+        machine.process.thread_delay = self._chance.choice((0.02, 0.1, 0.5))
+        self._later(setattr, machine.process, "thread_delay", self._simulation.thread_delay)
+
+    def full_disk(self, machine: Machine) -> None:
+        machine.disk.free = self._chance.choice((0, 0, 100))
+        self._later(setattr, machine.disk, "free", 2**40)
+
+    def failing_disk(self, machine: Machine) -> None:
+        def fail(name: str, path: str) -> None:
+            if name in ("write", "sync") and self._chance.random() < 0.2:
+                raise OSError(errno.EIO, "Input/output error")
+
+        if machine not in self.ailing:
+            self.ailing[machine] = "failing"
+            self.damaged.add(machine)
+            machine.disk.on_call = fail
+            self._later(self._mend, machine)
+
+    def _mend(self, machine: Machine) -> None:
+        """A server trusts no disk after a failed sync, so the operator restarts it."""
+        if self.ailing.get(machine) == "failing":
+            del self.ailing[machine]
+            self._cluster.note("MENDED", machine.name)
+            self._chance.choice((machine.crash, machine.power_cut))()
+
+    def wipe(self, machine: Machine) -> None:
+        self.ailing.pop(machine, None)
+        machine.wipe()
+
+    def flipped_bit(self, machine: Machine) -> None:
+        files = {path: file for path, file in machine.disk.tree.items() if file and any(file.data)}
+        if files and self.ailing.setdefault(machine, "flipped") == "flipped":
+            self.damaged.add(machine)
+            path = self._chance.choice([*files])
+            at = self._chance.randrange(len(files[path].data.rstrip(b"\0")))
+            bit = 1 << self._chance.randrange(8)
+            self._cluster.note(f"byte {at} of {path}", machine.name)
+            for data in (files[path].data, files[path].durable):
+                if at < len(data):
+                    data[at] ^= bit
+
+    # the operator
+
+    def _operate(self, api: str, body: Any, account: str = "A") -> None:
+        def answered(what: str, answer: Any) -> None:
+            self._cluster.note(f"{api} {answer.get('error', 'has succeeded')}")
+            self._simulation.totals[f"operator: {what}"] += "error" not in answer
+
+        self._cluster.note(f"{api} {body or ''}")
+        what = ".".join(api.split(".")[:3]).removesuffix(f".{(body or {}).get('name')}")
+        self._simulation.ask(api, body, partial(answered, what), account)
+
+    def step_down(self, machine: Machine) -> None:
+        if self._chance.random() < 0.2:
+            self._operate("META.LEADER.STEPDOWN", None, "SYS")
+        else:
+            name = self._chance.choice(self._simulation.workloads).name
+            self._operate(f"STREAM.LEADER.STEPDOWN.{name}", None)
+
+    def scaling(self, machine: Machine) -> None:
+        workload = self._chance.choice(self._simulation.workloads)
+        sizes = [size for size in (3, 3, 4, 5, 5) if size <= len(self._cluster.machines)]
+        replicas = self._chance.choice(sizes + [1, 1] * self.scales_to_one)
+        workload.model.was_single |= replicas == 1
+        self._operate(
+            f"STREAM.UPDATE.{workload.name}", workload.config | {"num_replicas": replicas}
+        )
+
+    def peer_removal(self, machine: Machine) -> None:
+        # without a spare server, the group would become smaller than the victim allows
+        workload = self._chance.choice(self._simulation.workloads)
+        if len(self._cluster.machines) > 3 and not workload.model.was_single:
+            verb = self._chance.choice(("REMOVE", "EVACUATE"))
+            self._operate(f"STREAM.PEER.{verb}.{workload.name}", {"peer": machine.name})
