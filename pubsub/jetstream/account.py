@@ -247,6 +247,9 @@ class JetStreamAccount:
         config = yield from check_stream(
             requested, *limits, pedantic=pedantic, find=self._config_of
         )
+        if self.catalog.find(config.name) not in (None, config):
+            raise ApiError(errors.STREAM_NAME_EXIST)
+        # the leader of an identical stream answers
         self.catalog.is_responsible(config.name)
         servers = self._place(self.homes, config, cluster)
         created = self.homes.create(self, config, servers)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
+from twisted.internet.defer import succeed
 from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
@@ -298,10 +299,8 @@ class Dispatcher:
         headers = request.error_headers if "error" in fields else request.answer_headers
         audited = request.row.type not in (_NEVER_AUDITED if "error" in fields else _NOT_AUDITED)
         send = partial(self._send_answer, message, request, answer, headers, audited=audited)
-        if request.hosted is None:
-            send()
-            return None
-        stored = request.hosted.stream.context.commits.outcome(request.commits_before)
+        hosted, begun = request.hosted, request.commits_before
+        stored = succeed(None) if hosted is None else hosted.stream.context.commits.outcome(begun)
         if self._router is not None and request.has_subscribed:
             announced, cluster = self._router.announced, request.describe_requester().get("cluster")
             stored.addCallback(lambda _: announced(self.account.name, cluster))

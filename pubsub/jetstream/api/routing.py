@@ -36,6 +36,7 @@ from pubsub.jetstream.catalog.replicated import Misdirected
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.replicas.replica import NO_QUORUM
+from pubsub.steps import result_of
 from pubsub.values.jetstream import API_SUBJECTS
 from pubsub.wire.headers import get_header
 
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.jetstream.replicas.replica import Replica
+    from pubsub.steps import Steps
 
 __all__ = ["RequestRouter", "has_entered"]
 
@@ -293,6 +295,8 @@ class RequestRouter:
             return partial(_refuse, errors.STREAM_OFFLINE_REASON, reason=offline)
         if replica is not None or record.founding:
             return 0
+        if row.type == "stream_create":
+            return partial(_create_again, row)
         is_consumer = row.type == "consumer_info"
         return partial(_refuse, errors.CONSUMER_OFFLINE if is_consumer else errors.STREAM_OFFLINE)
 
@@ -302,20 +306,37 @@ class RequestRouter:
         passage = request.passage
         if passage is None:
             return False
-        is_lost = isinstance(error, OutcomeUnknown)
-        is_void = request.row.is_reading or not request.has_begun
+        if isinstance(error, Unavailable):
+            return error.is_uncertain or self._meta.leaderless < NO_QUORUM
         if isinstance(error, Misdirected) and error.server:
             cluster, passage.cluster = passage.cluster, None
             if self._forwarding.send(passage, error.server):
                 return True
             passage.cluster = cluster
-        elif isinstance(error, Unavailable):
-            return error.is_uncertain or self._meta.leaderless < NO_QUORUM
-        elif not isinstance(error, Misdirected) and not (is_lost and is_void):
-            return is_lost
+        elif not isinstance(error, ApiError) or not self._is_void(request, error):
+            return isinstance(error, OutcomeUnknown)
         passage.is_refreshed = False
         self._hold((passage.account, request.names[0] if request.names else ""), passage)
         return True
+
+    def _is_void(self, request: ApiRequest, error: ApiError) -> bool:
+        """Whether a request has failed as its stream has left, and nothing remains of it."""
+        if isinstance(error, Misdirected):
+            return True
+        is_creation = request.row.type == "stream_create"
+        if error.problem == errors.STREAM_NOT_FOUND:
+            return is_creation or not request.has_begun
+        if not isinstance(error, OutcomeUnknown):
+            return False
+        if is_creation or request.row.is_reading or not request.has_begun:
+            return True
+        record, hosted = (
+            self._meta.catalog.find(request.account.name, request.names[0]),
+            request.hosted,
+        )
+        return hosted is not None and (
+            record is None or record.created != hosted.stream.store.created
+        )
 
     def close(self) -> None:
         """Take no more requests, and drop those that are held."""
@@ -330,6 +351,14 @@ class RequestRouter:
 
 def _refuse(problem: errors.Problem, request: ApiRequest, reason: str = "") -> Answer:
     raise ApiError(problem, reason)
+
+
+def _create_again(row: Row, request: ApiRequest) -> Steps[Any]:
+    """Refuse to create a stream that is offline; the catalog knows whether it is another one."""
+    try:
+        return (yield from result_of(row.answer(request)))
+    except Misdirected:
+        raise ApiError(errors.STREAM_OFFLINE) from None
 
 
 def _without_leader(replica: Replica, request: ApiRequest) -> Answer:

@@ -136,14 +136,15 @@ def _create(request: ApiRequest) -> Steps[Any]:
         raise ApiError(errors.STREAM_MISMATCH)
     account = request.account
     if account.homes is None or config.name in account.streams:
-        return _created((yield from account.create_stream(config, pedantic=pedantic)), request)
+        request.hosted = yield from account.create_stream(config, pedantic=pedantic)
+        return _created(request.hosted, request)
     # other requests do not wait for the other servers
     created = yield from account.create_in_cluster(config, request.cluster, pedantic=pedantic)
     return created.addCallback(_created, request)
 
 
 def _created(hosted: HostedStream, request: ApiRequest) -> dict[str, Any]:
-    request.hosted, request.has_subscribed = hosted, True
+    request.has_subscribed = True
     answer = {**describe_stream(hosted), "did_create": True}
     # only this answer of nats-server lacks it
     answer.pop("domain", None)

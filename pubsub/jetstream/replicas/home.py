@@ -412,6 +412,8 @@ class Home:
             return await self._replace_lost(record)
         if self.replica is not None:
             return await self._hold_replica(self.replica, record)
+        self.is_released = True
+        self._singles.serve(self.account, self.name)
         if self.offline:
             return False
         if not stays and IReplicatedStream.providedBy(copy.store):
@@ -420,8 +422,6 @@ class Home:
         if stays and record.origin is not None:
             await self._meta.write(record._replace(origin=None))
             return True
-        self.is_released = True
-        self._singles.serve(self.account, self.name)
         self._correct(record)
         return False
 

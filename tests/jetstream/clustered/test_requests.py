@@ -2,53 +2,262 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import json
+from random import Random
+from typing import Any
 
 import pytest
 
-from tests.consensus.kit import needs_engine
+from pubsub.jetstream.api import forwarding
+from tests.jetstream.clustered.looking import (
+    ask,
+    clustered,
+    code,
+    config,
+    holders,
+    messages,
+    problems,
+)
+from tests.simulation.client import NO_RESPONDERS
 from tests.simulation.cluster import Cluster
-
-pytestmark = needs_engine
-
-
-@pytest.fixture
-def cluster() -> Iterator[Cluster]:
-    with Cluster(3) as cluster:
-        yield cluster
+from tests.simulation.machine import Machine
 
 
-@pytest.mark.parametrize("replicas", [1, 3])
-@pytest.mark.parametrize("storage", ["file", "memory"])
+@pytest.mark.parametrize(("replicas", "storage"), [(1, "file"), (2, "memory"), (3, "file")])
 def test_all_servers_have_the_same_stream(cluster: Cluster, replicas: int, storage: str) -> None:
     one, two, three = map(cluster.client, cluster)
+    events = three.listen("$JS.EVENT.ADVISORY.STREAM.*.S")
     created = one.stream(num_replicas=replicas, storage=storage, retention="workqueue")
     assert len(created["cluster"].get("replicas", [])) == replicas - 1
     two.consumer()
     assert [each.publish("S.a")["seq"] for each in (one, two, three)] == [1, 2, 3]
     assert len(three.pull({"batch": 1})) == 1
     for each in one, two, three:
-        assert each.request("STREAM.INFO.S")["state"]["messages"] == 3
+        assert messages(each) == 3
         assert each.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 1
-        assert each.request("STREAM.NAMES")["streams"] == ["S"]
+        assert each.request("STREAM.NAMES", {"subject": "S.a"})["streams"] == ["S"]
         assert [info["state"]["messages"] for info in each.request("STREAM.LIST")["streams"]] == [3]
-        assert each.request("INFO")["streams"] == 1
+        totals = each.request("INFO")
+        assert (totals["streams"], totals["consumers"]) == (1, 1)
         assert each.refused("STREAM.INFO.T") == 10059
+    assert cluster.client("n1", "B").refused("STREAM.INFO.S") == 10059
     assert two.request("STREAM.DELETE.S")["success"]
     assert [each.refused("STREAM.INFO.S") for each in (one, two, three)] == [10059] * 3
+    assert [event.json["action"] for event in events if "action" in event.json] == [
+        "create",
+        "delete",
+    ]
+    assert holders(cluster) == []
 
 
-def test_a_stream_and_its_consumer_survive_their_leader(cluster: Cluster) -> None:
+def test_concurrent_creations_make_one_stream(cluster: Cluster) -> None:
+    clients = [cluster.client(each) for each in cluster if cluster.client(each).connection]
+    same = [ask(each, "STREAM.CREATE.S", config()) for each in clients * 2]
+    differing = [
+        ask(each, "STREAM.CREATE.T", config("T", max_msgs=n)) for n, each in enumerate(clients, 1)
+    ]
+    overlapping = [
+        ask(each, f"STREAM.CREATE.U{n}", config(f"U{n}", subjects=["u"], num_replicas=1))
+        for n, each in enumerate(clients)
+    ]
+    cluster.advance(1)
+    assert [*map(code, same)] == [0] * 6
+    assert len({answers[0].json["created"] for answers in same}) == 1
+    assert sorted(map(code, differing)) == [0, 10058, 10058]
+    assert sorted(map(code, overlapping)) == [0, 10065, 10065]
+    assert clients[0].request("STREAM.NAMES")["total"] == 3
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_requests_have_one_answer_while_a_stream_comes_and_goes(seed: int) -> None:
+    chance = Random(seed)
+    consumer = {"stream_name": "S", "config": {"durable_name": "c"}}
+    requests: list[tuple[str, Any, set[int]]] = [
+        ("STREAM.CREATE.S", config(), {0, 10058}),
+        ("STREAM.CREATE.S", config(num_replicas=1), {0, 10058}),
+        ("STREAM.DELETE.S", None, {0, 10059}),
+        ("STREAM.INFO.S", None, {0, 10059}),
+        ("CONSUMER.INFO.S.c", None, {0, 10014, 10059}),
+        ("CONSUMER.CREATE.S.c", consumer, {0, 10059}),
+        ("STREAM.PURGE.S", None, {0, 10059}),
+    ]
+    with Cluster(3, seed=seed) as cluster:
+        sent = []
+        for _ in range(150):
+            api, body, allowed = chance.choice(requests)
+            sent.append((api, ask(cluster.client(chance.choice([*cluster])), api, body), allowed))
+            cluster.advance(chance.choice([0, 0.001, 0.01]))
+        cluster.advance(5)
+        assert [(api, len(got)) for api, got, _ in sent if len(got) != 1] == []
+        assert [(api, code(got)) for api, got, allowed in sent if code(got) not in allowed] == []
+        assert sum(api == "STREAM.DELETE.S" and not code(got) for api, got, _ in sent) > 2
+        assert [problems(each) for each in cluster] == [[], [], []]
+
+
+def _delay_account(source: Machine, target: Machine) -> Any:
+    """Let a server not read what another one sends in account A; return the connection."""
+    members: Any = target.server.cluster.members
+    (route,) = (each for each in members.carriers("A") if each.remote_name == source.name)
+    route.transport.pauseProducing()
+    return route.transport
+
+
+@pytest.mark.parametrize("waits", [True, False])
+def test_a_request_does_not_overtake_messages(
+    cluster: Cluster, waits: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not waits:
+        monkeypatch.setattr(forwarding, "_COPY", 0)
+    cluster.client().stream(num_replicas=1)
+    home = cluster.leader_of()
+    entry = cluster.others(home)[0]
+    connection = cluster.client(entry).connection
+    delayed = _delay_account(entry, home)
+    connection.publish("S.a")
+    answers = ask(cluster.client(entry), "STREAM.INFO.S")
+    cluster.advance(0.1)
+    delayed.resumeProducing()
+    cluster.advance(0.1)
+    assert [each.json["state"]["messages"] for each in answers] == [int(waits)]
+
+
+@pytest.mark.parametrize("waits", [True, False])
+def test_all_servers_reach_what_is_created(cluster: Cluster, waits: bool) -> None:
+    cluster.client().stream()
+    home = cluster.leader_of()
+    far = cluster.others(home)[0]
+    if not waits:
+        assert home.server.jetstream is not None
+        home.server.jetstream.flush = None
+    consumer = {"stream_name": "S", "config": {"durable_name": "c"}}
+    for api, body, subject in (
+        ("STREAM.UPDATE.S", config(subjects=["new"]), "new"),
+        ("CONSUMER.CREATE.S.c", consumer, "$JS.API.CONSUMER.MSG.NEXT.S.c"),
+    ):
+        delayed = _delay_account(home, far)
+        cluster.scheduler.after(0.3, delayed.resumeProducing)
+        cluster.until(ask(cluster.client(home), api, body).__len__)
+        (answer,) = cluster.client(far).send(subject, b'{"no_wait": true}')
+        assert (answer.headers[:1] != [NO_RESPONDERS]) == waits
+        cluster.advance(0.5)
+
+
+def test_audits_name_the_client_of_another_server(cluster: Cluster) -> None:
+    cluster.client().stream()
+    entry = cluster.others(cluster.leader_of())[0]
+    audits = cluster.client(entry).listen("$JS.EVENT.ADVISORY.API")
+    messages(cluster.client(entry))
+    (client,) = (each.json["client"] for each in audits)
+    assert (client["user"], client["server"]) == ("A", entry.name)
+
+
+def test_a_stream_and_its_consumer_survive_their_leaders(cluster: Cluster) -> None:
     cluster.client().stream()
     cluster.client().consumer()
     cluster.client().publish("S.a")
-    first = cluster.leader_of("S")
-    first.power_cut()
-    client = cluster.client(cluster.others(first, cluster.leader_of("S"))[0])
-    assert client.request("STREAM.INFO.S")["state"]["messages"] == 1
+    first = cluster.leader_of()
+    first.crash()
+    client = cluster.client(cluster.others(first)[0])
+    assert client.connection
+    # it is held until there is a leader
+    assert messages(client) == 1
     assert client.publish("S.a")["seq"] == 2
     first.start()
     cluster.settle()
-    cluster.leader_of("S").power_cut()
-    client = cluster.client(cluster.leader_of("S"))
-    assert len(client.pull({"batch": 2})) == 2
+    cluster.leader_of().power_cut()
+    assert len(cluster.client(cluster.leader_of()).pull({"batch": 2})) == 2
+
+
+def test_a_single_stream_is_offline_with_its_server(cluster: Cluster) -> None:
+    cluster.client().stream(num_replicas=1)
+    cluster.client().consumer()
+    home = cluster.leader_of()
+    home.crash()
+    cluster.advance(3)
+    client = cluster.client(cluster.others(home)[0])
+    assert client.refused("STREAM.INFO.S") == 10118
+    assert client.refused("CONSUMER.INFO.S.c") == 10119
+    assert client.refused("STREAM.CREATE.S", config(num_replicas=1)) == 10118
+    assert client.refused("STREAM.CREATE.S", config(max_msgs=1)) == 10058
+    assert client.request("STREAM.LIST")["missing"] == ["S"]
+    assert [each.headers[0] for each in client.send("S.a")] == [NO_RESPONDERS]
+    home.start()
+    cluster.settle()
+    assert client.publish("S.a")["seq"] == 1
+
+
+def test_without_a_quorum_nothing_is_acknowledged(cluster: Cluster) -> None:
+    cluster.client().stream()
+    cluster.client().publish("S.a")
+    last = cluster.leader_of()
+    client = cluster.client(last)
+    core = client.listen("core")
+    for each in cluster.others(last):
+        each.crash()
+    early = [client.begin("S.a"), ask(client, "STREAM.INFO.S"), ask(client, "STREAM.NAMES")]
+    early += ask(client, "STREAM.CREATE.T", config("T")), ask(client, "STREAM.INFO.T")
+    cluster.advance(15)
+    assert early == [[]] * 5
+    for api, body in [
+        *((api, None) for api in ("INFO", "STREAM.NAMES", "STREAM.INFO.T", "STREAM.PURGE.S")),
+        ("STREAM.DELETE.S", None),
+        ("STREAM.CREATE.T", config("T", num_replicas=1)),
+    ]:
+        assert client.refused(api, body) == 10008, api
+    assert cluster.client(last, "SYS").refused("ACCOUNT.PURGE.A") == 10008
+    info = client.request("STREAM.INFO.S")
+    assert (info["state"]["messages"], info["cluster"].get("leader")) == (1, None)
+    assert [each.headers[0] for each in client.send("S.a")] == [NO_RESPONDERS]
+    client.connection.publish("core")
+    cluster.until(core.__len__)
+    assert any("no leader" in text for text in problems(last))
+
+
+def test_a_single_stream_goes_on_without_the_meta_group(cluster: Cluster) -> None:
+    cluster.client().stream(num_replicas=1)
+    home = cluster.leader_of()
+    for each in cluster.others(home):
+        each.crash()
+    cluster.advance(15)
+    client = cluster.client(home)
+    client.consumer()
+    assert client.publish("S.a")["seq"] == messages(client) == 1
+    assert client.refused("STREAM.UPDATE.S", config(num_replicas=1, max_msgs=5)) == 10008
+    # it may have been deleted while its server was down
+    home.restart()
+    cluster.advance(1)
+    assert cluster.serving() == []
+    assert any("waits for the catalog" in text for text in problems(home))
+
+
+def test_mirrors_and_sources_read_streams_of_other_servers(cluster: Cluster) -> None:
+    client = cluster.client()
+    client.stream(num_replicas=1)
+    client.stream("M", subjects=[], num_replicas=1, mirror={"name": "S"})
+    client.stream("T", sources=[{"name": "S"}])
+    assert cluster.leader_of("S") is not cluster.leader_of("M")
+    client.publish("S.a")
+    cluster.advance(1)
+    assert (messages(client, "M"), messages(client, "T")) == (1, 1)
+    for name in "SM":
+        alternates = client.request(f"STREAM.INFO.{name}")["alternates"]
+        assert alternates == [{"name": "S", "cluster": "C"}, {"name": "M", "cluster": "C"}]
+    assert "alternates" not in client.request("STREAM.INFO.T")
+    cluster.leader_of("T").restart()
+    cluster.settle()
+    cluster.leader_of("T")
+    client.publish("S.a")
+    cluster.advance(15)
+    assert (messages(client, "M"), messages(client, "T")) == (2, 2)
+
+
+def test_an_unreadable_request_of_another_server_is_dropped(cluster: Cluster) -> None:
+    one = cluster["n1"]
+    subject = b"$NRG.API._.%d" % clustered(one).meta.server
+    with one.process.entered():
+        access: Any = one.server.jetstream
+        client = access._server.internal_client("SYS")
+        for head in [], ["A", 1, "C", 1, False, 0, [1, 0, 0]], ["A", {}, "C", "x", 0, 0, [1, 1, 1]]:
+            client.publish(subject, json.dumps(head).encode() + b"\n")
+    assert sum("unreadable" in line for line in cluster.log) == 3
+    assert cluster.client(one).request("INFO")["streams"] == 0

@@ -1,0 +1,145 @@
+"""Servers that had streams of their own become a cluster, and no copy is merged or deleted."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from tests.jetstream.clustered.looking import config, holders, kept_aside, messages, problems
+from tests.simulation.client import NO_RESPONDERS, Client
+from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster(3, start=False) as cluster:
+        yield cluster
+        print(*(line for line in cluster.log if " rid:" not in line), sep="\n")  # noqa: T201
+
+
+def _alone(cluster: Cluster, machine: Machine, use: Callable[[Client], object]) -> None:
+    """Use a server without its cluster block."""
+    clustered = machine.config
+    machine.config = re.sub(r"cluster \{.*\n", "", clustered)
+    machine.start()
+    use(cluster.client(machine))
+    machine.stop()
+    cluster.until(lambda: not machine.is_up)
+    machine.config = clustered
+
+
+def _filled(*payloads: bytes, name: str = "S", subject: str = "S.a") -> Callable[[Client], None]:
+    def fill(client: Client) -> None:
+        client.stream(name, subject, num_replicas=1)
+        client.consumer(stream=name)
+        for payload in payloads:
+            client.publish(subject, payload)
+
+    return fill
+
+
+def _start(cluster: Cluster) -> Client:
+    for each in cluster:
+        each.start()
+    cluster.settle()
+    cluster.advance(1)
+    return cluster.client("n3")
+
+
+def test_a_unique_name_is_adopted_in_place_and_can_be_scaled(cluster: Cluster) -> None:
+    _alone(cluster, cluster["n2"], _filled(b"one"))
+    client = _start(cluster)
+    assert client.publish("S.a")["seq"] == 2
+    assert holders(cluster) == [cluster["n2"]]
+    assert "error" not in client.request("STREAM.UPDATE.S", config())
+    cluster["n2"].wipe()
+    cluster.leader_of()
+    assert client.request("CONSUMER.INFO.S.c")["num_pending"] == 2
+
+
+def test_a_running_server_keeps_its_streams_when_others_appear(cluster: Cluster) -> None:
+    cluster["n2"].start()
+    client = cluster.client("n2")
+    _filled(b"one")(client)
+    client.stream("M", num_replicas=1, storage="memory")
+    client.publish("M.a")
+    cluster["n1"].start()
+    cluster["n3"].start()
+    cluster.settle()
+    cluster.advance(1)
+    assert [cluster.client("n1").publish(subject)["seq"] for subject in ("S.a", "M.a")] == [2, 2]
+
+
+def test_one_of_equal_copies_is_adopted(cluster: Cluster) -> None:
+    for each in cluster:
+        _alone(cluster, each, _filled(b"one", b"two"))
+    client = _start(cluster)
+    assert client.publish("S.a")["seq"] == 3
+    (home,) = holders(cluster)
+    assert [len(kept_aside(each)) for each in cluster.others(home)] == [1, 1]
+    assert [problems(each) for each in cluster] == [[], [], []]
+
+
+def test_different_copies_are_offline(cluster: Cluster) -> None:
+    for each, first in zip(cluster, (b"one", b"one", b"uno"), strict=True):
+        _alone(cluster, each, _filled(first, b"two"))
+    client = _start(cluster)
+    for _ in range(2):
+        error = client.request("STREAM.INFO.S")["error"]
+        assert error["err_code"] == 10194
+        assert "n1, n2, n3" in error["description"]
+        assert "pubsub-admin choose -c CONFIGURATION A S" in error["description"]
+        assert client.refused("STREAM.CREATE.S", config()) == 10194
+        assert "pubsub-admin" in client.request("STREAM.LIST")["offline"]["S"]
+        assert [each.headers[0] for each in client.send("S.a")] == [NO_RESPONDERS]
+        assert [len(problems(each)) for each in cluster] == [1, 1, 1]
+        assert holders(cluster) == [*cluster]
+        for each in cluster:
+            each.restart()
+        cluster.advance(5)
+
+
+def test_a_late_copy_takes_a_replicated_stream_offline(cluster: Cluster) -> None:
+    late = cluster.add()
+    _alone(cluster, late, _filled(b"old"))
+    for each in cluster.others(late):
+        each.start()
+    cluster.settle()
+    cluster.client().stream()
+    late.start()
+    cluster.advance(5)
+    assert cluster.client().refused("STREAM.INFO.S") == 10194
+    assert (cluster.serving(), len(holders(cluster))) == ([], 4)
+
+
+def test_a_stream_with_the_subjects_of_another_waits_for_them(cluster: Cluster) -> None:
+    _alone(cluster, cluster["n1"], _filled(b"one"))
+    _alone(cluster, cluster["n2"], _filled(b"one", name="T"))
+    client = _start(cluster)
+    served = client.publish("S.a")["stream"]
+    other = "T" if served == "S" else "S"
+    assert "overlap" in client.request(f"STREAM.INFO.{other}")["error"]["description"]
+    client.request(f"STREAM.UPDATE.{served}", config(served, subjects=["else"], num_replicas=1))
+    cluster.advance(1)
+    assert (client.publish("S.a")["stream"], messages(client, other)) == (other, 2)
+
+
+def test_replicas_are_adopted_when_the_catalog_is_lost(cluster: Cluster) -> None:
+    client = _start(cluster)
+    client.stream()
+    client.publish("S.a")
+    for each in cluster:
+        each.stop()
+    cluster.until(lambda: not any(each.is_up for each in cluster))
+    for each in cluster:
+        print(each.disk.list("/store/pubsub"))
+        for name in each.disk.list("/store/pubsub"):
+            if name.startswith(("cluster", "catalog", "meta", "member")):
+                each.disk.remove(f"/store/pubsub/{name}")
+    _start(cluster)
+    cluster.advance(5)
+    assert client.publish("S.a")["seq"] == 2
+    assert holders(cluster) == [*cluster]
