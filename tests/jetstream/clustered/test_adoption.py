@@ -135,10 +135,8 @@ def test_replicas_are_adopted_when_the_catalog_is_lost(cluster: Cluster) -> None
         each.stop()
     cluster.until(lambda: not any(each.is_up for each in cluster))
     for each in cluster:
-        print(each.disk.list("/store/pubsub"))
-        for name in each.disk.list("/store/pubsub"):
-            if name.startswith(("cluster", "catalog", "meta", "member")):
-                each.disk.remove(f"/store/pubsub/{name}")
+        for name in "catalog", "membership":
+            each.disk.remove(f"/store/pubsub/{name}")
     _start(cluster)
     cluster.advance(5)
     assert client.publish("S.a")["seq"] == 2

@@ -182,7 +182,7 @@ def test_a_single_stream_is_offline_with_its_server(cluster: Cluster) -> None:
     assert client.request("STREAM.LIST")["missing"] == ["S"]
     assert [each.headers[0] for each in client.send("S.a")] == [NO_RESPONDERS]
     home.start()
-    cluster.settle()
+    assert cluster.leader_of() is home
     assert client.publish("S.a")["seq"] == 1
 
 

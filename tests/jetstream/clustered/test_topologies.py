@@ -1,0 +1,141 @@
+"""A clustered JetStream answers once through plain servers, gateways, leaf nodes and imports."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+
+from tests.jetstream.clustered.looking import config, holders, messages
+from tests.simulation.client import Client
+from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
+
+_WITHOUT = "N { users: [{user: N, password: secret}] }\n  SYS {"
+
+
+def _edit(machine: Machine, pattern: str, text: str) -> None:
+    machine.config, count = re.subn(pattern, text.replace("\\", "\\\\"), machine.config, count=1)
+    assert count
+
+
+def _turn_off(machine: Machine) -> None:
+    _edit(machine, r"jetstream \{[^}]*\}", "")
+
+
+def _start(cluster: Cluster) -> None:
+    for each in cluster:
+        _edit(each, r"SYS \{", _WITHOUT)
+        each.start()
+    cluster.advance(5)
+
+
+def _use(client: Client, name: str, replicas: int, prefix: str = "$JS.API") -> None:
+    """Send requests of each kind, which must have one answer each."""
+    def request(api: str, body: object = None) -> dict[str, object]:
+        payload = b"" if body is None else json.dumps(body).encode()
+        answer: dict[str, object] = client.publish(f"{prefix}.{api}", payload)
+        return answer
+
+    assert "error" in request(f"STREAM.INFO.{name}")
+    assert request(f"STREAM.CREATE.{name}", config(name, num_replicas=replicas))["did_create"]
+    assert client.publish(f"{name}.a")["seq"] == 1
+    consumer = {"stream_name": name, "config": {"durable_name": "c"}}
+    assert request(f"CONSUMER.CREATE.{name}.c", consumer)["num_pending"] == 1
+    assert len(client.send(f"{prefix}.CONSUMER.MSG.NEXT.{name}.c")) == 1
+    assert request(f"STREAM.MSG.GET.{name}", {"seq": 1})["message"]
+    assert "missing" not in request("STREAM.LIST")
+    assert request("INFO")["consumers"] == request("STREAM.NAMES")["total"]
+
+
+def test_clients_of_a_server_without_jetstream() -> None:
+    with Cluster(4, start=False) as cluster:
+        _turn_off(cluster["n4"])
+        _start(cluster)
+        for number, each in enumerate(("n4", "n4", "n4", "n1")):
+            _use(cluster.client(each), f"S{number}", 1 + number % 2 * 2)
+        assert [cluster.client(each, "N").refused("INFO") for each in cluster] == [10039] * 4
+
+
+def _link_by_gateways(cluster: Cluster, names: str) -> None:
+    """Put each server into the cluster with its letter."""
+    addresses = {
+        name: [each.address for each, own in zip(cluster, names, strict=True) if own == name]
+        for name in names
+    }
+
+    def urls(name: str, port: int) -> str:
+        return ", ".join(f'"nats://{address}:{port}"' for address in addresses[name])
+
+    gateways = ", ".join(f"{{name: {name}, urls: [{urls(name, 7222)}]}}" for name in addresses)
+    for each, name in zip(cluster, names, strict=True):
+        own = f"name: {name}, host: {each.address}"
+        _edit(
+            each,
+            r"cluster \{.*",
+            f"cluster {{ {own}, port: 6222, pool_size: 1, routes: [{urls(name, 6222)}] }}\n"
+            f"gateway {{ {own}, port: 7222, gateways: [{gateways}] }}",
+        )
+
+
+def test_streams_are_placed_in_the_cluster_of_their_client() -> None:
+    with Cluster(6, start=False) as cluster:
+        _link_by_gateways(cluster, "EEEWWP")
+        _turn_off(cluster["n6"])
+        _start(cluster)
+        east, west, plain = map(cluster.client, ("n1", "n4", "n6"))
+        _use(east, "E", 3)
+        _use(west, "W", 2)
+        _use(west, "X", 3)
+        _use(plain, "P", 1)
+        homes = [east.request(f"STREAM.INFO.{name}")["cluster"]["name"] for name in "EWX"]
+        assert homes == ["E", "W", "E"]
+        assert [messages(each, "W") for each in (east, west, plain)] == [1, 1, 1]
+        moved = config("W", num_replicas=2, placement={"cluster": "E"})
+        assert "error" not in west.request("STREAM.UPDATE.W", moved)
+        cluster.advance(3)
+        assert {each.name for each in holders(cluster, "W")} <= {"n1", "n2", "n3"}
+        assert west.publish("W.a")["seq"] == 2
+
+
+@pytest.mark.parametrize("has_own", [False, True])
+def test_clients_of_a_leaf_node_reach_the_domain(has_own: bool) -> None:
+    with Cluster(3, jetstream="domain: hub", start=False) as cluster:
+        for each in cluster:
+            each.config += f"leafnodes {{ host: {each.address}, port: 7422 }}"
+        leaf = cluster.add()
+        remote = '{url: "nats://A:secret@192.0.2.2:7422", account: A}'
+        _edit(leaf, r"cluster \{.*", f"leafnodes {{ remotes: [{remote}] }}")
+        _edit(leaf, "domain: hub", "domain: edge")
+        if not has_own:
+            _turn_off(leaf)
+        _start(cluster)
+        for number in range(3):
+            _use(cluster.client(leaf), f"S{number}", 1 + number, "$JS.hub.API")
+        _use(cluster.client("n1"), "T", 3, "$JS.hub.API")
+        if has_own:
+            mirror = {"name": "S2", "external": {"api": "$JS.hub.API"}}
+            cluster.client(leaf).stream("M", subjects=[], num_replicas=1, mirror=mirror)
+            cluster.advance(1)
+            assert messages(cluster.client(leaf), "M") == 1
+
+
+def test_another_account_imports_the_api() -> None:
+    exports = '[{service: "$JS.API.>", response: stream}, {service: "*.a"}]'
+    imports = (
+        '[{service: {account: A, subject: "$JS.API.>"}, to: "JS.A.>"}, '
+        '{service: {account: A, subject: "*.a"}}]'
+    )
+    with Cluster(4, start=False) as cluster:
+        for each in cluster:
+            _edit(each, r"A \{", f"A {{ exports: {exports},")
+            _edit(each, r"B \{", f"B {{ imports: {imports},")
+        _turn_off(cluster["n4"])
+        _start(cluster)
+        for number, each in enumerate(cluster):
+            client = cluster.client(each, "B")
+            assert client.publish(f"JS.A.STREAM.CREATE.S{number}", b'{"name": "S%d"}' % number)
+            assert client.publish("JS.A.STREAM.NAMES")["total"] == number + 1
+            assert client.publish("JS.A.STREAM.INFO.S0")["state"]["messages"] == 0
+            assert client.request("STREAM.NAMES")["total"] == 0
