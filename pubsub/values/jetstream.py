@@ -24,6 +24,8 @@ API_SUBJECTS = tuple(
         "CONSUMER.UNPIN.*.*",
         "CONSUMER.RESET.*.*",
         "CONSUMER.LEADER.>",
+        "CONSUMER.PEER.>",
+        "ACCOUNT.STREAM.>",
     )
 )
 

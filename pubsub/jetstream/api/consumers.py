@@ -265,10 +265,6 @@ def _reset(request: ApiRequest) -> Steps[dict[str, Any]]:
     return {**_shown(consumer), "reset_seq": seq}
 
 
-def _needs_cluster(request: ApiRequest) -> Answer:
-    raise ApiError(errors.CLUSTER_REQUIRED)
-
-
 _NO_LIST = {**NO_PAGE, "consumers": []}
 _NOT_PAUSED = {"paused": False, "pause_until": render_moment(0)}
 
@@ -284,5 +280,4 @@ ROWS = (
     Row("CONSUMER.PAUSE.*.*", "consumer_pause", _pause, Body.OPTIONAL, _NOT_PAUSED),
     Row("CONSUMER.UNPIN.*.*", "consumer_unpin", _unpin),
     Row("CONSUMER.RESET.*.*", "consumer_reset", _reset, Body.OPTIONAL, {"reset_seq": 0}),
-    Row("CONSUMER.LEADER.STEPDOWN.*.*", "consumer_leader_stepdown", _needs_cluster),
 )

@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.api import account as account_api
-from pubsub.jetstream.api import backups, consumers, streams
+from pubsub.jetstream.api import backups, cluster, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.work import StreamWork
@@ -36,7 +36,13 @@ __all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals", "audit", "find_row"]
 
 PREFIX = "$JS.API."
 #: all requests that this server answers
-ROWS: tuple[Row, ...] = (*account_api.ROWS, *streams.ROWS, *backups.ROWS, *consumers.ROWS)
+ROWS: tuple[Row, ...] = (
+    *account_api.ROWS,
+    *streams.ROWS,
+    *backups.ROWS,
+    *consumers.ROWS,
+    *cluster.ROWS,
+)
 
 #: The maximum number of bytes of a request that its advisory contains. A megabyte that JSON has to
 #: escape takes tens of milliseconds.
@@ -68,7 +74,7 @@ def find_row(subject: bytes) -> tuple[Row, list[str]] | None:
     for row in ROWS:
         names = _match(row, tokens)
         if names is not None:
-            return row, names
+            return row, names[::-1] if row.names_account else names
     return None
 
 

@@ -87,6 +87,9 @@ class Row(NamedTuple):
     always: Mapping[str, Any] = {}
     #: In a cluster, it needs only the catalog: any server answers it if its stream runs nowhere.
     is_of_catalog: bool = False
+    #: The subject names the account before the stream, and the system account may send it, too.
+    #: The stream is the first of the request's names all the same.
+    names_account: bool = False
 
     @property
     def is_reading(self) -> bool:

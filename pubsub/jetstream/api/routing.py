@@ -24,7 +24,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from pubsub.gojson import InvalidJson, decode_object
+from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
     from twisted.python.failure import Failure
 
-    from pubsub.interfaces import InternalMessage, IServerAccess
+    from pubsub.interfaces import ILinkHandler, InternalMessage, IServerAccess
     from pubsub.jetstream.api.dispatcher import Dispatcher
     from pubsub.jetstream.api.requests import Answer, ApiRequest, Row
     from pubsub.jetstream.catalog.records import StreamRecord
@@ -134,8 +134,12 @@ class RequestRouter:
         """Take a request that a server without JetStream has imported into the system account. The
         queue group gives it to one server."""
         requester = self._server.router.requester()
+        described = get_header(message.headers, b"Nats-Request-Info")
+        if described is None:
+            self._of_operator(message, requester)
+            return
         try:
-            client = decode_object(get_header(message.headers, b"Nats-Request-Info") or b"{}")
+            client = decode_object(described)
         except InvalidJson:
             return
         account, cluster = client.get("svc") or client.get("acc"), client.get("cluster", "")
@@ -145,6 +149,22 @@ class RequestRouter:
             shown = {name: value for name, value in client.items() if name not in ("jwt", "alts")}
             deadline = self._clock.seconds() + _PATIENCE
             self.route(Passage(account, message, shown, cluster, deadline, is_imported=True))
+
+    def _of_operator(self, message: InternalMessage, requester: ILinkHandler | None) -> None:
+        """Take a request of the system account itself, if it names the account of its stream."""
+        found = find_row(message.subject)
+        if found is None or not found[0].names_account or not self._is_addressed(requester):
+            return
+        server, account = self._server, found[1][1]
+        if account in self._dispatchers or account in self._meta.catalog.accounts:
+            client = describe_client(requester, b"", server.system_account, server.server_name)
+            deadline = self._clock.seconds() + _PATIENCE
+            self.route(Passage(account, message, client, "", deadline, is_imported=True))
+        elif message.reply:
+            is_known = server.accounts.find(account) is not None
+            error = ApiError(errors.STREAM_NOT_FOUND if is_known else errors.NO_ACCOUNT)
+            answer = {"type": found[0].full_type, "error": error.to_json()}
+            self._client.publish(message.reply, go_json(answer))
 
     def refuses(self, requester: object) -> bool:
         """Whether this server tells a client that its account has no JetStream. For the clients of

@@ -313,10 +313,6 @@ def _delete_message(request: ApiRequest) -> Steps[dict[str, Any]]:
     return {"success": True}
 
 
-def _needs_cluster(request: ApiRequest) -> Answer:
-    raise ApiError(errors.CLUSTER_REQUIRED)
-
-
 ROWS = (
     Row("STREAM.CREATE.*", "stream_create", _create),
     Row("STREAM.UPDATE.*", "stream_update", _update),
@@ -327,8 +323,4 @@ ROWS = (
     Row("STREAM.PURGE.*", "stream_purge", _purge, Body.OPTIONAL, {"purged": 0}),
     Row("STREAM.MSG.GET.*", "stream_msg_get", _get_message, Body.REQUIRED),
     Row("STREAM.MSG.DELETE.*", "stream_msg_delete", _delete_message, Body.REQUIRED),
-    Row("STREAM.LEADER.STEPDOWN.*", "stream_leader_stepdown", _needs_cluster),
-    Row("STREAM.PEER.REMOVE.*", "stream_remove_peer", _needs_cluster),
-    Row("STREAM.PEER.EVACUATE.*", "stream_evacuate_peer", _needs_cluster),
-    Row("STREAM.CANCEL_MOVE.*", "stream_cancel_move", _needs_cluster),
 )

@@ -9,7 +9,7 @@ from zope.interface import implementer
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog.records import Origin
+from pubsub.jetstream.catalog import moves
 from pubsub.jetstream.catalog.shared import SharedCatalog
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
@@ -161,44 +161,18 @@ class ReplicatedCatalog(SharedCatalog):
 
         :raises ApiError: there are none, or they cannot change now.
         """
-        before, origin, meta = self.find(record.name) or config, record.origin, self._meta
-        scales = config.num_replicas != before.num_replicas
-        moves = config.placement is not None and config.placement != before.placement
-        if config is stream.config and origin is not None and origin.config == stream.store.config:
-            return record._replace(wanted=origin.servers, origin=None)
-        if not scales and not moves:
-            return record
-        if not IReplicatedStream.providedBy(stream.store):
-            text = "this server's store supports neither several replicas nor moves"
-            raise ApiError(errors.STREAM_INVALID_CONFIG, text)
+        before, origin = self.find(record.name) or config, record.origin
         if config is not stream.config:
-            _check_change(origin, scales=scales, moves=moves)
-        if moves:
-            wanted = meta.place(config, meta.cluster)
-        else:
-            # the leader stays, and rather one that is online than one that is not
-            keep = sorted(record.wanted, key=lambda k: (k != meta.server, not meta.is_online(k)))
-            wanted = meta.place(config, keep=keep)
-        if sorted(wanted) == sorted(record.wanted):
-            return record
-        origin = origin or Origin(record.wanted, record.config, self._account.now(), moves)
-        return record._replace(wanted=wanted, origin=origin)
+            moves.check_change(record, before, config)
+        elif origin is not None and origin.config == stream.store.config:
+            return record._replace(wanted=origin.servers, origin=None)
+        placed = moves.updated(self._meta, record, before, config, self._account.now())
+        if placed != record and not IReplicatedStream.providedBy(stream.store):
+            raise ApiError(errors.STREAM_INVALID_CONFIG, moves.UNMOVABLE)
+        return placed
 
 
 def _origin_of(config: StreamConfig | None) -> str:
     """The stream of the same account and domain that one mirrors; ``""`` if there is none."""
     mirror = config.mirror if config is not None else None
     return mirror.name if mirror is not None and mirror.external is None else ""
-
-
-def _check_change(origin: Origin | None, *, scales: bool, moves: bool) -> None:
-    """Check that the servers of a stream may change, while ``origin`` says that they do.
-
-    :raises ApiError: they may not.
-    """
-    if scales and moves:
-        raise ApiError(errors.STREAM_MOVE_AND_SCALE)
-    if origin is not None and origin.is_move:
-        raise ApiError(errors.STREAM_MOVE_IN_PROGRESS)
-    if origin is not None and moves:
-        raise ApiError(errors.STREAM_RECONFIGURE_IN_PROGRESS)

@@ -358,7 +358,7 @@ class Home:
         origin, first = record.origin, self._meta.catalog.servers.get(record.wanted[0])
         if origin is None:
             return None
-        before = {"replicas": len(origin.servers)}
+        before = {"replicas": len(origin.servers)} if origin.config else {}
         with suppress(ValueError):
             placement: Any = decode_object(origin.config).get("placement")
             before.update({"placement": placement} if placement else {})
