@@ -134,10 +134,11 @@ class JetStream:
         prepare_decoding()
         self._is_open = True
         self._server.router.add_subscription_listener(self)
-        operator = self._server.internal_client(self._server.system_account)
-        self._purge = AccountPurge(
-            operator, self.accounts, self._answers_for_all, self.singles.purge
-        )
+        if self._server.system_account:
+            operator = self._server.internal_client(self._server.system_account)
+            self._purge = AccountPurge(
+                operator, self.accounts, self._answers_for_all, self.singles.purge
+            )
         self._server.accounts.listen(self.account_changed)
         for name in self._server.accounts.names():
             self.account_changed(name)
@@ -162,7 +163,7 @@ class JetStream:
             self._start(self.cluster)
 
     def _start(self, cluster: ClusteredJetStream) -> None:
-        assert self._purge is not None, "JetStream is open"
+        assert self._purge is not None, "a cluster has a system account"
         self._purge.cluster = cluster
         cluster.homes.start()
 

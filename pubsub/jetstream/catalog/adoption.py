@@ -105,11 +105,18 @@ class Adoption:
             if is_member and not self._is_offering and not self._is_closed:
                 self._is_offering = True
                 ensureDeferred(self._offer())
-        elif not self.is_over and (
-            now >= self._deadline or all(s.adopted for s in servers.values())
-        ):
+        elif not self.is_over and (now >= self._deadline or self._have_all_offered()):
             self.is_over = True
             self._ended()
+
+    def _have_all_offered(self) -> bool:
+        meta = self._meta
+        # a rescued catalog still has the servers whose loss has made that necessary
+        is_rescued = meta.membership is not None and bool(meta.membership.generation)
+        return all(
+            server.adopted or (is_rescued and not meta.is_online(key))
+            for key, server in meta.catalog.servers.items()
+        )
 
     async def _offer(self) -> None:
         # The homes report their failures, and the next check tries again.

@@ -33,6 +33,7 @@ def _start(cluster: Cluster) -> None:
 
 def _use(client: Client, name: str, replicas: int, prefix: str = "$JS.API") -> None:
     """Send requests of each kind, which must have one answer each."""
+
     def request(api: str, body: object = None) -> dict[str, object]:
         payload = b"" if body is None else json.dumps(body).encode()
         answer: dict[str, object] = client.publish(f"{prefix}.{api}", payload)
