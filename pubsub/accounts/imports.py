@@ -290,6 +290,9 @@ class StreamImports:
     def shadows(self, subject: bytes) -> Sequence[ShadowSubscription]:
         """Return the subscriptions in exporting accounts that overlap a subscription on
         ``subject``."""
+        if subject.startswith(b"$NRG."):
+            # only servers may publish there
+            return ()
         found = []
         wild = has_wildcard(subject)
         for stream in self._streams:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pubsub.config.options import JetStreamOptions
     from pubsub.jetstream.service import JetStream
 
-__all__ = ["jetstream_block", "limits", "no_stats", "settings", "stats"]
+__all__ = ["jetstream_block", "limits", "meta_block", "no_stats", "settings", "stats"]
 
 #: nats-server's default, which it also shows with ``sync_interval: always``. The nats command does
 #: not show ``sync_always`` without an interval.
@@ -32,7 +32,17 @@ def jetstream_block(
         del config["store_dir"]
     # other servers compare the database, see pubsub.parts.jetstream_peers
     shared = omit_empty(database=service.database)
-    return {"config": config, "stats": stats(service), "limits": limits(options), **shared}
+    meta = omit_empty(meta=meta_block(service, brief=not with_directory))
+    return {"config": config, "stats": stats(service), **meta, "limits": limits(options), **shared}
+
+
+def meta_block(service: JetStream, *, brief: bool = False) -> dict[str, Any]:
+    """``MetaClusterInfo``; empty on a server that is not clustered."""
+    if service.cluster is None:
+        return {}
+    from pubsub.jetstream.catalog.info import meta_cluster
+
+    return meta_cluster(service.cluster.meta, brief=brief)
 
 
 def no_stats(level: int) -> dict[str, Any]:
@@ -44,13 +54,14 @@ def no_stats(level: int) -> dict[str, Any]:
 def stats(service: JetStream) -> dict[str, Any]:
     """``JetStreamStats`` of all accounts."""
     usage, accounts = service.usage, service.accounts.values()
+    host = service.cluster.meta.host if service.cluster is not None else None
     return {
         "memory": usage.stored["memory"],
         "storage": usage.stored["file"],
         "reserved_memory": usage.reserved["memory"],
         "reserved_storage": usage.reserved["file"],
         "accounts": len(accounts),
-        "ha_assets": 0,
+        "ha_assets": len(host.groups) if host is not None else 0,
         "api": {
             "level": service.api_level,
             "total": sum(account.requests for account in accounts),
@@ -69,6 +80,7 @@ def settings(service: JetStream, options: JetStreamOptions) -> dict[str, Any]:
             sync_interval=nanoseconds(options.sync_interval or _SYNC_INTERVAL),
             sync_always=not options.sync_interval,
             domain=service.domain,
+            unique_tag=options.unique_tag,
             strict=options.strict,
         ),
     }
@@ -79,6 +91,7 @@ def limits(options: JetStreamOptions) -> dict[str, Any]:
     return omit_empty(
         max_request_batch=options.max_request_batch,
         max_ack_pending=options.max_ack_pending,
+        max_ha_assets=options.max_ha_assets,
         duplicate_window=nanoseconds(options.duplicate_window),
         default_max_consumers=options.default_max_consumers,
         max_batch_inflight_per_stream=options.max_batch_inflight_per_stream,

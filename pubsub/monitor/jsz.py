@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.errors import BadMonitorQuery
 from pubsub.gojson import omit_empty
-from pubsub.jetstream.figures import limits, no_stats, settings, stats
+from pubsub.jetstream.figures import limits, meta_block, no_stats, settings, stats
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState
 from pubsub.steps import Collected, for_each
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Steps
 
-__all__ = ["JszOptions", "jsz", "jsz_account", "stream_totals"]
+__all__ = ["JszOptions", "is_leader", "jsz", "jsz_account", "stream_totals"]
 
 #: default maximum number of accounts in one answer
 _MOST_ACCOUNTS = 1024
@@ -76,6 +76,12 @@ class JszOptions:
         )
 
 
+def is_leader(state: IServerState) -> bool:
+    """Whether a server is the meta leader, or has a JetStream of its own."""
+    service = state.jetstream
+    return service is not None and (service.cluster is None or service.cluster.meta.leads)
+
+
 def jsz(state: IServerState, options: JszOptions) -> Steps[dict[str, Any]]:
     """The page, as a dictionary in the order of its fields.
 
@@ -83,9 +89,9 @@ def jsz(state: IServerState, options: JszOptions) -> Steps[dict[str, Any]]:
     """
     service = state.jetstream
     identity = {"server_id": state.info.server_id, "now": rfc3339(state.now())}
+    if options.leader_only and not is_leader(state):
+        raise BadMonitorQuery("filtered response: not leader")
     if service is None:
-        if options.leader_only:
-            raise BadMonitorQuery("filtered response: not leader")
         return {
             **no_stats(0),
             **identity,
@@ -108,7 +114,7 @@ def jsz(state: IServerState, options: JszOptions) -> Steps[dict[str, Any]]:
         **omit_empty(consumers_leader=totals["consumers"] if options.raft else 0),
         "messages": totals["messages"],
         "bytes": totals["bytes"],
-        **omit_empty(account_details=details),
+        **omit_empty(meta_cluster=meta_block(service), account_details=details),
         "total": len(service.accounts),
     }
 

@@ -75,11 +75,15 @@ def _server_pages(state: IServerState, page: Callable[..., PageRequest]) -> dict
             strings(("accounts", "streams", "consumer", "direct_consumer", "config"), "bool")
             | strings(("leader_only", "raft", "stream_leader_only"), "bool")
             | {"account": "string", "offset": "int", "limit": "int"},
-            is_for_another_server=lambda request: (
-                bool(request.get("leader_only")) and state.jetstream is None
-            ),
+            is_for_another_server=partial(_is_for_the_leader, state),
         ),
     }
+
+
+def _is_for_the_leader(state: IServerState, request: Mapping[str, Any]) -> bool:
+    from pubsub.monitor.jsz import is_leader
+
+    return bool(request.get("leader_only")) and not is_leader(state)
 
 
 def _process_pages(page: Callable[..., PageRequest]) -> dict[str, PageRequest]:

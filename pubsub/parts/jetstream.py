@@ -219,7 +219,7 @@ class Streams(_JetStreamPart):
     def tick(self) -> None:
         """Look for other JetStreams."""
         if self.replication is not None:
-            self.replication.founding.tick()
+            self.replication.tick()
         if self._peers is not None:
             self._peers.tick()
 

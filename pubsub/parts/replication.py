@@ -16,11 +16,14 @@ from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.founding import Founding
 from pubsub.jetstream.catalog.meta import Report
+from pubsub.jetstream.catalog.operations import MetaOperations
 from pubsub.jetstream.catalog.records import ServerRecord
 from pubsub.jetstream.catalog.snapshot import MetaFiles, has_been_member
+from pubsub.jetstream.catalog.upkeep import CatalogUpkeep
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
 from pubsub.jetstream.streams.config import FILE, MEMORY
+from pubsub.parts.interest_flush import InterestFlush
 from pubsub.parts.stores import encryption_keys
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
@@ -77,6 +80,7 @@ class Replication:
         changed: Callable[[], object],
     ) -> None:
         self._service = service
+        service.flush = InterestFlush(state, access.clock)
         self._access = access
         self._state = state
         self._peers = peers
@@ -93,6 +97,8 @@ class Replication:
             raise ConfigError(f"jetstream: {service.directory} cannot be used: {error}") from None
         self.founding = Founding(access, self, files, remembered, service.domain, time.time_ns)
         self.meta = self.founding.meta
+        self._upkeep = CatalogUpkeep(self.meta, access.clock)
+        self._operations: MetaOperations | None = None
 
     def start(self) -> None:
         """Go on as a member, or listen for other servers."""
@@ -100,6 +106,11 @@ class Replication:
         self._peers.disconnected = self.founding.disconnected
         self.founding.start()
         self.founding.hurry()
+
+    def tick(self) -> None:
+        """Announce this server, and continue what has had to wait."""
+        self.founding.tick()
+        self._upkeep.consider()
 
     @property
     def refusal(self) -> str:
@@ -168,6 +179,14 @@ class Replication:
         if founding.is_clustered and not self._has_joined:
             self._has_joined = True
             self._service.join(self.meta)
+            self._operations = MetaOperations(
+                founding,
+                self._access,
+                self._service.domain,
+                time.time_ns,
+                self._peers.is_addressed,
+                strict=self._state.options.jetstream.strict,
+            )
         self._changed()
 
     def _encryption(self) -> EncryptionKeys | None:
@@ -203,6 +222,9 @@ class Replication:
     async def _close(self) -> None:
         await self._retire()
         self.founding.stop()
+        self._upkeep.close()
+        if self._operations is not None:
+            self._operations.close()
         try:
             await self._service.close()
         finally:

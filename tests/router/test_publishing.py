@@ -209,14 +209,6 @@ def test_similar_subjects_are_allowed(backend: IRouterBackend, subject: bytes) -
     assert world.output("b") == b"MSG %b 1 2\r\nhi\r\n" % subject
 
 
-def test_system_account_may_publish_to_consensus_groups(world: World) -> None:
-    world.attach("a", account="$SYS")
-    world.feed("a", b"SUB > 1\r\nPUB $NRG.x 0\r\n\r\nPUB _GR_.x 0\r\n\r\n")
-    assert world.output("a") == (
-        b"MSG $NRG.x 1 0\r\n\r\n-ERR 'Permissions Violation for Publish to \"_GR_.x\"'\r\n"
-    )
-
-
 def test_internal_links_may_publish_to_any_subject(world: World) -> None:
     world.attach("a")
     world.feed("a", b"SUB > 1\r\n")

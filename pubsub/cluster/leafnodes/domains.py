@@ -19,7 +19,8 @@ __all__ = ["NOTHING_DENIED", "NO_JETSTREAM", "Denied", "JetStreamSide", "denied"
 
 #: nats-server's denyAllClientJs, and denyAllJs in the system account
 _CLIENTS = ("$JS.API.>", "$KV.>", "$OBJ.>")
-_SYSTEM = ("$JSC.>", "$NRG.>", *_CLIENTS)
+_CONSENSUS = "$NRG.>"
+_SYSTEM = ("$JSC.>", _CONSENSUS, *_CLIENTS)
 
 
 @dataclass(frozen=True)
@@ -72,8 +73,8 @@ def denied(here: JetStreamSide, domain: str, account: str, system_account: str) 
         or (is_system and "" in here.default_domains.values())
     )
     if not apart and is_system:
-        # one system: this link connects its parts
-        return NOTHING_DENIED
+        # one system: this link connects its parts, but a leaf node has no replicas
+        return Denied((_CONSENSUS,))
     outgoing: tuple[str, ...] = ()
     if apart and here.enabled and here.domain:
         # requests to this domain stay here, even if the other end has a domain of the same name

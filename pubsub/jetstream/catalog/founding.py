@@ -66,6 +66,10 @@ _REMOVED = (
     "JetStream is suspended: this server was removed from the cluster. Its streams are kept. It "
     "can return by a restart, five minutes after its removal"
 )
+_UNKNOWN = (
+    "JetStream waits for the catalog of its cluster. If no server has that any more, or no "
+    "majority can return, request $JS.API.META.RESCUE in the system account"
+)
 _WAITING = (
     "JetStream waits to form a cluster: {reason}. Each server of routes and gateways has to be "
     "reached once, as it may belong to a cluster already; remove those that do not exist"
@@ -114,7 +118,7 @@ class Founding:
         self._files = files
         self._now = now
         name = remembered.name or server.server_name
-        self.meta = meta = MetaGroup(files, server.clock, server.defer_to_thread, name)
+        self.meta = meta = MetaGroup(files, server.clock, server.defer_to_thread, now, name)
         client = server.internal_client(server.system_account)
         self.presence = Presence(
             client, server.clock, server.server_id, meta.server, domain, self._heard
@@ -165,6 +169,7 @@ class Founding:
     def tick(self) -> None:
         """Announce this server; called every second."""
         self.presence.expire()
+        self.meta.store_if_due()
         self._announced = None
         self.consider()
 
@@ -185,12 +190,13 @@ class Founding:
             self.meta.host.disconnected(key)
         self._consider_soon()
 
-    def _heard(self, hello: Hello, is_new: bool) -> None:
+    def _heard(self, hello: Hello, before: Hello | None) -> None:
         if hello.is_stopping:
             self.disconnected(hello.id)
-        elif is_new:
-            self.presence.announce(self._hello())
-        self._consider_soon()
+        elif before is None or before.essence != hello.essence:
+            if before is None:
+                self._announced = None
+            self._consider_soon()
 
     def _consider_soon(self) -> None:
         if self._considering is None and not self._is_closed:
@@ -211,7 +217,6 @@ class Founding:
     def _hello(self) -> Hello:
         meta, (record, report) = self.meta, self._surroundings.describe()
         position, catalog = meta.position, meta.catalog
-        removed = catalog.removed.items() if meta.leads else ()
         return Hello(
             self._server.server_id,
             record._replace(identity=self._identity, first_key=meta.server),
@@ -224,7 +229,7 @@ class Founding:
             (position.term, position.index) if position is not None else (0, 0),
             meta.leader,
             tuple(self.presence.duplicates),
-            tuple(key for key, until in removed if until > self._now()),
+            tuple(key for key, until in catalog.removed.items() if until > self._now()),
         )
 
     def _founder(self) -> str:
@@ -240,7 +245,8 @@ class Founding:
         meta, own = self.meta, self._hello()
         self._has_been_current |= meta.is_current
         members = self.members()
-        meta.reports = {hello.record.key: hello.report for hello in (own, *members)}
+        present = [hello for hello in members if hello.record.key not in own.removed]
+        meta.reports = {hello.record.key: hello.report for hello in (own, *present)}
         meta.reach([hello.record.key for hello in members])
         if self._has_been_current and self._is_removed():
             self._inability = _REMOVED
@@ -250,8 +256,8 @@ class Founding:
         if meta.leads:
             self._add_servers([self._hello(), *members])
         own = self._hello()
-        if self._announced is None or own._replace(progress=(0, 0)) != self._announced:
-            self._announced = own._replace(progress=(0, 0))
+        if self._announced is None or own.essence != self._announced:
+            self._announced = own.essence
             self.presence.announce(own)
         self._log_trouble()
         self._surroundings.changed()
@@ -277,6 +283,8 @@ class Founding:
                 self._run(self._join(best))
             elif self.meta.group is None and self._clock.seconds() >= self._reopening:
                 self._open(best)
+            elif self._files.lacks_membership:
+                self._run(self._remember(best))
         elif (
             able and not self.presence.duplicates and {h.founder for h in (own, *able)} == {own.id}
         ):
@@ -346,15 +354,15 @@ class Founding:
             self._open(membership)
 
     async def _found(self, membership: Membership) -> None:
-        self._log.info("JetStream founds the cluster {id:016x}", id=membership.cluster)
+        what = "a new meta group of the cluster" if membership.generation else "the cluster"
+        self._log.info("JetStream founds {what} {id:016x}", what=what, id=membership.cluster)
         others = self.members() if self._was_member else self._able()
         await self.meta.found(membership, [hello.record for hello in (self._hello(), *others)])
         self._membership, self._was_member, self._has_been_current = membership, True, False
         await self._remember(membership)
 
-    def _remember(self, membership: Membership) -> Deferred[None]:
-        write = self._files.write_membership
-        return self._server.defer_to_thread(write, membership, self.meta.name)
+    async def _remember(self, membership: Membership) -> None:
+        await self._server.defer_to_thread(self._files.write_membership, membership, self.meta.name)
 
     def rescue(self) -> None:
         """Begin a new group with this server's catalog, if no online member has a later one."""
@@ -390,6 +398,8 @@ class Founding:
             return self._inability if self._was_member or self.presence.peers else ""
         if self._is_duplicate() and self._logged == _DUPLICATE.format(name=self.meta.name):
             return self._logged
+        if self._is_removed():
+            return _REMOVED
         if rivals := self._rivals(self._announced or self._hello()):
             return _TWO_CLUSTERS.format(names=", ".join(rivals))
         if not self.is_clustered and self.presence.peers:
@@ -404,8 +414,8 @@ class Founding:
             return refusal
         if self._is_duplicate():
             return _DUPLICATE.format(name=self.meta.name)
-        if self._is_removed():
-            return _REMOVED
+        if self._membership is not None and not self.meta.is_known:
+            return _UNKNOWN
         if not self.is_clustered or self._membership is not None:
             return ""
         if unreached := self._surroundings.unreached():

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
 
-__all__ = ["MetaGroup", "Report"]
+__all__ = ["MetaGroup", "Report", "Stored"]
 
 _T = TypeVar("_T")
 
@@ -64,6 +64,8 @@ _piece = struct.Struct("<QQ")
 _PIECE = 256 * 1024
 #: Seconds between two attempts to read while there is no leader.
 _PAUSE = 0.05
+#: Nanoseconds between two snapshots of a catalog that changes, unless the Raft log needs one.
+_STORED = 60 * 10**9
 
 
 class Report(NamedTuple):
@@ -75,11 +77,21 @@ class Report(NamedTuple):
     is_leaving: bool = False
 
 
+class Stored(NamedTuple):
+    """The last snapshot of this server, for monitoring. Times are in nanoseconds."""
+
+    index: int = 0
+    applied_bytes: int = 0
+    time: int = 0
+    duration: int = 0
+
+
 @implementer(IStateMachine)
 class MetaGroup:
     """This server's member of the meta group.
 
     :param files: where it keeps its snapshot.
+    :param now: returns the time in nanoseconds since 1970.
     :param name: that with which this server has joined.
     :ivar unique_tag: the prefix of a tag in which the servers of a stream have to differ.
     :ivar host: has all groups of this server; ``None`` until the first one is needed.
@@ -96,6 +108,7 @@ class MetaGroup:
         files: MetaFiles,
         clock: IReactorTime,
         in_thread: Callable[..., Deferred[Any]],
+        now: Callable[[], int],
         name: str,
     ) -> None:
         self.host: IHost | None = None
@@ -113,14 +126,18 @@ class MetaGroup:
         #: that of ``catalog``, and of the file; ``None`` while it is unknown
         self.position: Position | None = None
         self._stored: Position | None = None
+        self.stored = Stored()
+        #: of all entries since the start
+        self.applied_bytes = 0
         self._files = files
+        self._now = now
         self._clock = clock
         self._in_thread = in_thread
         self._slices = Slices(clock)
         self._queue: deque[tuple[Steps[Any], Deferred[Any]]] = deque()
         self._storing = DeferredLock()
         self._writes = Writes(self.server, clock, self._latest_write, self._send)
-        #: the new streams in ``_writes``
+        #: what the changes in ``_writes`` will add
         self._placed = Load()
         self._has_read = self._is_reading = self._is_fetching = self._is_stopped = False
         #: by server: the index and the lines of the snapshot that it is fetching
@@ -226,13 +243,17 @@ class MetaGroup:
         if self.leaderless >= PATIENCE:
             return fail(Unavailable())
         done = self._writes.add(change, max_streams)
-        if isinstance(change, StreamRecord) and not change.version:
-            count_load(self._placed, change)
-            done.addBoth(self._unplace, change)
+        if isinstance(change, StreamRecord):
+            before, more = self.catalog.find(change.account, change.name), Load()
+            count_load(more, change)
+            if before is not None:
+                count_load(more, before, -1)
+            self._placed.update(more)
+            done.addBoth(self._unplace, more)
         return done
 
-    def _unplace(self, result: _T, record: StreamRecord) -> _T:
-        count_load(self._placed, record, -1)
+    def _unplace(self, result: _T, more: Load) -> _T:
+        self._placed.subtract(more)
         return result
 
     def update(
@@ -342,7 +363,7 @@ class MetaGroup:
     def load(self, snapshot: Snapshot) -> None:
         """Take the snapshot of this server, at its start."""
         complete(self._install(snapshot))
-        self._stored = snapshot.position
+        self._stored, self.stored = snapshot.position, Stored(snapshot.position.index)
 
     def open(self, membership: Membership) -> None:
         """Go on as a member of a group, or ask to become one. The catalog of another group stays
@@ -428,6 +449,7 @@ class MetaGroup:
 
     def apply(self, position: Position, body: bytes | memoryview) -> None:
         """Apply an entry, soon."""
+        self.applied_bytes += len(body)
         self._enqueue(self._apply(self.membership, position, bytes(body)))
 
     def _apply(self, membership: Membership | None, position: Position, body: bytes) -> Steps[None]:
@@ -492,6 +514,11 @@ class MetaGroup:
         """Tell the listeners."""
         self.changed()
 
+    def resign(self) -> None:
+        """Hand the leadership over, as this server is not wanted any more."""
+        if self.group is not None:
+            self.group.transfer()
+
     def follow(self) -> None:
         """Tell the listeners."""
         self._offered.clear()
@@ -543,21 +570,31 @@ class MetaGroup:
         """Store the catalog, if it has changed."""
         return self._storing.run(lambda: ensureDeferred(self._sync()))
 
+    def store_if_due(self) -> None:
+        """Store the catalog if its file is not sound, or long out of date: a server that loses its
+        Raft log has only that until it finds a leader."""
+        is_old = self.position != self._stored and self._now() - self.stored.time > _STORED
+        is_due = is_old or self._files.lacks_catalog or self.problem
+        if is_due and self.is_known and not self._storing.locked and not self._is_stopped:
+            self.sync().addErrback(lambda failure: failure.trap(OSError))
+
     async def _sync(self) -> int:
         snapshot = await self._enqueue(self._snapshot())
         if snapshot is None:
             return 0
-        if snapshot.position != self._stored or self._files.is_outdated:
+        if snapshot.position != self._stored or self._files.lacks_catalog or self.problem:
             await self._store(snapshot)
         return snapshot.position.index
 
     async def _store(self, snapshot: Snapshot) -> None:
+        began, applied = self._now(), self.applied_bytes
         try:
             await self._in_thread(self._files.write_catalog, snapshot)
         except OSError as error:
             self.report(f"the catalog cannot be written: {error.strerror or error}")
             raise
-        self._stored, self._files.is_outdated = snapshot.position, False
+        self._stored = snapshot.position
+        self.stored = Stored(snapshot.position.index, applied, began, self._now() - began)
         if not self._is_stopped:
             self.problem = ""
 

@@ -53,9 +53,14 @@ class Hello(NamedTuple):
     leader: int = 0
     #: the ids of servers whose key another one has
     duplicates: tuple[str, ...] = ()
-    #: from the meta leader: the keys of removed servers that may not return yet
+    #: the keys of removed servers that may not return yet
     removed: tuple[int, ...] = ()
     is_stopping: bool = False
+
+    @property
+    def essence(self) -> Hello:
+        """The same without what changes all the time, and can wait for the next second."""
+        return self._replace(report=Report(is_leaving=self.report.is_leaving), progress=(0, 0))
 
     def encode(self) -> bytes:
         """Return JSON."""
@@ -84,7 +89,7 @@ class Presence:
     """The other servers of the domain that can form a cluster with this one.
 
     :param client: a client of the system account; it is closed with this object.
-    :param heard: called with the announcement of another server, and whether the server is new.
+    :param heard: called with the announcement of another server, and its previous one.
     :ivar peers: the latest announcements of the online servers, by key.
     :ivar duplicates: those of servers whose key this one or a peer has, by id.
     :ivar received: gets the frames.
@@ -97,7 +102,7 @@ class Presence:
         server_id: str,
         key: int,
         domain: str,
-        heard: Callable[[Hello, bool], object],
+        heard: Callable[[Hello, Hello | None], object],
     ) -> None:
         self.peers: dict[int, Hello] = {}
         self.duplicates: dict[str, Hello] = {}
@@ -149,11 +154,15 @@ class Presence:
         key, now = hello.record.key, self._clock.seconds()
         self._times[hello.id] = now
         holder = self.peers.get(key, hello)
+        before = self.duplicates.get(hello.id) or self.peers.get(key)
+        before = before if before is not None and before.id == hello.id else None
         if key == self._key or (holder.id != hello.id and self._times[holder.id] > now - _REPLACED):
             self.duplicates[hello.id] = hello
         else:
+            is_accepted = self.peers.get(key) is before is not None
             self._accept(hello)
-        self._heard(hello, is_new)
+            before = before if is_accepted else None
+        self._heard(hello, before)
 
     def _accept(self, hello: Hello) -> None:
         key = hello.record.key

@@ -128,7 +128,6 @@ class MetaFiles:
     """Reads and writes the files. All methods block, and raise OSError.
 
     :param framing: returns the encoding of a file by its name.
-    :ivar is_outdated: whether a file that was read lacks the encryption that the store has.
     """
 
     _log = Logger()
@@ -139,7 +138,17 @@ class MetaFiles:
         self._disk = disk
         self.directory = directory
         self._framing = framing
-        self.is_outdated = False
+        self._sound: set[str] = set()
+
+    @property
+    def lacks_catalog(self) -> bool:
+        """Whether that file is missing or damaged, or lacks the encryption that the store has."""
+        return _CATALOG not in self._sound
+
+    @property
+    def lacks_membership(self) -> bool:
+        """The same for the other file."""
+        return _MEMBERSHIP not in self._sound
 
     def recall(self) -> Remembered:
         """Read both files; log those that are damaged.
@@ -161,6 +170,7 @@ class MetaFiles:
         try:
             return read()
         except ValueError as error:
+            self._sound.discard(name)
             self._log.error(
                 "{path} is unreadable: {error}. It will be fetched from the other servers",
                 path=f"{self.directory}/{name}",
@@ -206,7 +216,7 @@ class MetaFiles:
         # the version is part of the checksums, so a flipped bit does not make a later release
         framing = self._framing(f"{name} {version}")
         framing.accepts_plain = True
-        at, size, parts = found.end(), 0, []
+        at, size, parts, is_sound = found.end(), 0, [], True
         while at < len(data) or not parts:
             head = parse_head(data, at, framing.salt)
             if head is not None and version > _VERSION:
@@ -214,9 +224,11 @@ class MetaFiles:
             part = head and framing.decode(data[at : at + head.length], size)
             if head is None or not part:
                 raise ValueError(f"it is damaged at byte {at}")
-            self.is_outdated |= bool(framing.cipher) and not head.cipher
+            is_sound = is_sound and bool(head.cipher or not framing.cipher)
             parts.append(part)
             at, size = at + head.length, size + len(part)
+        if is_sound:
+            self._sound.add(name)
         return b"".join(parts)
 
     def _write(self, name: str, data: bytes) -> None:
@@ -230,3 +242,4 @@ class MetaFiles:
             disk.close(descriptor)
         disk.rename(f"{path}.new", path)
         disk.sync_directory(self.directory)
+        self._sound.add(name)

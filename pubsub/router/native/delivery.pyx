@@ -452,12 +452,12 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     if (client and is_gateway_reply(m.subject, m.slen)) or (
         conn.publish_check != NULL
         and not may_publish(conn, m.subject, m.slen, h)
-    ) or (client and not conn.account.is_system and starts_with(m.subject, m.slen, b"$NRG.", 5)):
+    ) or (client and starts_with(m.subject, m.slen, b"$NRG.", 5)):
         report_fault(conn, errors.PublishPermissionViolation(m.subject[:m.slen]))
         return 1
     if client and m.rlen and (
         starts_with(m.reply, m.rlen, b"_R_.", 4) or starts_with(m.reply, m.rlen, b"$JS.", 4)
-        or is_gateway_reply(m.reply, m.rlen)
+        or is_gateway_reply(m.reply, m.rlen) or starts_with(m.reply, m.rlen, b"$NRG.", 5)
     ):
         report_fault(conn, errors.ReplyPermissionViolation(m.reply[:m.rlen]))
         return 1

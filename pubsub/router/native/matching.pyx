@@ -21,7 +21,7 @@ their oldest member. The Python backend does the same: that is what makes the tw
 comparable byte for byte.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc, qsort, realloc
 from libc.string cimport memchr, memcpy
 
@@ -40,7 +40,8 @@ from pubsub.router.native.text cimport has_empty_token, starts_with
 from pubsub.router.native.trie cimport child_for
 from pubsub.router.native.turns cimport spend
 from pubsub.router.native.types cimport (
-    DOORKEEPER, MAX_CACHED, ORDINARY, Account, Core, Node, Result, Sub, SubList, TrieNode,
+    CALLED_BACK, DOORKEEPER, MAX_CACHED, ORDINARY, SERVICE, SHADOW, SUPERCLUSTER, Account, Core,
+    Node, Result, Sub, SubList, TrieNode,
 )
 
 cdef enum:
@@ -132,20 +133,48 @@ cdef Result* make_grouped_result(Core* core) except NULL:
     return finish_grouping(&grouping)
 
 
+cdef int gather_for_servers(
+    Account* account, Node* node, const char* subject, int length
+) except -1:
+    """Gather for a subject below ``$NRG.``: only what servers have subscribed below that token."""
+    cdef Core* core = account.core
+    cdef TrieNode* below = child_for(account.root, subject, 4, &core.hash_key)
+    cdef Sub* sub
+    cdef size_t kept = 0
+    cdef size_t i
+    core.least_units = INT64_MIN
+    if node != NULL and node.subs.count:
+        gather(core, &node.subs)
+    if below != NULL:
+        match_trie(account, below, subject + 5, length - 5)
+    for i in range(core.scratch_len):
+        sub = core.scratch[i]
+        if sub.role in (SHADOW, SERVICE):
+            continue
+        if sub.conn.capabilities & (CALLED_BACK | SUPERCLUSTER):
+            core.scratch[kept] = sub
+            kept += 1
+    core.scratch_len = kept
+    return 0
+
+
 cdef Result* compute_result(
     Account* account, Node* node, const char* subject, int length, int64_t units
 ) except? NULL:
     """The result; NULL if it takes more than so many units of work."""
     cdef Core* core = account.core
-    if units < 0:
-        return NULL
     core.scratch_len = 0
-    core.least_units = core.units - units
     core.after_compared = length
-    if node != NULL and node.subs.count and gather(core, &node.subs):
-        return NULL
-    if account.wildcards and match_trie(account, account.root, subject, length):
-        return NULL
+    if account.is_system and starts_with(subject, length, b"$NRG.", 5):
+        gather_for_servers(account, node, subject, length)
+    else:
+        if units < 0:
+            return NULL
+        core.least_units = core.units - units
+        if node != NULL and node.subs.count and gather(core, &node.subs):
+            return NULL
+        if account.wildcards and match_trie(account, account.root, subject, length):
+            return NULL
     if core.gateways_used:
         return make_result_with_gateways(account, subject, length)
     return make_result(core)

@@ -83,6 +83,12 @@ cdef bint server_may_publish(Conn* conn, Message* m) except -1:
     return replies.allowed(<bytes>m.subject[:m.slen])
 
 
+cdef bint is_for_servers(const char* subject, int length) noexcept:
+    """Whether a subject is below ``$NRG.``, with or without the prefix of a gateway."""
+    cdef int start = prefix_length(subject, length) if length else 0
+    return starts_with(subject + start, length - start, b"$NRG.", 5)
+
+
 cdef int publish_routed(Conn* conn, Message* m) except -1:
     """Publish a complete message of another server; the number of deliveries."""
     cdef bytes written = None
@@ -109,6 +115,10 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
             report_fault(conn, errors.PublishPermissionViolation(written))
         return 0
     if m.account == conn.core.empty_account:
+        return 0
+    if conn.kind == LEAF_KIND and m.account.is_system and (
+        is_for_servers(m.subject, m.slen) or is_for_servers(m.reply, m.rlen)
+    ):
         return 0
     if m.rlen and has_prefix(m.reply, m.rlen):
         m.gateway_flags = PREFIXED_REPLY

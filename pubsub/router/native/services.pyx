@@ -194,6 +194,8 @@ cdef int send_request(
     if subject is not None:
         request.subject = subject
         request.slen = <int>len(subject)
+    if service.account.is_system and request.slen >= 5 and not memcmp(request.subject, b"$NRG.", 5):
+        return 0
     if service.observer is not None and not only:
         token = measure_request(service, origin, m)
     if m.rlen and not (m.rlen >= 8 and memcmp(m.reply, b"$JS.ACK.", 8) == 0):

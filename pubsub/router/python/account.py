@@ -95,7 +95,7 @@ class Account:
     __slots__ = (
         "_monotonic", "_notify_change", "_notify_interest", "cache", "caching", "gateway_index",
         "gateway_matches", "gateway_matches_version", "gateways_used", "hits", "imports", "index",
-        "is_system", "last_subscribed", "links", "mapped_replies", "mapping", "matches", "name",
+        "last_subscribed", "links", "mapped_replies", "mapping", "matches", "name",
         "past", "reply_prefix", "requests", "server_traffic", "services", "traceparent",
         "undelivered", "version", "waiting", "wire_name",
     )  # fmt: skip
@@ -111,8 +111,6 @@ class Account:
         self.name = name
         #: the name in the lines of servers
         self.wire_name = name.encode("utf-8", "surrogateescape")
-        #: the one account whose clients may publish below ``$NRG.``
-        self.is_system = False
         #: see IRouter.use_traceparent
         self.traceparent = False
         self.version = 1
@@ -144,6 +142,15 @@ class Account:
         self.server_traffic = {
             kind: [0, 0, 0, 0] for kind in PeerKind if kind.capabilities & SERVER
         }
+
+    @property
+    def is_system(self) -> bool:
+        """Whether this is the account in which only servers use subjects below ``$NRG.``."""
+        return self.index.is_system
+
+    @is_system.setter
+    def is_system(self, value: bool) -> None:
+        self.index.is_system = self.gateway_index.is_system = value
 
     # --- subscriptions ------------------------------------------------------------------
 

@@ -20,8 +20,19 @@ from operator import attrgetter
 from pubsub.router.subjects import has_empty_token, has_wildcard
 from pubsub.steps import Steps, collect, for_each, sort
 
-__all__ = ["BRIEF", "NOTHING", "UNLIMITED", "Entry", "LongMatching", "Result", "SubscriptionIndex"]
+__all__ = [
+    "BRIEF",
+    "CONSENSUS",
+    "NOTHING",
+    "UNLIMITED",
+    "Entry",
+    "LongMatching",
+    "Result",
+    "SubscriptionIndex",
+]
 
+#: In the system account, subjects that begin so are only for the servers of a cluster.
+CONSENSUS = b"$NRG."
 #: A limit for matching that is never reached.
 UNLIMITED = sys.maxsize
 #: A limit for matching that cannot be interrupted.
@@ -67,6 +78,11 @@ class Entry:
     def local(self) -> bool:
         """Whether the entry belongs to a client of its account, here or at a leaf node."""
         return not self.uncounted
+
+    @property
+    def is_of_server(self) -> bool:
+        """Whether a server of this cluster or another one has subscribed, without an import."""
+        return False
 
 
 class Result:
@@ -166,15 +182,19 @@ class _Level:
 
 
 class SubscriptionIndex:
-    """The subscriptions of one account."""
+    """The subscriptions of one account.
 
-    __slots__ = ("_literals", "_newest", "_root", "count", "inserts", "removes")
+    :ivar is_system: whether that is the system account.
+    """
+
+    __slots__ = ("_literals", "_newest", "_root", "count", "inserts", "is_system", "removes")
 
     def __init__(self) -> None:
         self._literals: dict[bytes, Node] = {}
         self._root = _Level()
         #: the highest serial so far
         self._newest = 0
+        self.is_system = False
         self.count = 0
         self.inserts = 0
         self.removes = 0
@@ -220,6 +240,8 @@ class SubscriptionIndex:
         """
         if has_empty_token(subject):
             return NOTHING
+        if self.is_system and subject.startswith(CONSENSUS):
+            return self._match_for_servers(subject)
         found: list[Node] = []
         node = self._literals.get(subject)
         if node is not None:
@@ -242,10 +264,24 @@ class SubscriptionIndex:
             raise LongMatching
         return _merge(found)
 
+    def _match_for_servers(self, subject: bytes) -> Result:
+        """Match only what servers have subscribed below the same first token."""
+        found = [self._literals[subject]] if subject in self._literals else []
+        row = subject.split(b".")
+        if row[0] in self._root.tokens:
+            _follow([(self._root.tokens[row[0]], 1)], row, found, UNLIMITED)
+        allowed = Node()
+        for entry in sorted(chain.from_iterable(found), key=_serial):
+            if entry.is_of_server:
+                allowed.add(entry)
+        return _merge([allowed])
+
     def match_in_steps(self, subject: bytes) -> Steps[Result]:
         """The same as :meth:`match`, in steps."""
         if has_empty_token(subject):
             return NOTHING
+        if self.is_system and subject.startswith(CONSENSUS):
+            return self._match_for_servers(subject)
         found = [self._literals[subject]] if subject in self._literals else []
         paths, row, newest = [(self._root, 0)], subject.split(b"."), self._newest
         while paths:

@@ -15,7 +15,7 @@ from pubsub.router.python.gateway_replies import (
     lacks_interest,
     send_gateway_reply,
 )
-from pubsub.router.python.index import UNLIMITED, LongMatching
+from pubsub.router.python.index import CONSENSUS, UNLIMITED, LongMatching
 from pubsub.router.python.latency_tracking import is_tracked, track_answer
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
@@ -31,14 +31,12 @@ if TYPE_CHECKING:
 
 __all__ = ["RESERVED_REPLIES", "is_reserved", "publish_as", "publish_parsed"]
 
-#: Subjects of gateways' replies (the second is that of old servers) and of the servers' own
-#: consensus groups.
+#: Subjects of gateways' replies; the second is that of old servers.
 _GATEWAY_REPLIES = (b"_GR_.", b"$GR.")
-_CONSENSUS = b"$NRG."
 
 #: Reply subjects that only servers may use: those of service imports, of JetStream (the answer to a
-#: request must not be another request) and of gateways.
-RESERVED_REPLIES = (b"_R_.", b"$JS.", *_GATEWAY_REPLIES)
+#: request must not be another request), of consensus groups and of gateways.
+RESERVED_REPLIES = (b"_R_.", b"$JS.", CONSENSUS, *_GATEWAY_REPLIES)
 
 #: Answers of services: other servers may always publish them, since these subjects cannot be
 #: guessed.
@@ -97,6 +95,8 @@ def _publish_routed(
         return 0
     if home is link.router.empty_account:
         return 0
+    if home.is_system and link.kind == PeerKind.LEAF and _is_for_servers(message):
+        return 0
     delivered = deliver_gateway_reply(link, home, message, payload)
     if delivered is not None:
         return delivered
@@ -109,6 +109,11 @@ def _publish_routed(
     if link.closed:
         return 0
     return _deliver(link, home, message, payload, parsed)
+
+
+def _is_for_servers(message: Message) -> bool:
+    subjects = message.subject, message.reply
+    return any(without_prefix(subject).startswith(CONSENSUS) for subject in subjects)
 
 
 def _server_may_publish(link: Link, subject: bytes) -> bool:
@@ -209,9 +214,7 @@ def is_reserved(link: Link, subject: bytes) -> bool:
     """Whether only servers may publish on ``subject``."""
     if not link.capabilities & LIMITED:
         return False
-    return _is_gateway_reply(subject) or (
-        subject.startswith(_CONSENSUS) and not link.home.is_system
-    )
+    return _is_gateway_reply(subject) or subject.startswith(CONSENSUS)
 
 
 def _is_reserved_reply(reply: bytes) -> bool:

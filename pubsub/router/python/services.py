@@ -29,6 +29,7 @@ from twisted.logger import Logger
 from pubsub.interfaces import ResponseType, ServiceRoute
 from pubsub.router.python.account import PendingRequest
 from pubsub.router.python.backlog import match_and_deliver
+from pubsub.router.python.index import CONSENSUS
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import continued_trace, untraced, without_trace
@@ -104,6 +105,8 @@ class ImportedService(Forwarder):
     ) -> int:
         """Publish a request on ``subject`` in the exporting account."""
         exporter, route = self._exporter, self._route
+        if exporter.is_system and subject.startswith(CONSENSUS):
+            return 0
         # no service gets the request if it is only traced, so there is no answer
         only = router.trace is not None and router.trace.only
         token = None if only else _measure_request(route, publisher, message, payload)

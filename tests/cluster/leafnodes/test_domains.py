@@ -27,9 +27,9 @@ HERE = JetStreamSide(enabled=True, domain="here")
         (HERE, "hub", "$SYS", "$SYS", Denied(SYSTEM, ("$JS.here.API.>",))),
         # one domain: its requests cross the link of the system account
         (HERE, "here", "A", "$SYS", Denied(CLIENTS)),
-        (HERE, "here", "$SYS", "$SYS", Denied()),
-        (JetStreamSide(will_extend=True), "", "$SYS", "$SYS", Denied()),
-        (JetStreamSide(domain="here"), "here", "$SYS", "$SYS", Denied()),
+        (HERE, "here", "$SYS", "$SYS", Denied(("$NRG.>",))),
+        (JetStreamSide(will_extend=True), "", "$SYS", "$SYS", Denied(("$NRG.>",))),
+        (JetStreamSide(domain="here"), "here", "$SYS", "$SYS", Denied(("$NRG.>",))),
         # without a system account, the domain cannot be extended
         (HERE, "here", "A", "", Denied(CLIENTS, ("$JS.here.API.>",))),
         # default_js_domain

@@ -16,7 +16,7 @@ from tests.router.recording import Recorder
     [
         (PeerKind.CLIENT, "$G", b"_GR_.x", True),
         (PeerKind.CLIENT, "$G", b"$NRG.x", True),
-        (PeerKind.CLIENT, "$SYS", b"$NRG.x", False),
+        (PeerKind.CLIENT, "$SYS", b"$NRG.x", True),
         (PeerKind.CLIENT, "$SYS", b"_GR_.x", True),
         (PeerKind.CLIENT, "$G", b"$SYS.x", False),
         (PeerKind.LEAF, "$G", b"_GR_.x", False),
