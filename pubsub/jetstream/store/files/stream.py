@@ -28,6 +28,7 @@ from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
 from pubsub.jetstream.store.files.positions import ReplicaStanding
+from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
@@ -49,8 +50,10 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.commit import GroupCommit
     from pubsub.jetstream.store.files.interfaces import Containing
 
-__all__ = ["FileStream"]
+__all__ = ["LOST", "FileStream"]
 
+#: The record with the ranges of the messages that all replicas have lost.
+LOST = "server.lost"
 #: The number of removed bytes after which space is reclaimed.
 RECLAIM_AFTER = 64 * 1024
 #: The number of bytes after which a new segment begins on a full disk. There, the entries of
@@ -165,8 +168,15 @@ class FileStream(ReplicatedStream):
 
     @property
     def lost(self) -> Sequence[int]:
-        """The sequences of damaged messages."""
-        return self.losses.lost
+        """The sequences of damaged messages. Those of a replica are only lost if all replicas lack
+        them: until then, a reader must wait for such a message, and not pass over it."""
+        if not self.group:
+            return self.losses.lost
+        record = self._consumers.get(LOST)
+        payload = b"" if record is None else record.config[: len(record.config) // 16 * 16]
+        # the stream has passed the earlier ones
+        pairs = records.unpack_ranges(payload)
+        return SequenceRanges(pair for pair in pairs if pair[1] + 1 >= self.first_seq)
 
     def begin(self) -> None:
         """Start a segment with the state of the stream."""

@@ -288,12 +288,14 @@ def test_leader_does_not_pass_a_damaged_message_over(group: Group) -> None:
         with pytest.raises(StoreFailed, match="damaged"):
             read()
     assert (group.stream.messages, group.leader.observer.events[0]) == (3, "damaged")
+    # readers pass over lost messages
+    assert not group.stream.lost
     assert "copy from the other" in group.leader.home.store.problems()[0].text
     group.stream.remove(2)
     results = results_of(group.stream.commit())
     assert (results, group.proposed) == ([], [])
     group.leader.follow()
-    assert ([*group.stream.lost], group.stream.applied) == ([2], group.last)
+    assert ([*group.stream.losses.lost], group.stream.applied) == ([2], group.last)
     assert "is damaged" in group.stream.damage
 
 
