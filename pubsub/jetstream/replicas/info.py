@@ -48,7 +48,7 @@ def _members(replica: Replica) -> dict[int, dict[str, Any]]:
             is_current = each.is_current or each.replica == group.leader
             states[server_of(each.replica)] = is_current, each.lag, not each.is_voter
         is_current = bool(group.is_current) and not replica.problem
-        states[site.host.server] = is_current, 0, group.applied.index == 0
+        states[site.host.server] = is_current, 0, group.replica not in group.members.voters
     members = {}
     for server, (is_current, lag, is_pending) in states.items():
         peer = _peer(site, server)
@@ -75,11 +75,9 @@ def cluster_info(replica: Replica) -> dict[str, Any]:
     size, storage = len(replica.servers) or len(members), replica.storage[0].upper()
     group = short_hash(str(replica.group_id), HASH_LENGTH).decode()
     info: dict[str, Any] = omit_empty(name=site.cluster, raft_group=f"S-R{size}{storage}-{group}")
-    if leader and replica.group is not None:
-        since = site.now() - round((site.clock.seconds() - replica.group.leader_changed) * _SECOND)
-        # the two clocks are read at different moments, which must not show in each answer
-        since -= since % (_SECOND // 1000)
-        info.update(leader=_peer(site, leader)["name"], leader_since=render_moment(since))
+    if leader:
+        since = render_moment(replica.leader_since)
+        info.update(leader=_peer(site, leader)["name"], leader_since=since)
     info.update(system_account=True, traffic_account=site.system_account)
     info.update(omit_empty(replicas=_by_name(p for key, p in members.items() if key != leader)))
     if replica.desired is not None:

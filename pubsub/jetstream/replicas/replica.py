@@ -142,6 +142,7 @@ class Replica:
         self._switches = (False, False)
         #: since when the group has no leader; ``None`` if it has one
         self._leaderless: float | None = None
+        self._leader_since = (-1.0, 0)
         self._timers: dict[Callable[[], object], IDelayedCall] = {}
         self._waiting: list[Deferred[None]] = []
 
@@ -167,6 +168,15 @@ class Replica:
     def leader(self) -> int:
         """The key of the leader's server; 0 if none is known."""
         return server_of(self.group.leader) if self.group is not None else 0
+
+    @property
+    def leader_since(self) -> int:
+        """When the leader has changed, in nanoseconds since 1970; the same in all answers."""
+        changed = self.group.leader_changed if self.group is not None else 0.0
+        if self._leader_since[0] != changed:
+            age = round((self.site.clock.seconds() - changed) * 1e9)
+            self._leader_since = changed, self.site.now() - age
+        return self._leader_since[1]
 
     @property
     def leaderless(self) -> float:
@@ -292,7 +302,7 @@ class Replica:
         self._following.update(self.store, is_running=self._leadership is not None)
 
     def headers_applied(
-        self, messages: Sequence[Headed], added: Sequence[tuple[str, bytes]] = ()
+        self, messages: Sequence[Headed], added: Sequence[tuple[str, bytes]]
     ) -> None:
         """Note the ids and TTLs of new messages."""
         notes = self._following.notes

@@ -6,13 +6,16 @@ from array import array
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, TypeGuard
+from typing import TYPE_CHECKING, TypeGuard, cast
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.store.changes import existing
+from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams.config import INTEREST, LIMITS, NEW
 from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
 from pubsub.jetstream.streams.removal import remove_selected
@@ -26,6 +29,7 @@ from pubsub.values.links import TURN
 if TYPE_CHECKING:
     from typing import TypeGuard
 
+    from pubsub.jetstream.store.replicated import ReplicatedStream
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore, IStreamStore, SubjectState
@@ -42,6 +46,8 @@ _FEW = 32
 _SEVERAL = 4
 #: Seconds for which consumers are asked at once whether they need acknowledged messages.
 _ASKING = TURN / 2
+#: Up to this many sequences for each acknowledged one, it is faster to list the whole range.
+_SPARSE = 8
 #: The record of a replicated stream that may have messages which no consumer needs. A new leader
 #: would otherwise have to examine all messages.
 _RELEASING = "server.releasing"
@@ -312,7 +318,7 @@ class Retention:
             return
         stream, ordered = self._stream, sorted({*seqs})
         if len(stream.readers) == 1 and not self._is_postponed:
-            self._remove_done([*filter(stream.store.subject_of, ordered)])
+            self._remove_done(_existing(stream.store, ordered))
         elif self._is_postponed or stream.notices.is_long:
             self._examine_later(ordered)
         elif rest := self._remove_if_unneeded(ordered):
@@ -416,6 +422,14 @@ def _removes_each(store: IStreamStore) -> TypeGuard[IndexedStream]:
     """Whether a store has a compiled ``remove_each`` of its own. One that is derived from it may
     replace only ``remove_all``."""
     return COMPILED and "remove_each" in vars(type(store))
+
+
+def _existing(store: IStreamStore, seqs: list[int]) -> list[int]:
+    """Those of some ascending sequences that have messages."""
+    if type(store) in (FileStream, MemoryStream) and seqs[-1] - seqs[0] < _SPARSE * len(seqs):
+        found = existing(cast("ReplicatedStream", store).message_index, seqs[0], seqs[-1])
+        return found if found == seqs else [*filter({*seqs}.__contains__, found)]
+    return [*filter(store.subject_of, seqs)]
 
 
 def _full(text: str) -> ApiError:
