@@ -43,6 +43,8 @@ __all__ = ["HostedStream"]
 
 #: Clients cannot join this queue group: so exactly one server answers each direct get.
 _GROUP = b"_sys_"
+#: Nanoseconds of silence after which a replica's server may be dead; an election takes longer.
+_SILENT = 900_000_000
 #: the numbers in the subject of an acknowledgement, in both forms
 _SHORT, _LONG = b"*.*.*.*.*", b"*.*.*.*.>"
 
@@ -74,6 +76,8 @@ class HostedStream:
         self._direct = DirectGet(stream.context)
         self._pullers = Pullers(stream.context)
         self._direct_sids: list[bytes] = []
+        #: whether those subscriptions are in no queue group
+        self._answers_alone = False
         self._mirror_sids: list[bytes] = []
         self._sids: dict[str, list[bytes]] = {}
         self.origins = origins
@@ -107,19 +111,30 @@ class HostedStream:
         config = self.stream.config
         yield from self._sink.listen(map(str.encode, config.subjects))
         if config.allow_direct and not self._direct_sids:
-            self._listen_for_gets(config.name, self._direct_sids)
+            self._answers_alone = self._has_silent_replica() and not self._has_mirrors()
+            self._listen_for_gets(config.name, self._direct_sids, alone=self._answers_alone)
         elif not config.allow_direct:
             _leave(self._client, self._direct_sids)
         if config.mirror is None or not config.mirror_direct:
             _leave(self._client, self._mirror_sids)
         yield from self.origins.configure()
 
-    def _listen_for_gets(self, name: str, sids: list[bytes]) -> None:
+    def _has_silent_replica(self) -> bool:
+        """Whether an earlier leader may be dead. It would stay in the queue group until its route
+        has timed out, and half of the gets would be lost for a minute."""
+        replication = self.stream.context.replication
+        peers = replication.describe().get("replicas", ()) if replication is not None else ()
+        return any("offline" in peer or peer["active"] >= _SILENT for peer in peers)
+
+    def _has_mirrors(self) -> bool:
+        return bool(self.stream.context.account.catalog.alternates(self.stream.config, None))
+
+    def _listen_for_gets(self, name: str, sids: list[bytes], *, alone: bool = False) -> None:
         """Answer the direct gets for a stream: this one, or its origin."""
         head = f"$JS.API.DIRECT.GET.{name}"
         for subject in (head, f"{head}.>"):
             answer = partial(self._get, len(head.encode()) + 1)
-            sids.append(self._client.subscribe(subject.encode(), answer, _GROUP))
+            sids.append(self._client.subscribe(subject.encode(), answer, b"" if alone else _GROUP))
 
     def _caught_up(self) -> None:
         """A mirror has almost all messages of its origin, so it can answer direct gets for it."""
@@ -133,6 +148,10 @@ class HostedStream:
         yield from self.origins.leave()
 
     def _get(self, start: int, message: InternalMessage) -> None:
+        if self._answers_alone and self._has_mirrors():
+            self._answers_alone = False
+            _leave(self._client, self._direct_sids)
+            self._listen_for_gets(self.stream.name, self._direct_sids)
         self._direct.answer(
             message.subject[start:], message.reply, message.payload, message.headers
         )

@@ -655,7 +655,10 @@ class Replica:
 
     def resign(self) -> None:
         """Hand the leadership over, as this server is not wanted any more."""
-        if not self._transfers:
+        if self.hosted is not None:
+            # after the request that has moved the stream
+            self.hosted.stream.context.work.run(self.step_down)
+        elif not self._transfers:
             self.step_down()
 
     def retire(self) -> Deferred[bool]:

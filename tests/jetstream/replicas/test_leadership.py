@@ -80,6 +80,21 @@ def test_a_leader_that_steps_down_acknowledges_all_that_it_has_stored(
         assert world.replica(old).store is store
 
 
+def test_a_leader_that_is_not_wanted_drains_its_stream(files: Failover) -> None:
+    files.stream()
+    old = files.leader()
+    replica = files.replica(old)
+    store = replica.store
+
+    def resign() -> None:
+        with old.process.entered():
+            replica.resign()
+
+    answers = _publish_during(files, resign)
+    assert sum(bool(got.payload) for each in answers for got in each) == files.state()["last_seq"]
+    assert (files.leader() is old, replica.store) == (False, store)
+
+
 def test_the_stream_goes_on_if_no_replica_takes_over(world: Failover) -> None:
     world.stream()
     leader = world.leader()

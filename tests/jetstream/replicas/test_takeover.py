@@ -162,6 +162,26 @@ def test_limits_conditions_and_republishing_apply(world: Failover) -> None:
     assert world.state()["messages"] == 1
 
 
+def test_no_direct_get_goes_to_a_leader_that_has_lost_its_power(world: Failover) -> None:
+    def answers() -> set[int]:
+        gets = [world.client.begin("$JS.API.DIRECT.GET.S.S.a") for _ in range(20)]
+        world.cluster.advance(0.1)
+        return {*map(len, gets)}
+
+    world.stream(allow_direct=True)
+    world.client.publish("S.a")
+    old = world.leader()
+    old.power_cut()
+    world.leader()
+    assert answers() == {1}
+    old.start()
+    world.cluster.settle()
+    world.stream("M", subjects=None, mirror={"name": "S"}, mirror_direct=True)
+    world.client.send("$JS.API.DIRECT.GET.S.S.a")
+    world.cluster.advance(1)
+    assert answers() == {1}
+
+
 def test_a_long_rollup_is_completed(world: Failover, monkeypatch: pytest.MonkeyPatch) -> None:
     client = world.client
     world.stream(allow_rollup_hdrs=True)
