@@ -117,7 +117,7 @@ def _examine(
     if text:
         lines = text.strip().splitlines()
         line = lines[-1] if "Traceback" in text else lines[0]
-        kind = re.sub(r"(?<!invariant )\b(\w*\d\w*|LOG|KV|QUEUE|INTEREST)", "#", line)[:100]
+        kind = re.sub(r"(?<!invariant )\b(\w*\d\w*|LOG|KV|QUEUE|INTEREST|ORIGIN)", "#", line)[:100]
         control = f" --control {options.control}" if options.control else ""
         _say(f"seed {seed}, at {simulation.now:.4f} s; {simulation}")
         _say(f"  as seed {findings[kind][0]}: {line}" if kind in findings else "\n".join(lines))

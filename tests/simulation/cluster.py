@@ -19,6 +19,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from twisted.internet.defer import DebugInfo
 from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogPublisher
 
 from tests.simulation.client import Client
@@ -47,6 +48,10 @@ accounts {{
 }}
 {more}
 """
+
+
+def _is_crash(failure: Any) -> bool:
+    return failure is not None and not issubclass(failure.type, Exception)
 
 
 class Cluster:
@@ -111,6 +116,11 @@ class Cluster:
         gc.collect(1)
         for machine in self.machines:
             machine.crash()
+        if any(process.has_halted for machine in self for process in machine.processes):
+            # or a later test would see them
+            for each in gc.get_objects():
+                if type(each) is DebugInfo and _is_crash(each.failResult):
+                    each.failResult = None
         self.patch.undo()
         if kind is not None:
             sys.stdout.writelines(f"{line}\n" for line in self.log[-200:])
@@ -119,8 +129,8 @@ class Cluster:
         process, failure = running(), event.get("log_failure")
         if process is not None and not process.is_alive:
             return
-        if failure is not None and not issubclass(failure.type, Exception):
-            # the crash of a machine has passed through a Deferred
+        # The crash of a machine has passed through a Deferred, which logs a title and the failure.
+        if event.get("log_format") == "Unhandled error in Deferred:" or _is_crash(failure):
             return
         if event["log_level"] is not LogLevel.debug:
             name = "--" if process is None else process.machine.name

@@ -36,14 +36,16 @@ class Faults:
         self.loss = 0.0
         self.ailing: dict[Machine, str] = {}
         self.damaged: set[Machine] = set()
-        self.is_active = False
+        self.is_active = self.has_skewed = False
         self.victim = chance.choice(self._cluster.machines) if chance.random() < 0.5 else None
         self.scales_to_one = self.victim is None and chance.random() < 0.4
         kinds: list[Callable[[Machine], None]] = [
             *(self.kill, self.power_cut, self.crash_at_a_disk_call, self.power_cut_of_all),
             *(self.shutdown, self.pause, self.isolation, self.partition, self.one_way_partition),
             *(self.reset, self.lossy_network, self.clock_jump, self.slow_disk, self.full_disk),
-            *(self.step_down, self.scaling, self.scaling, self.peer_removal),
+            *(self.lame_duck, self.step_down, self.scaling),
+            *[self.scaling, self.move, self.move] * (len(self._cluster.machines) > 3),
+            *[self.scaling, self.scaling, self.peer_removal] * self.scales_to_one,
         ]
         self.kinds = [kind for kind in kinds if chance.random() < 0.6] or kinds
         damage = [self.wipe, self.flipped_bit, self.flipped_bit, self.failing_disk]
@@ -140,6 +142,9 @@ class Faults:
     def shutdown(self, machine: Machine) -> None:
         machine.stop()
 
+    def lame_duck(self, machine: Machine) -> None:
+        machine.stop(gently=True)
+
     def pause(self, machine: Machine) -> None:
         machine.pause()
         self._later(machine.process.pause, False)
@@ -148,6 +153,7 @@ class Faults:
         if self._chance.random() < 0.5:
             machine.process.jump(self._chance.choice((0.5, 3.0, 30.0)))
         else:
+            self.has_skewed = True
             machine.skew = self._chance.uniform(-60, 60)
 
     # the network
@@ -251,8 +257,9 @@ class Faults:
             self._cluster.note(f"{api} {answer.get('error', 'has succeeded')}")
             self._simulation.totals[f"operator: {what}"] += "error" not in answer
 
-        self._cluster.note(f"{api} {body or ''}")
-        what = ".".join(api.split(".")[:3]).removesuffix(f".{(body or {}).get('name')}")
+        self._cluster.note(f"{api} {(body or {}).get('num_replicas', body)}")
+        names = {"A", *(each.name for each in self._simulation.workloads)}
+        what = ".".join(token for token in api.split(".") if token not in names)
         self._simulation.ask(api, body, partial(answered, what), account)
 
     def step_down(self, machine: Machine) -> None:
@@ -271,9 +278,18 @@ class Faults:
             f"STREAM.UPDATE.{workload.name}", workload.config | {"num_replicas": replicas}
         )
 
+    def move(self, machine: Machine) -> None:
+        name = self._chance.choice(self._simulation.workloads).name
+        if self._chance.random() < 0.5:
+            self._operate(f"STREAM.PEER.EVACUATE.{name}", {"peer": machine.name})
+        else:
+            self._operate(f"ACCOUNT.STREAM.MOVE.A.{name}", {"server": machine.name}, "SYS")
+        if self._chance.random() < 0.3:
+            delay = self._chance.random() ** 3
+            self._simulation.after(delay, self._operate, f"STREAM.CANCEL_MOVE.{name}", None)
+
     def peer_removal(self, machine: Machine) -> None:
-        # without a spare server, the group would become smaller than the victim allows
+        """Without a spare server, the group becomes smaller."""
         workload = self._chance.choice(self._simulation.workloads)
-        if len(self._cluster.machines) > 3 and not workload.model.was_single:
-            verb = self._chance.choice(("REMOVE", "EVACUATE"))
-            self._operate(f"STREAM.PEER.{verb}.{workload.name}", {"peer": machine.name})
+        workload.model.was_single = True
+        self._operate(f"STREAM.PEER.REMOVE.{workload.name}", {"peer": machine.name})

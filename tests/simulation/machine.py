@@ -26,11 +26,12 @@ class Process(Reactor):
     """One run of a server.
 
     :ivar entropy: replaces the randomness of the operating system.
+    :ivar has_halted: whether it has ended within a call of the disk.
     :ivar at_end: called when the process has ended.
     """
 
     server: PubSubServer
-    is_stopping = False
+    is_stopping = has_halted = False
 
     def __init__(self, machine: Machine) -> None:
         super().__init__(machine.network.scheduler)
@@ -41,11 +42,15 @@ class Process(Reactor):
 
     def call_disk(self, name: str, *arguments: Any, **named: Any) -> Any:
         """Do an operation of the disk, unless the machine stops at it."""
+        if not self.is_alive and name == "close":
+            # also when a generator of the process is collected
+            return None
         if not self.is_alive:
             raise Crash(name)
         try:
             return getattr(self.machine.disk, name)(*arguments, **named)
         except Crash:
+            self.has_halted = True
             self.machine.halt()
             raise
 
@@ -133,10 +138,10 @@ class Machine:
             process.server.open().addErrback(refused)
         return "".join(reasons)
 
-    def stop(self) -> None:
-        """Begin to shut the server down, as SIGTERM does."""
+    def stop(self, *, gently: bool = False) -> None:
+        """Begin to shut the server down, as SIGTERM does; or enter lame duck mode."""
         self.process.is_stopping = True
-        self.process.arrive(self.server.shutdown)
+        self.process.arrive(self.server.enter_lame_duck if gently else self.server.shutdown)
 
     def crash(self) -> None:
         """Kill the process. What it has written stays in the machine's cache."""

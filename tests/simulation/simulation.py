@@ -68,7 +68,8 @@ class Simulation:
         size = chance.choice((3,) * 7 + (4, 4, 4, 5, 5, 5, 7))
         self._has_python_router = chance.random() < 0.15
         router = "router: python" if self._has_python_router else ""
-        self.cluster = Cluster(size, chance.getrandbits(64), key, router, start=False)
+        more = f"lame_duck_grace_period: 500ms\n{router}"
+        self.cluster = Cluster(size, chance.getrandbits(64), key, more, start=False)
         self.after = self.cluster.scheduler.after
         self.cluster.scheduler.passes = chance.choice((0.0, 0.0, 1e-6, 2e-5))
         self.cluster.network.latency = chance.choice((0.0002, 0.0002, 0.002, 0.01))
@@ -77,7 +78,7 @@ class Simulation:
         self.faults = Faults(self)
         self.workloads = [
             kind(self, chance.choice(("file",) * 4 + ("memory",)), chance.choice(self._sizes(size)))
-            for kind in chance.sample(WORKLOADS, chance.choice((1, 2, 2, 4)))
+            for kind in chance.sample(WORKLOADS, chance.choice((1, 1, 2, 2, 3)))
         ]
         self.lifetimes = Lifetimes(self)
         self.watch = Watch(self)
@@ -241,6 +242,8 @@ class Simulation:
             return None
         key = self.chance.choice(ready).process, account
         if key not in self._connections or not self._connections[key].is_open:
+            if key[0].is_stopping:
+                return None
             self._connections[key] = connection = Connection(*key, f"_INBOX.{self.count()}")
             for subject, got in self._subscriptions.items() if account == "A" else ():
                 connection.subscribe(subject, got, "all")

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from tests.jetstream.store.model import messages_of
 from tests.linearizability.checker import Operation, violation
 from tests.simulation.model import ConsumerModel, Sent, StreamModel, require
 
@@ -244,12 +245,13 @@ class Workload:
 
 
 class Log(Workload):
-    """A stream with limits: conditions, batches, purges, deletions and changing consumers."""
+    """A stream with limits: conditions, batches, TTLs, purges, deletions and changing consumers."""
 
     name = "LOG"
 
     def create(self) -> None:
-        self.config |= {"allow_atomic": True, "max_msgs": self.chance.choice((-1, -1, 40))}
+        self.config |= {"allow_atomic": True, "allow_msg_ttl": True}
+        self.config["max_msgs"] = self.chance.choice((-1, -1, 40))
         self._purged_below = 0
         self._deleted: set[int] = set()
         self._batches: list[list[Sent]] = []
@@ -263,16 +265,20 @@ class Log(Workload):
     def actions(self) -> Sequence[Callable[[], object]]:
         writes = [self.publish, self.publish_with_id, self.repeat, self.publish_if, self.batch]
         reads = [self.info, self.get, self.pull, self.consumer_info]
-        return [*writes * 4, *reads * 3, self.purge, self.delete, self.delete, self.change_consumer]
+        removals = [self.purge, self.delete, self.delete, self.publish_with_ttl]
+        return [*writes * 4, *reads * 3, *removals, self.change_consumer]
 
     def may_go(self, seq: int, store: Any) -> bool:
         most = self.config["max_msgs"]
         return (
             seq < self._purged_below
             or seq in self._deleted
-            or self.model.stored[seq].subject == "LOG.s0"
+            or self.model.stored[seq].subject in ("LOG.s0", "LOG.ttl")
             or (most > 0 and (store is None or seq <= store.last_seq - most))
         )
+
+    def publish_with_ttl(self) -> None:
+        self.send(self.message("ttl", "Nats-TTL: 1s"))
 
     def publish_if(self) -> None:
         known = self.model.last
@@ -360,6 +366,9 @@ class Log(Workload):
         names = self.simulation.insist("CONSUMER.NAMES.LOG")["consumers"]
         for name, exists in self._passing.items():
             require(exists in (None, name in names), 1, f"LOG has the consumers {names}: {name}?")
+        if not self.simulation.faults.has_skewed:
+            store = partial(self.simulation.leader_store, "LOG")
+            self.simulation.wait(lambda: not store().subject_state(b"LOG.ttl"), "TTLs end")
         for sent in self._erased:
             if sent.arrivals == 1:
                 self.simulation.require_erased(sent.token)
@@ -505,4 +514,36 @@ class Bucket(Workload):
             require(not text, 5, text)
 
 
-WORKLOADS = (Log, Queue, Interest, Bucket)
+class Origin(Workload):
+    """A stream with a mirror, and with a stream that has it as its source."""
+
+    name = "ORIGIN"
+
+    def create(self) -> None:
+        super().create()
+        origin = {"name": self.name}
+        for name, field in ("MIRROR", {"mirror": origin}), ("SOURCED", {"sources": [origin]}):
+            config = {"name": name, "num_replicas": 3, **field}
+            self.simulation.insist(f"STREAM.CREATE.{name}", config)
+
+    def actions(self) -> Sequence[Callable[[], object]]:
+        return [self.publish, self.publish, self.publish_with_id, self.repeat, self.get]
+
+    def finish(self) -> None:
+        simulation = self.simulation
+
+        def payloads(name: str) -> list[tuple[int, bytes]]:
+            simulation.watch.compare_replicas()
+            messages = messages_of(simulation.leader_store(name))
+            return [(seq, message.payload) for seq, message in messages.items()]
+
+        def has_all(name: str) -> bool:
+            return bool(simulation.leader_store(name).last_seq >= len(original))
+
+        original = payloads(self.name)
+        for name in "MIRROR", "SOURCED":
+            simulation.wait(partial(has_all, name), f"{name} has all messages")
+            require(payloads(name) == original, 1, f"{name} is not a copy of its origin")
+
+
+WORKLOADS = (Log, Queue, Interest, Bucket, Origin)
