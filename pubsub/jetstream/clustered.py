@@ -69,6 +69,7 @@ class ClusteredJetStream:
         now: Callable[[], int],
     ) -> None:
         self.meta = meta
+        self._is_silent = True
         self._service, self._server, self._slices = service, server, slices
         self._accounts = accounts = service.accounts
         system, domain = server.system_account, service.domain
@@ -107,6 +108,11 @@ class ClusteredJetStream:
         """Let a new account keep its streams in the cluster."""
         account.catalog = ReplicatedCatalog(account, self.meta, self.members)
         account.homes, account.cluster = self.homes, self.meta.cluster
+
+    def keep_silent(self, silent: bool) -> None:
+        """Leave all requests to the other servers, or take a share of them."""
+        self._is_silent = silent
+        self.router.take_imported(not silent)
 
     def _meta_changed(self) -> None:
         for account in self._accounts.values():
@@ -157,8 +163,8 @@ class ClusteredJetStream:
         return str(self.meta.membership.group if self.meta.membership is not None else "")
 
     def own_parts(self) -> Collection[int]:
-        """The key of this server."""
-        return (self.meta.server,)
+        """The key of this server; none while it is silent, as another one may have its name."""
+        return () if self._is_silent else (self.meta.server,)
 
     def other_parts(self) -> Collection[int]:
         """The keys of the other servers that are online."""

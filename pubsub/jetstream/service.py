@@ -165,6 +165,7 @@ class JetStream:
     def _start(self, cluster: ClusteredJetStream) -> None:
         assert self._purge is not None, "a cluster has a system account"
         self._purge.cluster = cluster
+        cluster.keep_silent(self._is_silent)
         cluster.homes.start()
 
     def retire(self) -> Deferred[Any]:
@@ -331,6 +332,8 @@ class JetStream:
         """Serve no streams and answer no requests, since another JetStream does; or go on."""
         if silent != self._is_silent:
             self._is_silent = silent
+            if self.cluster is not None and self._is_open:
+                self.cluster.keep_silent(silent)
             for name in self._server.accounts.names() if self._is_open else ():
                 self.account_changed(name)
 

@@ -131,7 +131,7 @@ class ApiRequest:
         self.requester: ILinkHandler | None = None
         self.passage: Passage | None = None
         self.outlet: IOutlet = account.client
-        #: whether the client will send to subjects to which the request has subscribed
+        #: whether the request has changed subscriptions to which the client will send
         self.has_subscribed = False
         #: whether its handler was called
         self.has_begun = False

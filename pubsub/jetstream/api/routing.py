@@ -116,8 +116,15 @@ class RequestRouter:
         self._is_closed = False
         self._client = client = server.internal_client(server.system_account)
         self._forwarding = Forwarding(client, self._clock, prefix, self._meta.server, self.route)
-        for subject in API_SUBJECTS:
-            client.subscribe(subject.encode(), self._imported, prefix)
+        self._queue = prefix
+        self._sids: list[bytes] = []
+
+    def take_imported(self, takes: bool) -> None:
+        """Join the queue group for the requests in the system account, or leave it."""
+        while self._sids:
+            self._client.unsubscribe(self._sids.pop())
+        for subject in API_SUBJECTS if takes else ():
+            self._sids.append(self._client.subscribe(subject.encode(), self._imported, self._queue))
 
     # where requests begin
 
@@ -145,7 +152,7 @@ class RequestRouter:
         account, cluster = client.get("svc") or client.get("acc"), client.get("cluster", "")
         if not isinstance(account, str) or not isinstance(cluster, str):
             return
-        if not has_entered(requester) and self._is_addressed(requester):
+        if self._is_addressed(requester):
             shown = {name: value for name, value in client.items() if name not in ("jwt", "alts")}
             deadline = self._clock.seconds() + _PATIENCE
             self.route(Passage(account, message, shown, cluster, deadline, is_imported=True))
@@ -268,9 +275,10 @@ class RequestRouter:
         replica = self._homes.replica(passage.account, name)
         if record is not None and not record.offline and self._homes.is_open:
             target = self._target(record, replica)
-            if target and target != meta.server:
+            is_leaderless = replica is not None and replica.leaderless >= NO_QUORUM
+            if target not in (0, meta.server) and not (is_leaderless and passage.hops >= _HOPS):
                 return target
-            if replica is not None and replica.leaderless >= NO_QUORUM and not row.is_of_catalog:
+            if replica is not None and is_leaderless and not row.is_of_catalog:
                 return partial(_without_leader, replica)
         if meta.leaderless >= NO_QUORUM:
             return partial(_refuse, errors.CLUSTER_NOT_AVAIL)

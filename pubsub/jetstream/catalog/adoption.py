@@ -17,16 +17,18 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from twisted.internet.defer import Deferred, ensureDeferred
+from twisted.internet.defer import DeferredList, ensureDeferred
 from twisted.logger import Logger
 
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import Adopted, StreamRecord
+from pubsub.jetstream.catalog.state import Conflict
+from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.replicas.home import stored_fields
@@ -67,7 +69,7 @@ _OVERLAP = (
 class Adoption:
     """The offers of this server.
 
-    :param offer_all: calls :meth:`step` for each copy; its Deferred fails if one has failed.
+    :param homes: those of this server, each of which calls :meth:`step`.
     :param ended: called when ``is_over`` has become true.
     :ivar is_over: whether streams may run.
     """
@@ -79,14 +81,14 @@ class Adoption:
         meta: MetaGroup,
         clock: IReactorTime,
         slices: Slices,
-        offer_all: Callable[[], Deferred[Any]],
+        homes: Iterable[Home],
         ended: Callable[[], object],
     ) -> None:
         self.is_over = self._is_offering = self._is_closed = False
         self._meta = meta
         self._clock = clock
         self._slices = slices
-        self._offer_all = offer_all
+        self._homes = homes
         self._ended = ended
         #: until when the offers of the others are waited for
         self._deadline = 0.0
@@ -119,12 +121,19 @@ class Adoption:
         )
 
     async def _offer(self) -> None:
+        homes = [*self._homes]
+        await self._slices.run(_align(homes))
         # The homes report their failures, and the next check tries again.
-        with suppress(Exception):
-            await self._offer_all()
-            if self._meta.is_current and not self._is_closed:
+        is_done = not any(
+            (copy := home.copy) is not None and self._offered(home, copy, home.record)
+            for home in homes
+        )
+        if is_done and self._meta.is_current and not self._is_closed:
+            with suppress(Unavailable, Conflict):
                 await self._meta.write(Adopted(self._meta.server))
         self._is_offering = False
+        if self._has_offered:
+            self.check()
 
     def close(self) -> None:
         """Begin nothing more."""
@@ -259,6 +268,14 @@ class Adoption:
         store.consumers()[CHOSEN][1].destroy()
         await store.commit()
         home.warn("this server's copy was chosen, and is the stream from now on")
+
+
+def _align(homes: Iterable[Home]) -> Steps[None]:
+    aligned = []
+    for home in homes:
+        aligned.append(home.align())
+        yield
+    yield DeferredList(aligned, consumeErrors=True)
 
 
 def _digest(store: IStreamStore) -> Steps[str]:

@@ -20,7 +20,6 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamHomes
 from pubsub.jetstream.replicas.home import FOUNDING, Home
 from pubsub.jetstream.replicas.scrub import Scrub
-from pubsub.steps import for_each
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
@@ -66,7 +65,7 @@ class Assignments:
         self.accounts = accounts
         self.singles = singles
         self.stores, self.clock, self.now = site.stores, site.clock, site.now
-        self.adoption = Adoption(meta, site.clock, site.slices, self._align_all, self._opened)
+        self.adoption = Adoption(meta, site.clock, site.slices, self, self._wake_all)
         self.is_closed = self._was_current = self._has_tidied = False
         self._scrub: Scrub | None = None
         self._site = site
@@ -182,15 +181,12 @@ class Assignments:
         catalog = self.meta.catalog
         keys = [(home.account, home.name) for home in self]
         keys += [(record.account, record.name) for record in catalog.streams()]
-        self._slices.run(for_each(dict.fromkeys([*keys, *catalog.tombstones]), self._wake))
+        self._slices.run(self._wake_each(dict.fromkeys([*keys, *catalog.tombstones])))
 
-    def _align_all(self) -> Deferred[Any]:
-        """Let all homes take their steps; the Deferred fails if one cannot."""
-        aligned = [home.align() for home in [*self]]
-        return DeferredList(aligned, consumeErrors=True, fireOnOneErrback=True)
-
-    def _opened(self) -> None:
-        self._wake_all()
+    def _wake_each(self, keys: Iterable[tuple[str, str]]) -> Steps[None]:
+        for key in keys:
+            self._wake(key)
+            yield
 
     def _meta_changed(self) -> None:
         was_current, self._was_current = self._was_current, self.meta.is_current
@@ -207,7 +203,7 @@ class Assignments:
     def _tick(self) -> None:
         due, self._later = self._later, {}
         if due:
-            self._slices.run(for_each([(home.account, home.name) for home in due], self._wake))
+            self._slices.run(self._wake_each([(home.account, home.name) for home in due]))
         self._meta_changed()
         if self.meta.leads:
             self._undo_abandoned()
@@ -323,10 +319,13 @@ class Assignments:
         problems = []
         for home in self:
             record, replica = home.record, home.replica
-            text = home.trouble or (replica.problem if replica is not None else "")
+            if record is not None and record.founding:
+                continue
+            text = home.trouble or home.leftover or (replica.problem if replica else "")
             offline = (record.offline if record else "") or (home.offline if home.is_lost else "")
-            if not offline and replica is None and not home.is_released and not self._was_current:
-                text = text or "it waits for the catalog of the cluster, which has no leader"
+            waits = not (self._was_current and self.is_open)
+            if waits and replica is None and not home.is_released:
+                text = text or "it waits for the catalog of the cluster"
             if offline or text:
                 problems.append(
                     StoreProblem(offline or text, home.account, home.name, bool(offline))

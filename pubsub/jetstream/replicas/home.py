@@ -77,6 +77,10 @@ _LOST = (
     "its only server has lost its data; start that with the right store_dir, or delete the stream "
     "and create or restore it again"
 )
+_LEFTOVER = (
+    "the cluster does not use this server's copy, which stays in its database, as that has no "
+    "lost+found; move the server's other streams away with backups, and give it an empty store_dir"
+)
 
 
 class Copy(NamedTuple):
@@ -106,6 +110,7 @@ class Home:
 
     :ivar is_released: whether the catalog has confirmed that the single stream is to run here.
     :ivar trouble: why this server cannot do what the catalog says; ``""`` if it can.
+    :ivar leftover: says that the copy is of no use, and cannot be put aside; else ``""``.
     """
 
     _log = Logger()
@@ -114,7 +119,7 @@ class Home:
         self.account, self.name = account, name
         self.replica: Replica | None = None
         self.is_released = self.is_lost = False
-        self.trouble = ""
+        self.trouble = self.leftover = ""
         self._homes = homes
         self._meta = homes.meta
         self._singles = homes.singles
@@ -229,7 +234,8 @@ class Home:
             return True
         record, self.is_lost = self.record, self.is_lost and self._holds(self.record, copy)
         if copy is not None and self.is_stale(copy, record):
-            return await self._dispose(copy)
+            return not self.leftover and await self._dispose(copy)
+        self.leftover = ""
         if record is None or record.offline or self._me not in record.servers:
             await self.withdraw()
             return False
@@ -281,7 +287,9 @@ class Home:
         stores = self._homes.stores[copy.storage]
         if copy.store is not None and not IReplicatingStore.providedBy(stores):
             await self.withdraw()
-            raise StoreFailed("its store has a copy that the cluster does not use; remove that")
+            self.leftover = _LEFTOVER
+            self.warn(_LEFTOVER)
+            return False
         store = await self._take()
         place = (
             await cast("IReplicatingStore", stores).put_aside(store) if store is not None else ""
@@ -302,7 +310,7 @@ class Home:
 
     async def _destroy(self, *, deleted: bool) -> None:
         replica, account = self.replica, self._homes.accounts.get(self.account)
-        self.is_released = False
+        self.is_released, self.leftover = False, ""
         if replica is not None:
             self.replica = None
             await replica.destroy(deleted)
@@ -553,13 +561,13 @@ class Home:
 
     def _add(self, add: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> Deferred[None]:
         async def between_steps() -> None:
-            # an earlier stream of this name has to be gone
-            await self._align()
-            if self.record is not None:
-                raise Misdirected
-            if self.copy is not None:
-                raise ApiError(errors.STREAM_OFFLINE_REASON, self.offline or self.trouble)
             try:
+                # an earlier stream of this name has to be gone
+                await self._align()
+                if self.record is not None or (self.copy is not None and not self.leftover):
+                    raise Misdirected
+                if self.leftover:
+                    raise ApiError(errors.STREAM_CREATE, self.leftover)
                 await add()
             except Exception as error:
                 # a creation that has failed is undone before the client learns of it
