@@ -30,6 +30,8 @@ __all__ = ["Forwarding", "Passage"]
 
 #: Seconds that a request waits for its copy. None comes if the account was unknown here.
 _COPY = 0.25
+#: Seconds between two looks for the subscription to an answer.
+_GLANCE = 0.002
 #: A copy is remembered until so many others have come, or twice as many.
 _COPIES = 8192
 
@@ -64,6 +66,7 @@ class Forwarding:
     :param client: a client of the system account.
     :param prefix: of the subjects; the key of a server follows it.
     :param server: the key of this server.
+    :param cluster: returns the name of its cluster.
     :param arrived: called with each request that is this server's now, in their order.
     """
 
@@ -75,11 +78,13 @@ class Forwarding:
         clock: IReactorTime,
         prefix: bytes,
         server: int,
+        cluster: Callable[[], str],
         arrived: Callable[[Passage], object],
     ) -> None:
         self._client = client
         self._clock = clock
         self._prefix = prefix
+        self._cluster = cluster
         self._arrived = arrived
         self._copies: set[int] = set()
         self._older: set[int] = set()
@@ -139,17 +144,23 @@ class Forwarding:
         waiting, now = self._early.get(account, deque()), self._clock.seconds()
         while waiting:
             passage, until = waiting[0]
-            key = _key(account, passage.message)
-            if not (
-                passage.is_imported or now >= until or key in self._copies or key in self._older
-            ):
-                self._plan(account, until - now)
+            if now < until and not self._is_due(passage):
+                self._plan(account, min(until - now, _GLANCE if passage.is_imported else _COPY))
                 return
             self._arrived(waiting.popleft()[0])
         self._early.pop(account, None)
         timer = self._timers.pop(account, None)
         if timer is not None and timer.active():
             timer.cancel()
+
+    def _is_due(self, passage: Passage) -> bool:
+        reply = passage.message.reply
+        if passage.is_imported:
+            # Its copy has another reply subject. Interest behind a gateway cannot be seen.
+            is_near = reply and passage.client.get("cluster") == self._cluster()
+            return not is_near or self._client.has_interest(reply)
+        key = _key(passage.account, passage.message)
+        return key in self._copies or key in self._older
 
     def close(self) -> None:
         """Drop the requests that wait."""

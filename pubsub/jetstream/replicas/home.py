@@ -24,7 +24,8 @@ group, and only on the store that it has. So a server that has lost its data nev
 stream in the place of one that clients have written to, unless that was in memory.
 
 After a restart, this server's catalog may be behind. Replicas run all the same, as their groups
-decide what is committed. Everything else waits until the catalog is current.
+decide what is committed. Single streams wait for a short time, and everything else until the
+catalog is current.
 """
 
 from __future__ import annotations
@@ -67,8 +68,8 @@ _T = TypeVar("_T")
 #: Seconds in which the replicas of a new stream have to join its group. Thousands of streams may be
 #: created at once.
 FOUNDING = 20.0
-#: Seconds after which a replica that should be the only voter of its group has lost its Raft log.
-#: With it, the election takes no time.
+#: Seconds after which no election is to be expected. A replica that should be the only voter of its
+#: group has lost its Raft log then, and the meta group has no quorum.
 _ALONE = 3.0
 #: Seconds without a leader after which a group in memory may have ended.
 _ELECTION = 1.0
@@ -225,6 +226,7 @@ class Home:
             return await self._reopen(copy)
         self.steer()
         if not self._meta.is_current:
+            self._go_on_alone(copy)
             return False
         for tombstone in catalog.tombstones.get((self.account, self.name), {}).values():
             if self._me in tombstone.servers:
@@ -240,6 +242,23 @@ class Home:
             await self.withdraw()
             return False
         return await self._follow(record)
+
+    def _go_on_alone(self, copy: Copy | None) -> None:
+        """Run a single stream although the meta group has no leader, as one that ran would go on.
+        Nothing but its deletion can have happened without this server."""
+        record = self.record
+        if record is None or copy is None or self.replica is not None or self.is_released:
+            return
+        if record.group or record.founding or record.offline or self.is_stale(copy, record):
+            return
+        if self._meta.leaderless < _ALONE or not self._homes.is_open:
+            self.wake_later()
+        else:
+            self._release()
+
+    def _release(self) -> None:
+        self.is_released = True
+        self._singles.serve(self.account, self.name)
 
     async def _follow(self, record: StreamRecord) -> bool:
         """Take a step for a stream that is assigned to this server."""
@@ -420,8 +439,7 @@ class Home:
             return await self._replace_lost(record)
         if self.replica is not None:
             return await self._hold_replica(self.replica, record)
-        self.is_released = True
-        self._singles.serve(self.account, self.name)
+        self._release()
         if self.offline:
             return False
         if not stays and IReplicatedStream.providedBy(copy.store):

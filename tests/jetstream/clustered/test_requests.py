@@ -228,6 +228,8 @@ def test_a_single_stream_goes_on_without_the_meta_group(cluster: Cluster) -> Non
     cluster.advance(1)
     assert cluster.serving() == []
     assert any("waits for the catalog" in text for text in problems(home))
+    assert cluster.leader_of() is home
+    assert (client.publish("S.a")["seq"], problems(home)) == (2, [])
 
 
 def test_mirrors_and_sources_read_streams_of_other_servers(cluster: Cluster) -> None:
