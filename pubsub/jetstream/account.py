@@ -231,7 +231,7 @@ class JetStreamAccount:
         finally:
             self._pending.discard(config.name)
         yield from awaited(hosted.stream.context.work.run_request(hosted.begin))
-        self._advise("CREATED", "create", config.name)
+        self.advise("CREATED", "create", config.name)
         return hosted
 
     def create_in_cluster(
@@ -270,7 +270,7 @@ class JetStreamAccount:
 
     def added(self, name: str) -> Deferred[HostedStream]:
         """Announce a new stream of the cluster; the Deferred fires when it has started here."""
-        self._advise("CREATED", "create", name)
+        self.advise("CREATED", "create", name)
         hosted = self.find(name)
         return hosted.stream.context.work.run_request(lambda: hosted)
 
@@ -461,7 +461,7 @@ class JetStreamAccount:
         if config.name in self._pending:
             # it was restored
             self._pending.remove(config.name)
-            self._advise("CREATED", "create", config.name)
+            self.advise("CREATED", "create", config.name)
         return hosted
 
     def resume(self, hosted: HostedStream) -> Steps[None]:
@@ -517,7 +517,7 @@ class JetStreamAccount:
         yield from awaited(self.slices.begin(self._subjects.release(name, gone)))
         yield from hosted.listen()
         yield from hosted.stream.conform(before)
-        self._advise("UPDATED", "modify", config.name)
+        self.advise("UPDATED", "modify", config.name)
         return hosted
 
     def _store_update(self, stream: Stream, config: StreamConfig, record: bytes) -> Steps[None]:
@@ -559,19 +559,22 @@ class JetStreamAccount:
         del self.streams[name]
         hosted.destroy()
         release(self._usages, hosted.stream.config)
-        self._advise("DELETED", "delete", name)
+        # in a cluster, the server that has deleted it does that: it may run nowhere
+        if self.homes is None:
+            self.advise("DELETED", "delete", name)
 
     def _delete_offline(self, name: str) -> Steps[Deferred[None]]:
         stream = self.unserved.pop_deletable(name)
         assert stream.store is not None
         removal = self.catalog.remove(name)
         gone: Deferred[None] = stream.store.destroy()
-        self._advise("DELETED", "delete", name)
+        self.advise("DELETED", "delete", name)
         self.slices.run(self._subjects.release(name, stream.subjects))
         yield from ()
         return gone.addCallback(lambda _: self.slices.begin(removal))
 
-    def _advise(self, subject: str, action: str, stream: str) -> None:
+    def advise(self, subject: str, action: str, stream: str) -> None:
+        """Publish that a stream was created, updated or deleted."""
         fields = {"stream": stream, "action": action}
         self.advisories.publish("stream_action", f"STREAM.{subject}.{stream}", fields)
 

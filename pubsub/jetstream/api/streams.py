@@ -165,13 +165,8 @@ def _delete(request: ApiRequest) -> Steps[Deferred[dict[str, Any]]]:
     account, name = request.account, request.names[0]
     request.hosted = None
     if account.homes is not None:
-        request.has_subscribed, runs = True, name in account.streams
+        request.has_subscribed = True
         gone: Deferred[None] = account.homes.delete(account.name, name)
-        if not runs:
-            # otherwise the stream announces its end
-            fields = {"stream": name, "action": "delete"}
-            advisory = "stream_action", f"STREAM.DELETED.{name}", fields
-            gone.addCallback(lambda _: account.advisories.publish(*advisory))
     else:
         gone = yield from account.delete_stream(name)
     return gone.addCallback(lambda _: {"success": True})

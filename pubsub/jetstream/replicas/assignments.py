@@ -39,9 +39,9 @@ __all__ = ["Assignments"]
 _RETRY = 0.5
 #: Seconds that a new stream waits for a founder that is offline.
 _ABANDONED = 3.0
-#: Seconds for which the answer to an update waits for new replicas, and between two looks. That is
-#: enough for a small stream; for a large one, the answer shows the progress.
-_SCALING, _GLANCE = 1.0, 0.01
+#: Seconds for which an answer waits until other servers have followed, and between two looks. That
+#: is enough to copy a small stream; for a large one, the answer shows the progress.
+_FOLLOWING, _GLANCE = 1.0, 0.003
 
 
 @implementer(IStreamHomes)
@@ -285,15 +285,21 @@ class Assignments:
 
     def scaled(self, account: str, name: str) -> Deferred[None]:
         """Fires when a stream has its new number of replicas, or after a short time."""
-        return ensureDeferred(self._scaled(account, name, self.clock.seconds() + _SCALING))
 
-    async def _scaled(self, account: str, name: str, deadline: float) -> None:
-        while self.clock.seconds() < deadline and not self.is_closed:
+        def is_scaled() -> bool:
             record, replica = self.meta.catalog.find(account, name), self.replica(account, name)
-            if record is None or (record.origin is not None and record.origin.is_move):
-                return
-            if record.origin is None and bool(record.group) == (replica is not None):
-                return
+            if record is None:
+                return True
+            if record.origin is not None:
+                return record.origin.is_move
+            return bool(record.group) == (replica is not None)
+
+        return ensureDeferred(self._soon(is_scaled))
+
+    async def _soon(self, condition: Callable[[], bool]) -> None:
+        """Wait a short time at most until a condition holds."""
+        deadline = self.clock.seconds() + _FOLLOWING
+        while not condition() and self.clock.seconds() < deadline and not self.is_closed:
             await deferLater(self.clock, _GLANCE)
 
     def delete(self, account: str, name: str) -> Deferred[None]:
@@ -307,10 +313,19 @@ class Assignments:
             return Delete(account, name, record.created)
 
         await self.meta.update(account, name, deletion)
-        home = self.find(account, name)
-        if home is not None:
-            # the stream is deleted, whatever becomes of this copy
-            await home.align().addErrback(lambda _: None)
+        tombstones = {**self.meta.catalog.tombstones.get((account, name), {})}
+
+        def is_gone() -> bool:
+            left = self.meta.catalog.tombstones.get((account, name), {})
+            servers = (
+                server for each in tombstones if each in left for server in left[each].servers
+            )
+            return not any(map(self.meta.is_online, servers))
+
+        # otherwise a replica that does not know yet could take over, and acknowledge messages
+        await self._soon(is_gone)
+        if account in self.accounts:
+            self.accounts[account].advise("DELETED", "delete", name)
 
     # health, and the end
 
