@@ -1,0 +1,149 @@
+"""Clustered servers, each with a recorded disk, that can crash, stop, and lose or damage files."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from random import Random
+from urllib.error import HTTPError
+from urllib.request import urlopen
+
+from pubsub.testing.child import ChildServer
+from tests.crash.cluster.network import Network
+from tests.crash.lab import ROOT, Broken
+from tests.crash.recording import Storage
+from tests.ports import free_port
+
+__all__ = ["Machine", "create_machines"]
+
+_CODE = (
+    f"import sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
+    " from tests.crash.server import main; sys.exit(main())"
+)
+
+
+class Machine:
+    """One server and its disk.
+
+    :param cluster: the members of its block ``cluster``.
+    :param jetstream: further members of its block ``jetstream``.
+    """
+
+    def __init__(
+        self, number: int, directory: Path, library: Path, cluster: str, jetstream: str
+    ) -> None:
+        directory.mkdir()
+        self.number, self.name = number, f"n{number}"
+        self.storage = Storage(directory / "disk", library)
+        self.storage.control.delay = 3000
+        self.port = free_port()
+        config = f"""
+            server_name: {self.name}
+            cluster {{ name: test, {cluster} }}
+            jetstream {{ store_dir: "{self.storage.root}", {jetstream} }}
+            accounts {{ SYS {{ users: [{{ user: system, password: p }}] }} }}
+            system_account: SYS
+        """
+        variables = [f"{name}={value}" for name, value in self.storage.environment.items()]
+        command = ["env", *variables, sys.executable, "-c", _CODE, "-"]
+        flags = ["-p", str(self.port), "-m", str(free_port())]
+        self.server = ChildServer(directory, config, flags, command)
+        #: whether it should be running
+        self.is_up = False
+
+    def start(self) -> None:
+        """Start or continue the server."""
+        if self.is_up:
+            self.check()
+            os.kill(self.server.pid, signal.SIGCONT)
+            return
+        for path in self.server.directory.glob("*.ports"):
+            # a later server may get the same process id
+            path.unlink()
+        self.storage.restore()
+        self.server.start()
+        self.is_up = True
+
+    def pause(self) -> None:
+        if self.is_up:
+            os.kill(self.server.pid, signal.SIGSTOP)
+
+    def kill(self) -> None:
+        """End the process at once. Call :meth:`settle` after it."""
+        self.check()
+        self.is_up = False
+        self.server.kill()
+
+    def stop(self) -> None:
+        """End the process regularly. Call :meth:`settle` after it."""
+        self.is_up = False
+        self.server.stop()
+
+    def settle(self, power_cut: Random | None = None) -> None:
+        """Work out the files that the process has left.
+
+        :param power_cut: chooses which of the data that was not synced is lost.
+        """
+        self.storage.catch_up()
+        if power_cut is not None:
+            self.storage.fail_power(power_cut)
+
+    def files(self, is_wanted: Callable[[str], bool]) -> list[str]:
+        """The paths of the files with contents, judged by their part below the store."""
+        root = str(self.storage.root)
+        found = [path for path, file in self.storage.tree.items() if file and any(file.data)]
+        return sorted(path for path in found if is_wanted(path.removeprefix(root)))
+
+    def flip(self, path: str, chance: Random) -> None:
+        """Invert a bit in the used part of a file."""
+        used = len(self.storage.file(path).data.rstrip(b"\0"))
+        self.storage.damage(path, chance.randrange(used), chance.randrange(8))
+
+    def cut(self, path: str, chance: Random) -> None:
+        """Cut the used part of a file short."""
+        file = self.storage.file(path)
+        file.truncate(chance.randrange(len(file.data.rstrip(b"\0"))))
+        file.sync()
+
+    def wipe(self) -> None:
+        """Replace the disk by an empty one."""
+        for path in sorted(self.storage.tree, reverse=True)[:-1]:
+            self.storage.remove(path)
+        self.storage.sync_all()
+
+    def page(self, path: str) -> dict:
+        """A page of the monitoring port, whatever its status."""
+        try:
+            with urlopen(f"{self.server.http_url}/{path}", timeout=60) as answer:
+                return json.load(answer)
+        except HTTPError as error:
+            with error:
+                return json.load(error)
+
+    def check(self) -> None:
+        """Check that the server has neither ended by itself, nor logged an exception."""
+        log = self.server.log
+        if "Traceback" in log:
+            raise Broken(f"{self.name} has logged: {log[log.index('Traceback') :][:3000]}")
+        if self.is_up and not self.server.running:
+            raise Broken(f"{self.name} has ended by itself: {log[-3000:]}")
+
+
+def create_machines(
+    directory: Path, library: Path, network: Network, count: int, jetstream: str = ""
+) -> list[Machine]:
+    """Return servers whose routes all pass the network."""
+    ports = [free_port() for _ in range(count)]
+    # a route to an address that another server has announced must not get around the relays
+    nowhere = free_port()
+    machines = []
+    for own, port in enumerate(ports):
+        relays = [network.relay(own, other, ports[other]) for other in range(count) if other != own]
+        routes = json.dumps([f"nats://127.0.0.1:{each}" for each in relays])
+        cluster = f'listen: "127.0.0.1:{port}", advertise: "127.0.0.1:{nowhere}", routes: {routes}'
+        machines.append(Machine(own, directory / f"n{own}", library, cluster, jetstream))
+    return machines
