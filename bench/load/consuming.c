@@ -1,15 +1,16 @@
 /* consuming: one client reads the messages of a stream, and with --acks acknowledges each.
  *
  * A push consumer delivers them. Without acknowledgements it is the one that clients use to
- * read a stream in order, with flow control. --count messages are stored before the measured
- * part. */
+ * read a stream in order, with flow control. With --pull, the client keeps two requests open, as
+ * the clients' `consume` does. --count messages are stored before the measured part. */
 #include "load.h"
 
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { BUFFER_SIZE = 1 << 20, OUT_SIZE = 64 * 1024, ACK_MAX = 256, MOST_PENDING = 20000 };
+enum { BUFFER_SIZE = 1 << 20, OUT_SIZE = 64 * 1024, ACK_MAX = 256, MOST_PENDING = 20000,
+       PULL_BATCH = 1000 };
 
 /* A slow server is not measured for longer. */
 static const double MOST_SECONDS = 10;
@@ -18,7 +19,7 @@ struct reader {
     struct connection connection;
     char *in, *out;
     size_t held, filled;
-    long received, bytes;
+    long received, requested;
 };
 
 static void acknowledge(struct reader *r, const char *subject, size_t length)
@@ -100,6 +101,17 @@ static void read_some(struct reader *r, const struct options *options)
     r->filled = 0;
 }
 
+static void pull(struct reader *r)
+{
+    char line[128];
+    for (; r->requested - r->received <= PULL_BATCH; r->requested += PULL_BATCH) {
+        int n = snprintf(line, sizeof line,
+                         "PUB $JS.API.CONSUMER.MSG.NEXT.BENCH.C to.me 15\r\n{\"batch\":%5d}\r\n",
+                         PULL_BATCH);
+        connection_write_all(&r->connection, line, (size_t)n);
+    }
+}
+
 void run_consuming(const struct options *options)
 {
     struct reader r = {.in = allocate(BUFFER_SIZE), .out = allocate(OUT_SIZE)};
@@ -110,7 +122,8 @@ void run_consuming(const struct options *options)
     char acks[128];
     snprintf(acks, sizeof acks, "\"ack_policy\":\"explicit\",\"max_ack_pending\":%d", MOST_PENDING);
     snprintf(request, sizeof request,
-             "{\"stream_name\":\"BENCH\",\"config\":{\"name\":\"C\",\"deliver_subject\":\"to.me\",%s}}",
+             "{\"stream_name\":\"BENCH\",\"config\":{\"name\":\"C\",%s,%s}}",
+             options->pull ? "\"durable_name\":\"C\"" : "\"deliver_subject\":\"to.me\"",
              options->acks ? acks : PLAIN);
     stream_create(options);
     stream_fill(options);
@@ -122,8 +135,11 @@ void run_consuming(const struct options *options)
     double cpu = own_cpu_seconds();
     uint64_t start = now_ns();
     stream_request(&requester, "$JS.API.CONSUMER.CREATE.BENCH.C", request);
-    while (r.received < options->count && seconds_since(start) < MOST_SECONDS)
+    while (r.received < options->count && seconds_since(start) < MOST_SECONDS) {
+        if (options->pull)
+            pull(&r);
         read_some(&r, options);
+    }
     double seconds = seconds_since(start);
     control_done("\"consumed\": %ld, \"seconds\": %.6f, \"consume_rate\": %.1f, "
                  "\"client_cpu_seconds\": %.3f",

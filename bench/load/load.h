@@ -46,6 +46,7 @@ struct options {
     bool ids;            /* each message has a Nats-Msg-Id */
     bool headers;        /* each message has a traceparent, without the sampled flag */
     bool acks;           /* each message is acknowledged by its consumer */
+    bool pull;           /* the consumer requests its messages */
     const char *limits;  /* more fields of the stream's configuration, each after a comma */
     size_t window;       /* bytes a subscriber may be behind the publishers */
     bool users;          /* each role logs in as the user of its name, password "bench" */
@@ -170,6 +171,7 @@ void run_reconnect(const struct options *options);
 void run_subscriptions(const struct options *options);
 void run_propagation(const struct options *options);
 void run_storing(const struct options *options);
+void run_filling(const struct options *options);
 void run_consuming(const struct options *options);
 
 /* ---- storing.c ---- */

@@ -17,6 +17,7 @@ int main(int argc, char **argv)
         {"subscriptions", run_subscriptions},
         {"propagation", run_propagation},
         {"storing", run_storing},
+        {"filling", run_filling},
         {"consuming", run_consuming},
     };
     struct options options;

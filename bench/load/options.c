@@ -10,7 +10,7 @@
 
 enum { PORT = 256, PUBLISHERS, SUBSCRIBERS, REQUESTERS, SUBJECTS, SIZE, SECONDS, WARMUP, DEADLINE,
        QUEUE, CHURN, TLS_CA, COUNT, IN_FLIGHT, WINDOW, USERS, FAR_PORT,
-       WORKERS, IDS, ACKS, LIMITS, HEADERS, WEBSOCKET };
+       WORKERS, IDS, ACKS, PULL, LIMITS, HEADERS, WEBSOCKET };
 
 static const struct option TABLE[] = {
     {"port", required_argument, NULL, PORT},
@@ -33,6 +33,7 @@ static const struct option TABLE[] = {
     {"workers", required_argument, NULL, WORKERS},
     {"ids", no_argument, NULL, IDS},
     {"acks", no_argument, NULL, ACKS},
+    {"pull", no_argument, NULL, PULL},
     {"limits", required_argument, NULL, LIMITS},
     {"headers", no_argument, NULL, HEADERS},
     {"websocket", required_argument, NULL, WEBSOCKET},
@@ -67,6 +68,7 @@ static void set(struct options *o, int key, const char *value)
     case WORKERS: o->workers = atoi(value); break;
     case IDS: o->ids = true; break;
     case ACKS: o->acks = true; break;
+    case PULL: o->pull = o->acks = true; break;
     case LIMITS: o->limits = value; break;
     case HEADERS: o->headers = true; break;
     case WEBSOCKET: o->websocket = atoi(value); break;

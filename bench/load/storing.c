@@ -205,6 +205,15 @@ void stream_fill(const struct options *options)
     connection_close(&w.connection);
 }
 
+/* Stores --count messages, for a measurement that follows. */
+void run_filling(const struct options *options)
+{
+    stream_create(options);
+    control_ready();
+    stream_fill(options);
+    control_done("\"stored\": %ld", options->count);
+}
+
 void run_storing(const struct options *options)
 {
     struct writer *writers = allocate(sizeof *writers * (size_t)options->publishers);

@@ -12,6 +12,7 @@ import sys
 
 import pytest
 
+from tests.consensus.kit import needs_engine
 from tests.crash.clients import Totals
 from tests.crash.cluster import faults, requests
 from tests.crash.cluster.requests import Unknown
@@ -24,6 +25,7 @@ from tests.linearizability.checker import needs_go
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses LD_PRELOAD"),
     pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler"),
+    needs_engine,
     needs_go,
 ]
 

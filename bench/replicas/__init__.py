@@ -1,0 +1,1 @@
+"""Streams with three replicas: ``python -m bench.replicas``."""
