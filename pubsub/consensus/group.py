@@ -266,8 +266,8 @@ class RaftGroup:
         data = self._host.status(self)[1] if self.is_elected else b""
         return {row[0]: FollowerProgress(*row[1:]) for row in _PROGRESS.iter_unpack(data)}
 
-    def hand_over(self, servers: Collection[int] = ()) -> bool:
-        """Begin a transfer to the best voter, on these servers if any; tell if there is one."""
+    def successor(self, servers: Collection[int] = ()) -> int:
+        """The voter that should lead next, on these servers if any; 0 if none can."""
         voters, wanted = self.members.voters, self.membership.wanted
         ranks = {
             # Equal voters share the groups of a server that hands over all.
@@ -276,10 +276,18 @@ class RaftGroup:
             if each.is_current and each.condition == Condition.FIT and replica in voters
             if not servers or server_of(replica) in servers
         }
-        if ranks:
-            successor = max(ranks, key=ranks.__getitem__)
+        return max(ranks, key=ranks.__getitem__, default=0)
+
+    def hand_over(self, servers: Collection[int] = ()) -> bool:
+        """Begin a transfer to the :meth:`successor`; tell whether there is one."""
+        if successor := self.successor(servers):
             self._host.command(Command.HAND_OVER, self.handle, self.term, successor)
-        return bool(ranks)
+        return bool(successor)
+
+    def resign(self) -> None:
+        """Ask the machine for a transfer, unless one is under way."""
+        if not self._transfers:
+            self._machine.resign()
 
     def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
         """Pass on the request of another replica."""
@@ -469,7 +477,7 @@ class RaftGroup:
             return
         self.membership.review()
         shown = self.leader, self.applied.members, self.is_settled
-        if shown != self._shown:
+        if shown != self._shown and not self.is_closed:
             self._shown = shown
             self._machine.changed()
 

@@ -53,8 +53,6 @@ _FLUSH: Final = RECORD.pack(Command.FLUSH, 0, 0, 0, 0, 0, 0)
 _BUDGET: Final = 4 << 20
 #: The turns in a row, when one causes the next. So a proposal from ``apply`` leaves at once.
 _TURNS: Final = 3
-#: Seconds; followers learn a commit index after one or two of these, unless entries bring it.
-_LATER: Final = 0.005
 #: the ticks after which a failed sync is repeated, and what needs none gets one
 _SYNC_TICKS: Final = 10
 #: Servers that take no part in any group are forgotten after a silence of this many ticks. That is
@@ -501,7 +499,7 @@ class RaftHost:
         elif kind == Event.SYNC:
             self._sync_number, self._must_sync = number, True
         elif kind == Event.LATER:
-            self._later_call = self.clock.callLater(_LATER, self._run, Command.LATER)
+            self._later_call = self.clock.callLater(number / 1000, self._run, Command.LATER)
         else:
             self._refuse(data.decode(errors="replace"))
 

@@ -150,6 +150,9 @@ class INetwork(Interface):
     def send(server: int, frame: bytes) -> None:
         """Send a frame, which the other server passes to :meth:`IHost.received`."""
 
+    def flush() -> None:
+        """Follows the frames of a turn, and precedes its sync: they should leave now."""
+
 
 class IStateMachine(Interface):
     """What a group replicates. The host calls it, never from within one of its own calls to the
@@ -167,6 +170,10 @@ class IStateMachine(Interface):
 
     def changed() -> None:
         """The leader or the members are others, or the wanted members are reached."""
+
+    def resign() -> None:
+        """This replica leads, but its server is not wanted any more: finish what is under way, and
+        call :meth:`IGroup.transfer`. Repeated; after three seconds, the group hands over."""
 
     def sync() -> Deferred[int]:
         """Make the applied entries durable, so that the log can forget them; the result is the

@@ -9,7 +9,10 @@ from __future__ import annotations
 import ctypes
 import os
 import struct
+import sys
 import weakref
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -17,9 +20,13 @@ from typing import Final
 from pubsub.consensus.interfaces import ConsensusError
 
 #: ``version`` in ``engine/main.go``
-_VERSION: Final = 1
+_VERSION: Final = 2
 _PATH: Final = Path(__file__).parent / "engine" / "libraft.so"
 _ADVICE: Final = "install Go (https://go.dev/dl/) and a C compiler, then install pubsub again"
+#: operations of ``prctl``, and nanoseconds: about the time from one entry to the next
+_SET_TIMER_SLACK: Final = 29
+_GET_TIMER_SLACK: Final = 30
+_TIMER_SLACK: Final = 4_000_000
 
 #: kind, flag, size of the data, handle, a, b, c
 RECORD: Final = struct.Struct("<BBIQQQQ")
@@ -81,7 +88,8 @@ class Event:
     MESSAGES: Final = 4
     #: a: number
     SYNC: Final = 5
-    #: followers lack only a commit index, which is sent after a short time unless entries bring it
+    #: followers lack only a commit index, which is sent later unless entries bring it; a: the
+    #: milliseconds until ``Command.LATER``
     LATER: Final = 6
     #: to be logged; a: term; b: vote; c: commit index
     STATE: Final = 7
@@ -137,6 +145,26 @@ def missing() -> str | None:
     return f"replication needs the Raft engine {_PATH}, which was not built{detail}: {_ADVICE}"
 
 
+@contextmanager
+def _coarse_timers() -> Iterator[None]:
+    """Let Linux wake the threads that start meanwhile, and those that they start, a little late.
+
+    After each call, Go's monitor thread would look at the caller every 20 microseconds, only to go
+    to sleep and be woken by the next call. With one entry in flight, that is a tenth of all time.
+    """
+    if sys.platform != "linux":
+        yield
+        return
+    prctl = ctypes.CDLL(None).prctl
+    prctl.argtypes = ctypes.c_int, *[ctypes.c_ulong] * 4
+    before = prctl(_GET_TIMER_SLACK, 0, 0, 0, 0)
+    prctl(_SET_TIMER_SLACK, _TIMER_SLACK, 0, 0, 0)
+    try:
+        yield
+    finally:
+        prctl(_SET_TIMER_SLACK, max(before, 0), 0, 0, 0)
+
+
 @cache
 def _load() -> tuple[ctypes.PyDLL, int]:
     """The library, and the process that has its threads."""
@@ -145,7 +173,8 @@ def _load() -> tuple[ctypes.PyDLL, int]:
     size = ctypes.c_size_t
     try:
         # Calls are short, so they keep the interpreter's lock rather than wait to get it back.
-        library = ctypes.PyDLL(str(_PATH))
+        with _coarse_timers():
+            library = ctypes.PyDLL(str(_PATH))
         library.raft_version.restype = size
     except (OSError, AttributeError) as error:
         raise EngineUnavailable(f"the Raft engine cannot be loaded ({error}): {_ADVICE}") from None
@@ -181,7 +210,7 @@ class RaftEngine:
             raise EngineUnavailable("the Raft engine was loaded before this process was forked")
         self._call = library.raft_call
         self._handle: int = library.raft_new(seed, election)
-        self._events = ctypes.c_size_t()
+        self._events = ctypes.POINTER(ctypes.c_char)()
         self._address = ctypes.addressof(self._events)
         self._free = weakref.finalize(self, _free, library, process, self._handle)
 
@@ -190,7 +219,7 @@ class RaftEngine:
         if not self._handle:
             return b""
         size = self._call(self._handle, commands, len(commands), self._address)
-        return ctypes.string_at(self._events.value, size) if size else b""
+        return self._events[:size]  # type: ignore[return-value]
 
     def close(self) -> None:
         """Free the groups, without any event."""

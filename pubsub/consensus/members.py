@@ -37,6 +37,8 @@ _LEARNER: Final = 3
 #: The ticks between announcements double up to this, which is also how often a leader looks at a
 #: group that is not settled, beside all events.
 _RETRY_TICKS: Final = 10
+#: the ticks that a machine gets to resign
+_RESIGN_TICKS: Final = 3 * _RETRY_TICKS
 #: An announcement is forgotten when it is not repeated.
 _APPLICANT_TICKS: Final = 3 * _RETRY_TICKS
 
@@ -172,6 +174,8 @@ class Membership:
         #: the tick of the next announcement, and the ticks to the one after it; 0 while not needed
         self._due = self._interval = 0
         self._invitation_due = 0
+        #: the term in which the machine was asked to resign, and the tick until which it may
+        self._resigning = 0, 0
 
     @property
     def is_settled(self) -> bool:
@@ -253,7 +257,8 @@ class Membership:
         if members.outgoing or sorted([*progress, group.replica]) != self._known:
             return
         if host.server not in self.wanted:
-            if group.hand_over(self.wanted):
+            if group.successor(self.wanted):
+                self._resign()
                 return
             if host.ticks >= self._invitation_due:
                 self._invitation_due = host.ticks + _RETRY_TICKS // 2
@@ -264,6 +269,16 @@ class Membership:
         if changes := next_change(members, group.replica, progress, self.wanted, applicants):
             data = b"".join(_CHANGE.pack(*change) for change in changes)
             host.command(Command.CHANGE, group.handle, group.term, group.applied.index, data=data)
+
+    def _resign(self) -> None:
+        """Let the machine end its work first, so that no proposal's outcome becomes unknown."""
+        group, ticks = self._group, self._host.ticks
+        if self._resigning[0] != group.term:
+            self._resigning = group.term, ticks + _RESIGN_TICKS
+        if group.leads and ticks < self._resigning[1]:
+            group.resign()
+        else:
+            group.hand_over(self.wanted)
 
     def _send(self, server: int, kind: int, replica: int) -> None:
         if server != self._host.server:

@@ -102,6 +102,9 @@ class InternalClient:
         self._clock = clock
         self._next_sid = 0
         self._callbacks: dict[bytes, Callable[[InternalMessage], object]] = {}
+        #: the sids of :meth:`subscribe_passively`, and whether one of their callbacks runs
+        self._passive: dict[bytes, Callable[[bytes, bytes], object]] = {}
+        self._is_receiving = False
         self._flushing: IDelayedCall | None = None
         self._account = account
         # other servers have clients in the same account
@@ -124,6 +127,15 @@ class InternalClient:
             raise ValueError(f"cannot subscribe to {subject!r}")
         return sid
 
+    def subscribe_passively(
+        self, subject: bytes, callback: Callable[[bytes, bytes], object]
+    ) -> None:
+        """Call ``callback`` with the subject and payload of each message, until :meth:`close`. No
+        flush follows, unless it calls :meth:`flush`."""
+        sid = self.subscribe(subject, lambda message: None)
+        del self._callbacks[sid]
+        self._passive[sid] = callback
+
     def unsubscribe(self, sid: bytes) -> None:
         """Remove a subscription. Unknown sids are ignored."""
         if self._callbacks.pop(sid, None) is not None:
@@ -142,6 +154,14 @@ class InternalClient:
         """Flush the messages published through the link at the end of this turn."""
         if self._flushing is None:
             self._flushing = self._clock.callLater(0, self._flush)
+
+    def flush(self) -> None:
+        """Flush the messages published through the link at once, where each microsecond counts.
+        Of all calls from the router, only a passive subscription may lead here."""
+        if self._is_receiving:
+            self.flush_later()
+        else:
+            self._router.flush()
 
     def has_interest(self, subject: bytes, queue: bytes = b"") -> bool:
         """Whether a subject has subscriptions; also True if finding out would take long."""
@@ -187,6 +207,7 @@ class InternalClient:
     def close(self) -> None:
         """Stop publishing and receiving."""
         self._callbacks.clear()
+        self._passive.clear()
         self.link.close()
         if self._flushing is not None:
             self._flushing.cancel()
@@ -203,11 +224,16 @@ class InternalClient:
     ) -> None:
         """A message for one of the subscriptions."""
         callback = self._callbacks.get(sid)
-        if callback is None:
-            return
-        # handlers often publish
-        self.flush_later()
-        callback(InternalMessage(subject, reply, headers, payload))
+        if callback is not None:
+            # handlers often publish
+            self.flush_later()
+            callback(InternalMessage(subject, reply, headers, payload))
+        elif sid in self._passive:
+            was_receiving, self._is_receiving = self._is_receiving, True
+            try:
+                self._passive[sid](subject, payload)
+            finally:
+                self._is_receiving = was_receiving
 
     def fault(self, fault: ClientFault) -> None:
         """Report an operation that the router has refused: this is a bug in the server."""

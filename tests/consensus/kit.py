@@ -270,6 +270,10 @@ class ListMachine:
     def changed(self) -> None:
         self.calls.append("changed")
 
+    def resign(self) -> None:
+        self.calls.append("resign")
+        self.group.transfer()
+
     def sync(self) -> Deferred[int]:
         assert self.position is not None
         self.store(self.position)
@@ -349,6 +353,9 @@ class RaftNode:
 
     def send(self, server: int, frame: bytes) -> None:
         self.cluster.carry(self, server, frame)
+
+    def flush(self) -> None:
+        """Frames are on their way at once."""
 
     def deliver(self, frame: bytes) -> None:
         self._run(self._life, lambda: self.host.received(frame))

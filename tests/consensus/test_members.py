@@ -75,6 +75,19 @@ def test_a_voter_stays_until_its_successor_is_current() -> None:
     settle(cluster, "abd")
 
 
+@pytest.mark.parametrize("obeys", [True, False])
+def test_a_leader_that_is_not_wanted_is_asked_to_resign_before_it_is_replaced(
+    obeys: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = RaftCluster()
+    leader = cluster.create(7)["a"]
+    if not obeys:
+        monkeypatch.setattr(leader, "resign", lambda: leader.calls.append("resign"))
+    want(cluster, "bc")
+    assert (cluster.until(lambda: not leader.leads, 5) < 0.1) == obeys
+    assert "resign" in leader.calls
+
+
 def test_a_dead_voter_is_removed() -> None:
     cluster = RaftCluster("abcd")
     cluster.create(7, "abc")

@@ -140,7 +140,7 @@ def test_one_entry_after_another_takes_one_frame_each_way_and_one_sync() -> None
     assert 100 <= frames["ab"] <= 103
     assert 100 <= frames["ba"] <= 103
     assert cluster["b"].log.syncs - syncs == 100
-    assert cluster.until(lambda: len(machines["b"].bodies) == 100) < 0.012
+    assert cluster.until(lambda: len(machines["b"].bodies) == 100) < 0.045
     assert cluster["b"].log.syncs - syncs == 100
 
 

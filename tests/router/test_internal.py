@@ -69,6 +69,27 @@ def test_published_message_is_written_at_the_end_of_the_turn(server: Server) -> 
     assert server.clock.getDelayedCalls() == []
 
 
+def test_passive_subscription_flushes_only_on_request_and_never_within_the_router(
+    server: Server,
+) -> None:
+    world, client = server.world, server.client
+    world.attach("a", account="$SYS")
+    world.feed("a", b"SUB out 1\r\n")
+
+    def received(subject: bytes, payload: bytes) -> None:
+        if payload == b"answer":
+            client.link.publish(b"out", b"", b"", subject)
+            client.flush()
+
+    client.subscribe_passively(b"in", received)
+    client.link.publish(b"in", b"", b"", b"ignore")
+    assert server.clock.getDelayedCalls() == []
+    client.link.publish(b"in", b"", b"", b"answer")
+    assert (world.peers["a"].output, len(server.clock.getDelayedCalls())) == (b"", 1)
+    client.flush()
+    assert world.peers["a"].output == b"MSG out 1 2\r\nin\r\n"
+
+
 def test_message_without_a_subscription_writes_nothing(server: Server) -> None:
     assert server.client.publish(b"events", b"x" * 10_000_000) == 0
     assert server.clock.getDelayedCalls() == []

@@ -14,6 +14,9 @@ const (
 	initialCredit = 2 << 20
 	// An append has bodies of at most this size, or one body.
 	appendSize = 256 << 10
+	// the milliseconds of the caller's timer for commit indexes, and how often they are doubled
+	shortestLater  = 5
+	laterDoublings = 2
 )
 
 // bodySize is what the data of a normal entry stands for.
@@ -118,9 +121,11 @@ func (f *follower) enqueue(kind byte, m *pb.Message) {
 
 func (h *host) sendCommits() {
 	h.lazyTimer = false
+	h.lazyDoublings = min(h.lazyDoublings+1, laterDoublings)
 	h.lazy = slices.DeleteFunc(h.lazy, func(f *follower) bool {
 		if f.commit != nil && f.aged {
 			f.enqueue(plain, f.commit)
+			h.lazyDoublings = 0
 		}
 		f.lazy = f.commit != nil
 		f.aged = f.lazy

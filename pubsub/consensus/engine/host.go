@@ -28,6 +28,8 @@ type host struct {
 	// followers that lack only the commit index, and whether the caller's timer runs for them
 	lazy      []*follower
 	lazyTimer bool
+	// That timer is slower while entries keep making it needless.
+	lazyDoublings int
 
 	// the number of the last eventSync, and whether another is needed
 	syncs    uint64
@@ -131,7 +133,7 @@ func (h *host) flush() {
 	})
 	if len(h.lazy) > 0 && !h.lazyTimer {
 		h.lazyTimer = true
-		h.emit(record{kind: eventLater})
+		h.emit(record{kind: eventLater, a: shortestLater << h.lazyDoublings})
 	}
 	if h.mustSync {
 		h.mustSync = false
