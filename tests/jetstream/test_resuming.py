@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pubsub.jetstream.errors import OutcomeUnknown
-from pubsub.jetstream.streams import expiry
+from pubsub.jetstream.streams import notes
 from pubsub.steps import Steps, complete
 from tests.jetstream.world import World
 
@@ -71,7 +71,7 @@ def test_an_acknowledgement_does_not_remove_what_a_later_consumer_needs() -> Non
 def test_max_age_waits_for_the_ttls_that_are_being_read() -> None:
     world = World()
     world.stream(allow_msg_ttl=True, max_age=10 * _SECOND)
-    for _ in range(3 * expiry._READ):
+    for _ in range(3 * notes._MESSAGES):
         world.publish("S.a", b"", "Nats-TTL: never")
     steps = world.jetstream.accounts["A"].streams["S"].stream.recall()
     next(steps)
@@ -79,4 +79,4 @@ def test_max_age_waits_for_the_ttls_that_are_being_read() -> None:
     world.advance(11)
     complete(steps)
     world.advance(1)
-    assert world.request("STREAM.INFO.S")["state"]["messages"] == 3 * expiry._READ
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 3 * notes._MESSAGES

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.streams.config import StreamConfig
-from pubsub.jetstream.streams.notes import MessageNotes
-from pubsub.store_interfaces import ICompressingStore
+from pubsub.jetstream.streams.notes import MessageNotes, as_long_as
+from pubsub.store_interfaces import ICompressingStore, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import ReplicaSite
@@ -29,6 +29,8 @@ class Following:
         self._storage = storage
         self.config: StreamConfig | None = None
         self.notes: MessageNotes | None = None
+        #: the last notes that :meth:`complete` was called for
+        self._completed: MessageNotes | None = None
         self._record = b""
         #: the bytes that count for the limits of the server
         self._stored = self._reserved = 0
@@ -37,7 +39,7 @@ class Following:
         """Begin again, as the store is another one, or has changed without entries."""
         if self.notes is not None:
             self.notes.free(self._site.slices)
-        self.notes, self._record = notes, b""
+        self.notes, self._completed, self._record = notes, None, b""
 
     def update(self, store: IStreamStore | None, *, is_running: bool = False) -> None:
         """Notice the changes of the store.
@@ -57,6 +59,16 @@ class Following:
         usage.stored[self._storage] += stored - self._stored
         usage.reserved[self._storage] += reserved - self._reserved
         self._stored, self._reserved = stored, reserved
+
+    def complete(self, store: IStreamStore) -> None:
+        """Read in the background what the notes lack, for as long as they are these."""
+        notes = self.notes
+        if notes is not None and notes is not self._completed:
+            self._completed = notes
+            if notes.unread or notes.ttls.unread:
+                steps = as_long_as(lambda: self.notes is notes, notes.read(store, self._site.now))
+                # the store reports its damage
+                self._site.slices.run(steps).addErrback(lambda failure: failure.trap(StoreFailed))
 
     def _configure(self, store: IStreamStore) -> None:
         try:

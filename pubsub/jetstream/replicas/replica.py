@@ -261,6 +261,9 @@ class Replica:
         if self.servers:
             group.want(self.servers)
         self.recovery.check()
+        if self.store is not None and self.store.erased_at > group.log_range[0]:
+            # the server has stopped before it could overwrite the entry
+            self.erased()
         # a founder may have been elected before it got its group
         if group.leads:
             self.lead()
@@ -300,6 +303,8 @@ class Replica:
 
     def _count(self) -> None:
         self._following.update(self.store, is_running=self._leadership is not None)
+        if self.store is not None and not self.recovery.busy:
+            self._following.complete(self.store)
 
     def headers_applied(
         self, messages: Sequence[Headed], added: Sequence[tuple[str, bytes]]
@@ -593,6 +598,7 @@ class Replica:
     def _reopen(self, notes: MessageNotes | None) -> None:
         """Let the store have exactly the applied entries."""
         before, self.store, self.reopening = self.store, None, True
+        self._following.begin()
         assert before is not None
 
         def reopened(store: IReplicatedStream) -> None:

@@ -30,8 +30,6 @@ _LONGEST = 24 * 3600.0
 _BEHIND = 0.005
 #: The maximum number of messages to remove in one turn of the reactor.
 _AT_ONCE = 500
-#: The number of messages to read at once.
-_READ = 32
 
 #: stores a marker in place of the last message of a subject: subject, headers
 Mark = Callable[[bytes, bytes], object]
@@ -63,23 +61,17 @@ class Expiry:
     def read(self) -> Steps[None]:
         """Read the TTLs that are only in the store, in steps, and set the timer."""
         stream = self._stream
-        while (unread := self.ttls.unread) and not stream.closed:
-            found, seq = stream.store.search(None, unread.start, _READ)
-            for each in found[: bisect_left(found, unread.stop)]:
-                self._recall(each)
-            self.ttls.unread = range(seq or unread.stop, unread.stop)
+        while self.ttls.unread and not stream.closed:
+            first = self.ttls.ends[:1]
+            self.ttls.read_some(stream.store)
+            if self.ttls.ends[:1] != first:
+                self._hasten()
             self.plan()
             yield
         while not stream.closed and self._first_aging() in self.ttls.kept:
             yield
         if not stream.closed:
             self.plan()
-
-    def _recall(self, seq: int) -> None:
-        value = h.read_headers(self._headers(seq)).get(h.TTL, b"")
-        # a copied message can have an invalid one
-        if h.is_ttl(value) and self._stream.store.subject_of(seq):
-            self.add(seq, self._stream.store.time_of(seq), h.read_ttl(value))
 
     def prolonged(self, headers: bytes, ttl: int) -> tuple[bytes, int]:
         """Return the headers and the TTL with which to store a message that has a TTL.
@@ -97,9 +89,14 @@ class Expiry:
     def add(self, seq: int, stored: int, ttl: int) -> None:
         """Add a message with a TTL; ``stored`` and ``ttl`` are nanoseconds."""
         self.ttls.add(seq, stored, ttl)
-        if ttl != h.NO_EXPIRY and self.ttls.ends[0][1] == seq and self._timer is not None:
+        if ttl != h.NO_EXPIRY and self.ttls.ends[0][1] == seq:
+            self._hasten()
+
+    def _hasten(self) -> None:
+        """Move the timer if it is too late for the first message with a TTL."""
+        if self._timer is not None:
             left = self._timer.getTime() - self._stream.clock.seconds()
-            if left > max((stored + ttl - self._stream.now()) / _SECOND, _SHORTEST):
+            if left > max((self.ttls.ends[0][0] - self._stream.now()) / _SECOND, _SHORTEST):
                 self.stop()
                 self.plan()
 

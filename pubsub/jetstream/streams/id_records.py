@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.jetstream.streams.context import StreamContext
-    from pubsub.store_interfaces import IConsumerStore
+    from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
-__all__ = ["IdRecords", "ids_after"]
+__all__ = ["IdRecords", "has_had_ids", "ids_after"]
 
 _NAME = "server.ids"
 _VERSION = 1
@@ -97,6 +97,11 @@ def _decode(pages: bytes, after: int = -1) -> Iterator[IdColumns]:
             numbers = struct.unpack_from(f"<{2 * count}Q", pages, start)
             ids = pages[start + 16 * count : end].split(b"\r\n")
             yield IdColumns(numbers[:count], numbers[count:], ids)
+
+
+def has_had_ids(store: IStreamStore) -> bool:
+    """Whether messages with ids were published to a stream."""
+    return _NAME in store.consumers()
 
 
 def ids_after(records: Iterable[tuple[str, bytes]], seq: int) -> Iterator[IdColumns]:

@@ -12,9 +12,8 @@ messages, and most streams never get an id.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from heapq import merge
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
@@ -22,7 +21,7 @@ from twisted.logger import Logger
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
 from pubsub.jetstream.streams.id_records import IdRecords
-from pubsub.jetstream.streams.search import each_message
+from pubsub.jetstream.streams.notes import MessageNotes, as_long_as, read_ids
 from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
 
@@ -30,12 +29,11 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.jetstream.streams.context import StreamContext
-    from pubsub.jetstream.streams.notes import MessageNotes
     from pubsub.steps import Steps
 
 __all__ = ["MessageIds"]
 
-#: The number of ids from records that are read at once.
+#: The number of ids that are written without a look at the disk.
 _FEW = 256
 #: The number of ids that are written at once, in about a millisecond.
 _TOGETHER = 4096
@@ -150,45 +148,13 @@ class MessageIds:
         """Read the ids from before the start, in steps."""
         if not self.has_unread:
             return
-        stream, stored = self._stream, Duplicates(self.recent.window)
-        for message in each_message(stream.store, None, self._first_to_read()):
-            if message is None:
-                yield
-                if stream.closed:
-                    return
-            elif message.seq > self._unread:
-                break
-            elif message.headers:
-                message_id = h.read_headers(message.headers).get(h.MSG_ID, b"")
-                stored.add(message_id, message.seq, message.time)
-        # only now, since messages may have been removed in the meantime
-        if self._records and self._unread:
-            stored = yield from self._with_records(stored)
-        if self._unread:
-            # otherwise another caller was faster
+        stream, seqs = self._stream, range(self._first_to_read(), self._unread + 1)
+        steps = read_ids(stream.store, seqs, self.recent.window, self._records.pages, stream.now)
+        # another caller may be faster
+        stored = yield from as_long_as(lambda: bool(self._unread) and not stream.closed, steps)
+        if stored is not None:
             stored.extend(self.recent)
             self.recent, self._unread = stored, 0
-
-    def _with_records(self, stored: Duplicates) -> Steps[Duplicates]:
-        """Join the ids of existing messages with those in the records, in steps."""
-        runs: list[list[IdColumns]] = [[stored.between(0, self._unread + 1)]]
-        for number, page in enumerate(self._records.pages(), 1):
-            # most pages continue the one before
-            if len(runs) == 1 or runs[-1][-1].seqs[-1] > page.seqs[0]:
-                runs.append([])
-            runs[-1].append(page)
-            if number % _FEW == 0 or len(page.ids) > _FEW // 8:
-                yield
-        joined, last = Duplicates(stored.window), 0
-        oldest = max(self._stream.now() - stored.window, 0)
-        for number, (seq, time, message_id) in enumerate(merge(*map(_rows, runs)), 1):
-            if last < seq <= self._unread and time > oldest:
-                joined.add(message_id, seq, time)
-                last = seq
-            if number % _FEW == 0:
-                yield
-        yield from stored.clear()
-        return joined
 
     def _load(self, seqs: Iterable[int]) -> IdColumns:
         """Read the ids of these messages; a missing or damaged message has none."""
@@ -296,7 +262,3 @@ class MessageIds:
 
         stream.commits.changed()
         stream.commits.after(confirm, since=failed)
-
-
-def _rows(pages: Iterable[IdColumns]) -> Iterator[tuple[int, int, bytes]]:
-    return (row for page in pages for row in zip(*page, strict=True))

@@ -67,7 +67,9 @@ def test_the_id_of_a_message_that_was_replaced_at_once_is_known(world: Failover)
     assert seqs == [1, 2, 3, 4]
 
 
-def test_a_restarted_replica_reads_the_ids_from_before_its_start(world: Failover) -> None:
+def test_a_restarted_replica_reads_the_older_ids_before_it_leads(
+    world: Failover, monkeypatch: pytest.MonkeyPatch
+) -> None:
     client = world.client
     world.stream(retention="workqueue")
     client.consumer()
@@ -79,7 +81,9 @@ def test_a_restarted_replica_reads_the_ids_from_before_its_start(world: Failover
     world.wait_for_followers()
     client.publish("S.a", b"x", "Nats-Msg-Id: c")
     world.step_down(to=restarted)
+    loaded = _count_loads(monkeypatch)
     answers = [client.publish("S.a", b"x", f"Nats-Msg-Id: {name}") for name in "abcd"]
+    assert loaded == []
     assert [(each["seq"], "duplicate" in each) for each in answers] == [
         (1, True),
         (2, True),
