@@ -1,0 +1,184 @@
+"""Replicas that are new or far behind copy the stream, in whole simulated servers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from pubsub.jetstream.replicas.catchup import Recovery
+from pubsub.jetstream.replicas.pieces import Kind, Request
+from pubsub.jetstream.replicas.source import Source
+from tests.consensus.kit import needs_engine
+from tests.jetstream.replicas.recovering import (
+    converge,
+    logged,
+    payloads,
+    publish,
+    published,
+    remove,
+    replica_of,
+    stop,
+    text,
+    use_short_logs,
+)
+from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
+from tests.thorough import rounds
+
+pytestmark = needs_engine
+
+
+@pytest.fixture(autouse=True)
+def requests(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
+    use_short_logs(monkeypatch)
+    found, answer = list[Request](), Source.answer
+
+    def noted(self: Source, replica: int, data: bytes) -> object:
+        found.append(Request.decode(data))
+        return answer(self, replica, data)
+
+    monkeypatch.setattr(Source, "answer", noted)
+    return found
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster() as started:
+        yield started
+
+
+def leave_behind(cluster: Cluster, **config: object) -> tuple[Machine, Machine, Machine]:
+    """Let a follower miss most of 120 messages; return the leader, the other one, and itself."""
+    cluster.client().stream(**config)
+    cluster.client().consumer(ack_wait=3600 * 10**9)
+    publish(cluster, 1, 20)
+    leader = cluster.leader_of()
+    other, behind = cluster.others(leader)
+    behind.crash()
+    publish(cluster, 21, 120)
+    assert len(cluster.client(leader).pull({"batch": 30})) == 30
+    cluster.advance(3)
+    return leader, other, behind
+
+
+def start_copying(cluster: Cluster, machine: Machine) -> None:
+    machine.start()
+    cluster.until(lambda: replica_of(machine) and "%" in replica_of(machine).problem)
+
+
+def test_replica_of_a_new_stream_needs_one_request(
+    cluster: Cluster, requests: list[Request]
+) -> None:
+    cluster.client().stream()
+    assert [each.kind for each in requests] == [Kind.STATE] * 2
+
+
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_follower_that_was_away_can_lead_with_messages_consumers_and_ids(
+    cluster: Cluster, storage: str
+) -> None:
+    leader, other, behind = leave_behind(cluster, storage=storage)
+    cluster.client(leader).request("STREAM.MSG.DELETE.S", {"seq": 7, "no_erase": True})
+    cluster.client(leader).request("STREAM.PURGE.S", {"seq": 4})
+    start_copying(cluster, behind)
+    assert payloads(converge(cluster)) == published(120, 1, 2, 3, 7)
+    while cluster.leader_of() is not behind:
+        with (leader := cluster.leader_of()).process.entered():
+            replica_of(leader).step_down(behind.server.jetstream.cluster.meta.server)
+        cluster.advance(0.5)
+    client = cluster.client(other)
+    for seq in (2, 7, 100):
+        answer = client.publish("S.a", b"again", f"Nats-Msg-Id: {seq}")
+        assert (answer["seq"], answer["duplicate"]) == (seq, True)
+    assert client.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 26
+    assert client.pull({"batch": 1})[0].payload == text(31)
+
+
+def test_power_cut_at_any_point_never_leaves_a_store_that_passes_for_complete() -> None:
+    incomplete = 0
+    for calls in range(1, 140, rounds(19, 1)):
+        with Cluster(seed=calls) as cluster:
+            leader, other, behind = leave_behind(cluster)
+            before = replica_of(leader).group.members
+            start_copying(cluster, behind)
+            behind.crash_at(calls)
+            cluster.advance(1)
+            behind.power_cut()
+            stop(cluster, leader, other)
+            behind.start()
+            store = cluster.until(lambda m=behind: replica_of(m)).store  # type: ignore[misc]
+            assert store.applied is None or store.last_seq == 120
+            incomplete += store.applied is None
+            # it has kept its vote: the third server is not needed
+            other.start()
+            publish(cluster, 121, 124)
+            assert payloads(converge(cluster, 2)) == published(124)
+            assert replica_of(behind).group.members == before
+    assert incomplete
+
+
+def test_copy_goes_on_with_the_next_leader(cluster: Cluster, requests: list[Request]) -> None:
+    leader, _, behind = leave_behind(cluster)
+    start_copying(cluster, behind)
+    leader.power_cut()
+    reached = replica_of(behind).store.last_seq
+    requests.clear()
+    assert payloads(converge(cluster, 2)) == published(120)
+    assert 20 < reached < min(each.start for each in requests if each.kind == Kind.MESSAGES)
+
+
+def test_replica_that_catches_up_gives_no_quorum(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, other, behind = leave_behind(cluster)
+    with monkeypatch.context() as patch:
+        patch.setattr(Source, "answer", lambda *_: 1 / 0)
+        behind.start()
+        cluster.advance(2)
+        other.power_cut()
+        answers = cluster.client(leader).begin("S.a", text(121))
+        cluster.advance(30)
+        assert answers == []
+        assert "is catching up: waiting, as" in replica_of(behind).problem
+        assert logged(cluster, "Stream A > S: the replica is catching up: waiting")
+    assert payloads(converge(cluster, 2)) in (published(120), published(121))
+
+
+@pytest.mark.parametrize("resigns", [True, False])
+def test_leader_whose_changes_need_the_replica_that_catches_up_lets_it(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, resigns: bool
+) -> None:
+    """Its pieces wait for a commit, and that waits for the pieces."""
+    if not resigns:
+        monkeypatch.setattr(Recovery, "_resign", lambda self: None)
+    leader, other, behind = leave_behind(cluster)
+    client = cluster.client(leader)
+    start_copying(cluster, behind)
+    other.crash()
+    client.begin("S.a", text(121))
+    cluster.advance(20)
+    assert bool(replica_of(behind).problem) != resigns
+    if resigns:
+        assert payloads(converge(cluster, 2)) == published(121)
+
+
+def test_wiped_server_copies_the_stream_while_it_is_written(cluster: Cluster) -> None:
+    _, _, behind = leave_behind(cluster, max_msgs=100)
+    behind.wipe()
+    behind.start()
+    publish(cluster, 121, 320)
+    assert payloads(converge(cluster)) == published(320, *range(221))
+
+
+def test_store_whose_raft_log_is_lost_keeps_its_messages(
+    cluster: Cluster, requests: list[Request]
+) -> None:
+    leader, _, behind = leave_behind(cluster)
+    before = replica_of(leader).group.members
+    remove(behind, "raft")
+    requests.clear()
+    behind.start()
+    assert payloads(converge(cluster)) == published(120)
+    assert min(each.start for each in requests if each.kind == Kind.MESSAGES) == 21
+    assert replica_of(behind).group.replica not in before.replicas
