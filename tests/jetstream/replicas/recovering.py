@@ -87,6 +87,8 @@ def flip(machine: Machine, path: str, at: int) -> None:
     for data in (file.data, file.durable):
         if at < len(data):
             data[at] ^= 16
+    if (replica := replica_of(machine)) and replica.store:
+        replica.store.log.files.changed(path)
 
 
 def damage(machine: Machine, *seqs: int) -> None:

@@ -361,7 +361,8 @@ class _Reader:
         self._findings_in_segment += 1
         if self._findings_in_segment <= _MOST_FINDINGS:
             self._report(Fault.SEGMENT_DAMAGED, segment.path, place_at(segment.number, at), at)
-        contents.consumers.damaged()
+        if found is None or not self._are_messages(data, at, *found):
+            contents.consumers.damaged()
         if found is None:
             contents.missing += 1
             self._damaged_end = place_at(segment.number, at), self._most_messages(data, at)
@@ -372,6 +373,17 @@ class _Reader:
         contents.entry += distance
         self._damaged_end = None
         return offset
+
+    def _are_messages(self, data: bytes, at: int, end: int, following: Record) -> bool:
+        """Whether the damaged entries between two offsets still show that they were messages."""
+        entry, seq = self.contents.entry, self.contents.index.last_seq
+        while at + records.FIXED <= end:
+            length, _, kind, _, _, number, given, _ = records.unpack_record(data, at)
+            is_next = number == entry & records.ENTRY_BITS and given > seq
+            if kind != records.MESSAGE or not is_next or length < records.FIXED:
+                return False
+            at, entry, seq = at + length, entry + 1, given
+        return at == end and following.entry == entry & records.ENTRY_BITS
 
     def _is_end(
         self,
