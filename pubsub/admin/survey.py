@@ -13,6 +13,7 @@ from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.store.files.damage import Decision
 from pubsub.jetstream.store.files.store import ACKNOWLEDGEABLE, FileStore
+from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.files.unchanged import UnchangedArchive, UnchangedDisk
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.store.sqlite.offline import has_database, unchanged_database
@@ -20,7 +21,6 @@ from pubsub.parts.stores import store_extras
 
 if TYPE_CHECKING:
     from pubsub.admin.places import StorePlace
-    from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["StreamReport", "Survey", "is_database", "survey", "unchanged_streams"]
@@ -182,7 +182,7 @@ def _describe(account: str, stream: IStreamStore, damaged: bool) -> StreamReport
         stream.first_seq,
         stream.last_seq,
         sum(not is_record(name) for name in stream.consumers()),
-        stream.lost or (),
+        (stream.losses.lost if isinstance(stream, FileStream) else stream.lost) or (),
         damaged,
         _position_of(stream),
     )

@@ -18,7 +18,7 @@ from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.pieces import NO_END, Keep, Kind, Outcome, Piece, Request, State
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
-from pubsub.jetstream.store.files.ranges import SequenceRanges
+from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.steps import awaited
 from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
 
@@ -70,9 +70,8 @@ def _each_record(store: IReplicatedStream) -> Iterator[bytes]:
 
 
 def _lost(store: IReplicatedStream) -> list[tuple[int, int]]:
-    lost = store.lost
-    ranges = lost if isinstance(lost, SequenceRanges) else SequenceRanges((s, s) for s in lost)
-    return ranges.pairs()
+    """The ranges of the messages that are damaged in this replica."""
+    return store.losses.lost.pairs() if isinstance(store, FileStream) else []
 
 
 def _next_seq(store: IReplicatedStream, seq: int) -> int:

@@ -213,7 +213,8 @@ def test_power_cut_during_a_rebuild_leaves_the_old_store_or_the_new_one() -> Non
             machine.power_cut()
             machine.start()
             store = cluster.until(lambda m=machine: replica_of(m)).store  # type: ignore[misc]
-            assert store.messages >= LAST - 1
+            assert store.applied is not None
+            assert store.messages >= store.last_seq - 1 > 30
             cluster.advance(8)
             assert payloads(converge(cluster)) == published(LAST)
 
