@@ -49,7 +49,8 @@ __all__ = ["Recovery"]
 _SOON, _SELDOM = 0.05, 2.0
 #: Seconds between two lines of the log about one copy. A shorter copy is only logged as a repair.
 _REPORTS = 10.0
-#: Seconds before messages are given up. A replica that has them in its log is elected meanwhile.
+#: Seconds before messages are given up. A replica that has them in its log is elected meanwhile,
+#: and a server that has stalled returns.
 _GRACE = 10.0
 #: The most ranges of sequences in a line of the log.
 _MOST_RANGES = 10
@@ -91,7 +92,9 @@ class Recovery:
         self._status = ""
         self._began = self._reported = 0.0
         self._lacking_since: float | None = None
+        #: the last answers of the servers, and since when they have been the same
         self._census: Census | None = None
+        self._counted = 0.0
         #: ends the pause between two attempts; the first call of a leader shortens it
         self._timer: IDelayedCall | None = None
         self._lacks_leader = False
@@ -167,11 +170,14 @@ class Recovery:
         """
 
         def compare(later: Census) -> bool:
-            earlier, self._census = self._census, later
-            group = self._replica.group
-            if earlier is None or group is None or self._stopped:
+            earlier, self._census, now = self._census, later, self._clock.seconds()
+            if earlier != later:
+                self._counted = now
+            if earlier is None or self._replica.group is None or self._stopped:
                 return False
-            return heir_of(earlier, later, is_stable=is_stable) == self._peers.here
+            # a server that is out of reach may have the only messages
+            is_late = now >= self._counted + _GRACE
+            return heir_of(earlier, later, is_stable=is_stable and is_late) == self._peers.here
 
         return take_census(self._peers, servers).addCallback(compare)
 

@@ -1,0 +1,134 @@
+"""A stream in memory gets a new group when the old one can never have a quorum again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from pubsub.consensus.members import Members
+from pubsub.jetstream.replicas.pieces import Standing
+from pubsub.jetstream.replicas.survivors import Census, heir_of
+from tests.consensus.kit import needs_engine
+from tests.jetstream.replicas.recovering import (
+    converge,
+    payloads,
+    publish,
+    published,
+    replica_of,
+    text,
+)
+from tests.simulation.cluster import Cluster
+
+A, B, C, NEW_A, NEW_B = 1 << 32, 2 << 32, 3 << 32, 1 << 32 | 1, 2 << 32 | 1
+OLD = Members((A, B, C)).encode()
+
+
+def census(*standings: Standing) -> Census:
+    unused = frozenset(each.replica >> 32 for each in standings if not each.applied)
+    return Census(frozenset((1, 2, 3)), {each.replica >> 32: each for each in standings}, unused)
+
+
+def empty(replica: int) -> Standing:
+    return Standing(replica, 0, 0, 0, b"")
+
+
+def at(replica: int, index: int, members: bytes = OLD, leader: int = 0) -> Standing:
+    return Standing(replica, leader, index, index, members)
+
+
+@pytest.mark.parametrize(
+    ("found", "is_stable", "heir"),
+    [
+        (census(empty(NEW_A), empty(NEW_B), at(C, 5)), False, 3),
+        (census(empty(NEW_A), at(B, 5), at(C, 5)), True, 0),
+        # a learner that has caught up is no voter, but the most advanced one
+        (census(at(NEW_A, 6), empty(NEW_B), at(C, 5)), False, 1),
+        (census(at(NEW_A, 6), empty(NEW_B), at(C, 7, Members((NEW_A, B, C)).encode())), True, 0),
+        (census(empty(NEW_A), empty(NEW_B), at(C, 5, Members((C,)).encode())), True, 0),
+        (census(empty(NEW_A), empty(NEW_B), at(C, 5, leader=C)), True, 0),
+        # the third server is out of reach, and may be the only voter during a change
+        (census(empty(NEW_A), empty(NEW_B)), True, 2),
+        (census(empty(NEW_A), empty(NEW_B)), False, 0),
+        (census(at(NEW_A, 6), empty(NEW_B)), True, 0),
+        (census(at(C, 5)), True, 0),
+    ],
+)
+def test_group_has_ended_only_if_it_cannot_have_a_quorum(
+    found: Census, is_stable: bool, heir: int
+) -> None:
+    assert heir_of(found, found, is_stable=is_stable) == heir
+
+
+def test_answers_that_were_never_true_together_do_not_count() -> None:
+    earlier, later = census(empty(A), empty(NEW_B)), census(empty(NEW_A), empty(NEW_B))
+    assert heir_of(earlier, later, is_stable=True) == 0
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster() as started:
+        started.client().stream(storage="memory")
+        publish(started, 1, 8)
+        yield started
+
+
+@needs_engine
+@pytest.mark.parametrize("survivor", ["leader", "busy leader", "follower"])
+def test_survivor_passes_its_messages_on(cluster: Cluster, survivor: str) -> None:
+    kept = cluster.leader_of()
+    kept = cluster.others(kept)[0] if survivor == "follower" else kept
+    advisories = cluster.client(kept).listen("$JS.EVENT.ADVISORY.STREAM.QUORUM_LOST.S")
+    for machine in cluster.others(kept):
+        machine.power_cut()
+    last = 9 if survivor == "busy leader" else 8
+    if last == 9:
+        cluster.client(kept).begin("S.4", text(9))
+    cluster.advance(4)
+    for machine in cluster.others(kept):
+        machine.start()
+    cluster.advance(3)
+    assert payloads(converge(cluster)) == published(last)
+    assert advisories
+    publish(cluster, last + 1, 12)
+
+
+@needs_engine
+def test_stream_begins_empty_when_all_servers_have_restarted(cluster: Cluster) -> None:
+    for machine in cluster:
+        machine.restart()
+    publish(cluster, 1, 2)
+    assert payloads(converge(cluster)) == published(2)
+
+
+@needs_engine
+def test_majority_that_is_only_out_of_reach_keeps_its_group(cluster: Cluster) -> None:
+    group = replica_of(cluster["n1"]).group_id
+    cluster["n1"].restart()
+    cluster["n2"].pause()
+    cluster.advance(40)
+    cluster["n2"].pause(False)
+    assert payloads(converge(cluster)) == published(8)
+    assert replica_of(cluster["n1"]).group_id == group
+
+
+@needs_engine
+def test_survivor_that_is_out_of_reach_for_a_moment_is_waited_for(cluster: Cluster) -> None:
+    cluster["n3"].pause()
+    for machine in cluster.others("n3"):
+        machine.restart()
+    cluster.advance(7)
+    cluster["n3"].pause(False)
+    cluster.advance(3)
+    assert payloads(converge(cluster)) == published(8)
+
+
+@needs_engine
+def test_stream_goes_on_without_a_survivor_that_stays_away(cluster: Cluster) -> None:
+    cluster["n3"].pause()
+    for machine in cluster.others("n3"):
+        machine.restart()
+    cluster.advance(20)
+    publish(cluster, 1, 2)
+    cluster["n3"].pause(False)
+    assert payloads(converge(cluster)) == published(2)
