@@ -15,7 +15,7 @@ repeated for ever, from where it has ended; nothing is ever reset.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Generator, Sequence
+from collections.abc import Callable, Collection, Generator
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -28,7 +28,7 @@ from pubsub.jetstream.replicas.peers import Interrupted, Peers
 from pubsub.jetstream.replicas.repair import choose_donor
 from pubsub.jetstream.replicas.source import DOUBTED, Source
 from pubsub.jetstream.replicas.survivors import Census, heir_of, take_census
-from pubsub.jetstream.replicas.transfer import MustRebuild, Transfer, lost_messages
+from pubsub.jetstream.replicas.transfer import MustRebuild, Transfer
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import Diverged
 from pubsub.jetstream.store.progress import from_ack_floor
@@ -188,12 +188,6 @@ class Recovery:
             return ""
         text = f"is rebuilt ({self._fault})" if self._fault else "is catching up"
         return f"the replica {text}{self._status and ': '}{self._status}"
-
-    @property
-    def lost(self) -> Sequence[int]:
-        """The sequences of the messages that no replica has had."""
-        store = self._replica.store
-        return () if store is None else lost_messages(store)
 
     @inlineCallbacks
     def stop(self) -> Generator[Any, Any, None]:

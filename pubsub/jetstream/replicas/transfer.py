@@ -30,6 +30,7 @@ from pubsub.jetstream.replicas.source import DOUBTED
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.ranges import SequenceRanges
+from pubsub.jetstream.store.files.stream import LOST
 from pubsub.steps import awaited
 
 if TYPE_CHECKING:
@@ -39,11 +40,9 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.steps import Steps
 
-__all__ = ["LOST", "MustRebuild", "Transfer", "lost_messages"]
+__all__ = ["MustRebuild", "Transfer"]
 
-#: The record with the sequences of the messages that no replica has had.
-LOST = "server.lost"
-#: The most ranges in it: a record has up to 128 kB.
+#: The most ranges in the record of lost messages: a record has up to 128 kB.
 _MOST_LOST = 8000
 #: The number of pieces that are requested at the same time.
 _IN_FLIGHT = 8
@@ -67,13 +66,6 @@ class MustRebuild(Exception):
     def __init__(self, reason: str, *, keep: bool) -> None:
         super().__init__(reason)
         self.keep = keep
-
-
-def lost_messages(store: IReplicatedStream) -> SequenceRanges:
-    """The messages of a stream that no replica has had, unless the stream has passed them."""
-    payload = store.consumers().get(LOST, (b"",))[0]
-    pairs = records.unpack_ranges(payload[: len(payload) // 16 * 16])
-    return SequenceRanges(pair for pair in pairs if pair[1] + 1 >= store.first_seq)
 
 
 class Transfer:
@@ -321,7 +313,9 @@ class Transfer:
 
     def _note_losses(self) -> None:
         if self.lost:
-            pairs = SequenceRanges([*lost_messages(self.store).pairs(), *self.lost.pairs()]).pairs()
+            earlier = self.store.lost
+            known = earlier.pairs() if isinstance(earlier, SequenceRanges) else []
+            pairs = SequenceRanges([*known, *self.lost.pairs()]).pairs()
             payload = records.pack_pairs(pairs[-_MOST_LOST:])
             self.store.apply_piece(record(records.CONSUMER, name=LOST, payload=payload), 0)
 

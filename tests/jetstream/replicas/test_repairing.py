@@ -130,7 +130,7 @@ def test_only_what_no_replica_has_is_lost_and_the_stream_goes_on(cluster: Cluste
     cluster.until(lambda: logged(cluster, "has lost 1 messages that no replica has: 30-30"), 60)
     publish(cluster, LAST + 1, LAST + 4)
     assert payloads(converge(cluster)) == published(LAST + 4, 30)
-    assert [[*replica_of(machine).recovery.lost] for machine in cluster] == [[30]] * 3
+    assert [[*replica_of(machine).store.lost] for machine in cluster] == [[30]] * 3
     assert any(map(lost_and_found, cluster))
     assert cluster.client().request("STREAM.INFO.S")["state"]["lost"]["msgs"] == [30]
 
@@ -156,7 +156,7 @@ def test_two_damaged_replicas_go_on_without_the_third(cluster: Cluster) -> None:
 
 
 def harm(cluster: Cluster, name: str, chance: Random) -> None:
-    """Damage the files of a stream in a way that Jepsen has tried on nats-server, or a worse one."""
+    """Damage the files of a stream as Jepsen has done to nats-server, or worse."""
     machine, kind = cluster[name], chance.randrange(5)
     path = chance.choice(segments(machine))
     file = machine.disk.file(path)

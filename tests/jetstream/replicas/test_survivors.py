@@ -70,6 +70,7 @@ def cluster() -> Iterator[Cluster]:
     with Cluster() as started:
         started.client().stream(storage="memory")
         publish(started, 1, 8)
+        converge(started)
         yield started
 
 
