@@ -154,7 +154,7 @@ class Streams(_JetStreamPart):
         clock = self._access.clock
         end = clock.seconds() + _INTRODUCTION
         while self._peers and self._peers.unreached(yet=True) and clock.seconds() < end:
-            if self._peers.rivals() or self.meta is not None:
+            if self._peers.rivals():
                 return
             await deferLater(clock, _GLANCE)
 

@@ -9,6 +9,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import DeferredList, ensureDeferred
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from pubsub.consensus import library
@@ -41,8 +42,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Replication", "check_alone"]
 
-#: Seconds for which a stopping server waits until others have taken over its leaderships.
-_HANDOVER = 2.0
+#: Seconds for which a stopping server waits until others have taken over its leaderships, and
+#: between two looks.
+_HANDOVER, _GLANCE = 2.0, 0.01
 #: The ticks after which a silent leader is replaced, on servers with gateways: twice the usual.
 _DISTANT_ELECTION = 30
 
@@ -97,7 +99,7 @@ class Replication:
             raise ConfigError(f"jetstream: {service.directory} cannot be used: {error}") from None
         self.founding = Founding(access, self, files, remembered, service.domain, time.time_ns)
         self.meta = self.founding.meta
-        self._upkeep = CatalogUpkeep(self.meta, access.clock)
+        self._upkeep = CatalogUpkeep(self.meta, access.clock, time.time_ns)
         self._operations: MetaOperations | None = None
 
     def start(self) -> None:
@@ -210,9 +212,16 @@ class Replication:
     async def _retire(self) -> None:
         self._is_leaving = True
         self.founding.consider()
-        if self._has_joined:
-            both = DeferredList([self.meta.retire(), self._service.retire()], consumeErrors=True)
-            await both.addTimeout(_HANDOVER, self._access.clock).addErrback(lambda _: None)
+        if not self._has_joined:
+            return
+        clock = self._access.clock
+        end = clock.seconds() + _HANDOVER
+        both = DeferredList([self.meta.retire(), self._service.retire()], consumeErrors=True)
+        # when all servers stop together, there is no successor
+        while not both.called and clock.seconds() < end:
+            if all(report.is_leaving for report in self.meta.reports.values()):
+                return
+            await deferLater(clock, _GLANCE)
 
     def close(self) -> Deferred[None]:
         """Hand the leaderships over, and close JetStream, the meta group and the log."""

@@ -6,7 +6,7 @@ so the next leader continues it.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -15,6 +15,7 @@ from twisted.internet.defer import DeferredList
 from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson
+from pubsub.jetstream.catalog.moves import replaced
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.steps import Slices
@@ -40,9 +41,10 @@ class CatalogUpkeep:
 
     _log = Logger()
 
-    def __init__(self, meta: MetaGroup, clock: IReactorTime) -> None:
+    def __init__(self, meta: MetaGroup, clock: IReactorTime, now: Callable[[], int]) -> None:
         self._meta = meta
         self._clock = clock
+        self._now = now
         self._slices = Slices(clock)
         self._is_working = False
         #: the servers that were seen, and those of them that streams with too few may get
@@ -114,8 +116,10 @@ class CatalogUpkeep:
         reason = "its only replica is on a removed server; let that return, or delete the stream"
         if not is_removed or len(record.wanted) > 1:
             try:
-                return self._meta.without(record, server, shrink=is_removed)
+                return replaced(self._meta, record, server, self._now())
             except ApiError:
+                if is_removed:
+                    return record._replace(wanted=tuple(k for k in record.wanted if k != server))
                 reason = f"no other server can take the place of {self._meta.name_of(server)}"
         if record[:2] not in self._reported:
             self._reported.add((record.account, record.name))

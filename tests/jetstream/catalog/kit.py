@@ -27,6 +27,10 @@ def formed(cluster: Cluster, machines: Iterable[Machine] = (), seconds: float = 
         metas = [meta_of(each) for each in members if each.is_ready]
         if len(metas) < len(members) or not all(metas):
             return []
+        # the routes of the other accounts may come later than that of the system account
+        linked = [each.server.cluster.members for each in members]
+        if any({*it.remotes} != {*it.dedicated["SYS"]} for it in linked):
+            return []
         if len({(meta.membership, meta.leader) for meta in metas}) > 1:
             return []
         if not all(meta.is_current and meta.group and meta.group.is_current for meta in metas):

@@ -8,9 +8,12 @@ import pytest
 
 from pubsub.consensus import library
 from pubsub.errors import ConfigError
+from pubsub.jetstream.catalog.founding import Founding
+from pubsub.parts.jetstream import Streams
 from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, reload, route, stored
 from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
 
 pytestmark = needs_engine
 
@@ -271,3 +274,42 @@ def test_a_power_cut_of_the_founder_at_any_moment_leaves_one_cluster(calls: int)
         one.restart()
         formed(cluster)
         cluster.client().stream()
+
+
+def without_replication(cluster: Cluster, machine: Machine) -> None:
+    """Start a server as one of an earlier release."""
+    replicate = Streams._replicate
+
+    def unless_earlier(part: Any, service: Any) -> None:
+        if part._access.server_name != machine.name:
+            replicate(part, service)
+
+    cluster.patch.setattr(Streams, "_replicate", unless_earlier)
+    machine.start()
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_server_of_an_earlier_release_is_a_rival_until_it_stops(size: int) -> None:
+    with Cluster(size) as cluster:
+        cluster.client().stream(num_replicas=size)
+        earlier = cluster.add()
+        without_replication(cluster, earlier)
+        cluster.advance(5)
+        for machine in cluster.others(earlier):
+            assert f"cannot form one system with that of {earlier.name} " in health(machine)
+        assert (cluster.serving(), bool(health(earlier))) == ([], True)
+        earlier.crash()
+        cluster.leader_of()
+        assert (cluster.client().publish("S.a")["seq"], health(cluster["n1"])) == (1, "")
+
+
+def test_a_cluster_goes_on_beside_a_new_server_that_is_only_silent() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        cluster.patch.setattr(Founding, "start", lambda self: self.stop())
+        late = cluster.add()
+        late.start()
+        cluster.until(lambda: len(cluster["n1"].server.cluster.members.remotes) == 3)
+        late.pause()
+        cluster.advance(8)
+        assert (cluster.client().publish("S.a")["seq"], health(cluster["n1"])) == (1, "")

@@ -223,7 +223,6 @@ def test_an_entry_of_a_later_release_stops_the_catalog_visibly(cluster: Cluster)
     assert cluster.client().publish("S.a")["seq"] == 1
 
 
-@pytest.mark.xfail(reason="single streams wait for the catalog")
 def test_streams_work_after_a_restart_without_a_meta_leader() -> None:
     with Cluster(5, more="server_tags: [{name}]") as cluster:
         client = cluster.client()

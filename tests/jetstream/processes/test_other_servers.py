@@ -8,8 +8,9 @@ import socket
 import pytest
 
 from tests.cluster.processes import free_port
+from tests.consensus.kit import needs_engine
 from tests.databases import database, missing
-from tests.jetstream.processes.clients import NO_RESPONDERS, Client, Site, code
+from tests.jetstream.processes.clients import Client, Site
 from tests.patience import wait_for
 
 ACCOUNTS = """
@@ -112,28 +113,19 @@ def test_one_server_has_jetstream_for_those_without(site: Site, kind: str, how: 
 
 
 @pytest.mark.parametrize("how", ["route", "gateway"])
-def test_two_servers_with_their_own_files_are_suspended_until_one_gives_up(
-    site: Site, how: str
-) -> None:
+@needs_engine
+def test_a_second_server_with_its_own_files_joins_the_first(site: Site, how: str) -> None:
     link(site, how, "a", "native", site.jetstream() + ACCOUNTS)
     client = site.client("a")
     client.create()
     client.request("S")
-    link(site, how, "b", "python", site.jetstream("b", "enabled: true") + ACCOUNTS, "a")
-    for name, other in ("ab", "ba"):
-        text = f"cannot form one system with that of {other} "
-        wait_for(lambda: text in site.servers[name].log, "the log line")  # noqa: B023
-        assert text in site.health(name)
-    assert code(client.request("S")) == NO_RESPONDERS
-    site.reload("b", "enabled: true", "enabled: false")
-    wait_for(lambda: "JetStream resumes" in site.servers["a"].log, "the log line")
-    assert site.health() == site.health("b") == ""
+    link(site, how, "b", "python", site.jetstream("b") + ACCOUNTS, "a")
+    for name in "ab":
+        wait_for(lambda: site.page(name, "jsz").get("meta_cluster", {}).get("leader"), "a leader")  # noqa: B023
+    wait_for(lambda: not site.health() and not site.health("b"), "health")
+    site.client("a", "b").insist("STREAM.INFO.S")
     uses_stream(site.client("a", "b"))
-
-    site.reload("b", "enabled: false", "enabled: true")
-    wait_for(site.health, "the suspension")
-    site.servers["b"].stop()
-    wait_for(lambda: client.stored() == 2, "the stream")
+    assert SUSPENDED not in site.servers["a"].log + site.servers["b"].log
 
 
 @pytest.mark.parametrize("how", ["route", "gateway"])
