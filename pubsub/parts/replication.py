@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.consensus.interfaces import IHost, INetwork
-    from pubsub.consensus.log import RaftLog
     from pubsub.jetstream.service import JetStream
     from pubsub.jetstream.store.files.frames import Framing
     from pubsub.parts.access import ServerAccess
@@ -90,7 +89,6 @@ class Replication:
         self._disk = Disk()
         self._keys: EncryptionKeys | None = None
         self._secret = b""
-        self._raft_log: RaftLog | None = None
         self._has_joined = self._is_leaving = False
         files = MetaFiles(self._disk, service.directory, self._framing)
         try:
@@ -122,9 +120,9 @@ class Replication:
     def problems(self) -> Sequence[StoreProblem]:
         """Return why this server is no working member."""
         texts = [self.founding.problem, self.meta.problem]
-        if self._raft_log is not None:
+        if self.meta.log is not None:
             is_voter = self.meta.group is not None and self.meta.group.is_current
-            texts += [self._raft_log.problem, "" if is_voter else self._raft_log.lost]
+            texts += [self.meta.log.problem, "" if is_voter else self.meta.log.lost]
         return [StoreProblem(text) for text in texts if text]
 
     # Surroundings
@@ -160,7 +158,7 @@ class Replication:
             keys = self._encryption()
         except ConfigError as error:
             raise LogFailed(str(error)) from None
-        log = self._raft_log = open_raft_log(
+        log = self.meta.log = open_raft_log(
             self._service.directory, access.clock, access.defer_to_thread, keys=keys
         )
         links = (options.cluster, options.gateway)

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.consensus.interfaces import IGroup, IHost, Position
+    from pubsub.consensus.log import RaftLog
     from pubsub.jetstream.catalog.records import Change, ServerRecord
     from pubsub.jetstream.catalog.snapshot import Membership, MetaFiles
     from pubsub.jetstream.streams.config import StreamConfig
@@ -95,6 +96,8 @@ class MetaGroup:
     :param name: that with which this server has joined.
     :ivar unique_tag: the prefix of a tag in which the servers of a stream have to differ.
     :ivar host: has all groups of this server; ``None`` until the first one is needed.
+    :ivar log: that of ``host``, for monitoring.
+    :ivar is_stopped: whether an entry could not be applied, so that no later one is.
     :ivar catalog: for reading. A snapshot replaces it, so keep no reference to it.
     :ivar group: ``None`` while this server is no member.
     :ivar reports: of the online servers, this one included.
@@ -112,6 +115,7 @@ class MetaGroup:
         name: str,
     ) -> None:
         self.host: IHost | None = None
+        self.log: RaftLog | None = None
         self.name = name
         self.server = server_key(name)
         self.unique_tag = ""
@@ -139,7 +143,7 @@ class MetaGroup:
         self._writes = Writes(self.server, clock, self._latest_write, self._send)
         #: what the changes in ``_writes`` will add
         self._placed = Load()
-        self._has_read = self._is_reading = self._is_fetching = self._is_stopped = False
+        self._has_read = self._is_reading = self._is_fetching = self.is_stopped = False
         #: by server: the index and the lines of the snapshot that it is fetching
         self._offered: dict[int, tuple[int, bytes]] = {}
         self._opened = clock.seconds()
@@ -226,7 +230,7 @@ class MetaGroup:
             else:
                 if self._queue:
                     await self._enqueue(for_each((), id))
-                if not self._is_stopped:
+                if not self.is_stopped:
                     return
                 break
         raise Unavailable
@@ -455,7 +459,7 @@ class MetaGroup:
     def _apply(self, membership: Membership | None, position: Position, body: bytes) -> Steps[None]:
         if self.position is None or membership != self.membership:
             return
-        if position.index <= self.position.index or self._is_stopped:
+        if position.index <= self.position.index or self.is_stopped:
             return
         catalog, outcomes = self.catalog, list[Exception | None]()
         try:
@@ -485,7 +489,7 @@ class MetaGroup:
     def _stop(self, problem: str) -> None:
         """Apply nothing more, as the catalog would differ from that of the other members."""
         self._log.error("JetStream: {problem}", problem=problem)
-        self.problem, self._is_stopped, self._has_read = problem, True, False
+        self.problem, self.is_stopped, self._has_read = problem, True, False
         if self.group is not None:
             self.group.pause(True)
 
@@ -534,7 +538,7 @@ class MetaGroup:
         if (
             self.leader
             and self.is_known
-            and not (self._has_read or self._is_reading or self._is_stopped)
+            and not (self._has_read or self._is_reading or self.is_stopped)
         ):
             self._is_reading = True
             self._run(self._read_first())
@@ -575,7 +579,7 @@ class MetaGroup:
         Raft log has only that until it finds a leader."""
         is_old = self.position != self._stored and self._now() - self.stored.time > _STORED
         is_due = is_old or self._files.lacks_catalog or self.problem
-        if is_due and self.is_known and not self._storing.locked and not self._is_stopped:
+        if is_due and self.is_known and not self._storing.locked and not self.is_stopped:
             self.sync().addErrback(lambda failure: failure.trap(OSError))
 
     async def _sync(self) -> int:
@@ -595,7 +599,7 @@ class MetaGroup:
             raise
         self._stored = snapshot.position
         self.stored = Stored(snapshot.position.index, applied, began, self._now() - began)
-        if not self._is_stopped:
+        if not self.is_stopped:
             self.problem = ""
 
     def _snapshot(self) -> Steps[Snapshot | None]:

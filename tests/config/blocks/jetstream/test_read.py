@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pubsub.cluster.leafnodes.domains import jetstream_side
 from pubsub.config.blocks.jetstream.options import ArchiveOptions, KeySourceOptions
 from pubsub.config.build import configure
 from pubsub.config.flags import parse_command_line
@@ -159,3 +160,19 @@ def test_accounts_have_limits() -> None:
         JetStreamLimits(),
         None,
     ]
+
+
+def test_the_options_of_placement_are_read() -> None:
+    text = 'jetstream { unique_tag: " AZ: ", limits { max_ha_assets: 7 } }'
+    options = configure(text=text).options.jetstream
+    assert (options.unique_tag, options.max_ha_assets) == ("az:", 7)
+
+
+def test_only_a_server_without_its_own_jetstream_may_extend_that_of_its_hub() -> None:
+    for fields, extends in (("WILL_EXTEND, enabled: false", True), ("no_extend", False)):
+        options = configure(text=f"jetstream {{ extension_hint: {fields} }}").options
+        assert jetstream_side(options).will_extend == extends
+    with pytest.raises(ConfigError, match="Give it a domain of its own"):
+        configure(text="jetstream { extension_hint: will_extend }")
+    with pytest.raises(ConfigError, match="no_extend"):
+        configure(text="jetstream { extension_hint: maybe }")
