@@ -77,7 +77,7 @@ class RaftGroup:
         #: Entries up to this index may be applied, and these of them change the members.
         self.committed = 0
         self._changes: dict[int, bytes] = {}
-        self._declines = self._is_paused = False
+        self._declines = self.is_paused = False
         #: The log begins after ``applied``, or the leader's log begins after this one.
         self._is_cut_off = self._is_behind = False
         #: whether the log has durably noted that the machine may get ahead of it
@@ -103,7 +103,7 @@ class RaftGroup:
         self._changes.clear()
         entries.drop_bodies()
         self.compaction.drop_holds()
-        self._set_restoring(self._is_cut_off or self._is_paused)
+        self._set_restoring(self._is_cut_off or self.is_paused)
         handle = self.handle = host.register(self)
         commit = max(min(entries.commit, entries.last), self.committed)
         state = _STATE.pack(entries.term, entries.vote, entries.base, entries.term_at(entries.base))
@@ -135,24 +135,30 @@ class RaftGroup:
         return self._entries.base, self._entries.last
 
     @property
+    def vote(self) -> int:
+        """The replica that it has voted for in this term; 0 for none."""
+        return self._entries.vote
+
+    @property
+    def last_term(self) -> int:
+        """The term of the last entry of the log."""
+        return self._entries.term_at(self._entries.last)
+
+    @property
     def is_settled(self) -> bool:
         """Whether the members are the wanted ones, and all of them vote."""
         return self.membership.is_settled
 
     @property
     def is_current(self) -> bool:
-        """Whether it is a voter that has a leader and its commits."""
+        """Whether it is a voter that has a leader, and all that was committed a moment ago."""
         return (
             self.leader != 0
             and self._is_applying
             and self.applied.term == self.term
             and self.replica in self.members.voters
-            and self.applied.index >= self._host.status(self)[0] - self._tolerance()
+            and 0 < self._host.status(self)[0] <= self.applied.index
         )
-
-    def _tolerance(self) -> int:
-        """Committed entries that are here and only wait for their sync do not make it stale."""
-        return self._entries.last - self.committed if self._host.problem is None else 0
 
     def followers(self) -> Sequence[Follower]:
         """Describe the other members."""
@@ -208,7 +214,7 @@ class RaftGroup:
 
     def decline(self, declines: bool) -> None:
         """Do not lead, or do so again."""
-        self._set_condition(declines, self._is_paused)
+        self._set_condition(declines, self.is_paused)
 
     def pause(self, paused: bool) -> None:
         """Apply no entries, or go on."""
@@ -427,7 +433,7 @@ class RaftGroup:
 
     @property
     def _is_applying(self) -> bool:
-        return not (self._is_paused or self._is_cut_off or self.is_closed)
+        return not (self.is_paused or self._is_cut_off or self.is_closed)
 
     @property
     def _still_leads(self) -> bool:
@@ -435,13 +441,13 @@ class RaftGroup:
 
     @property
     def _condition(self) -> int:
-        if self._is_paused:
+        if self.is_paused:
             return Condition.STALLED
         return Condition.DECLINING if self._declines else Condition.FIT
 
     def _set_condition(self, declines: bool, paused: bool) -> None:
-        if (declines, paused) != (self._declines, self._is_paused) and not self.is_closed:
-            self._declines, self._is_paused = declines, paused
+        if (declines, paused) != (self._declines, self.is_paused) and not self.is_closed:
+            self._declines, self.is_paused = declines, paused
             self._set_restoring(paused or self._is_cut_off or self._may_restore)
             self._host.command(Command.CONDITION, self.handle, flag=self._condition)
             self.review_soon()

@@ -102,7 +102,7 @@ class RaftHost:
         self._peers: dict[int, RaftPeer] = {}
         self._counts = Counter(dict.fromkeys(_COUNTERS, 0))
         self._warned = -_MINUTE
-        self._is_closed = self._is_turning = False
+        self._is_closed = self._is_turning = self._is_idle = False
 
         # The work for the next turn. Dictionaries are sets that keep their order.
         self._commands: list[Buffer] = []
@@ -390,6 +390,7 @@ class RaftHost:
             commands, self._commands = self._commands, []
             commands.append(_FLUSH)
             self.turns += 1
+            self._is_idle = False
             self._handle(self.engine.call(b"".join(commands)), sources)
         if self.sending:
             sending, self.sending = self.sending, {}
@@ -498,6 +499,8 @@ class RaftHost:
             self.peer(number).send_urgent(RecordKind.MESSAGES, data)
         elif kind == Event.SYNC:
             self._sync_number, self._must_sync = number, True
+        elif kind == Event.IDLE:
+            self._is_idle = True
         elif kind == Event.LATER:
             self._later_call = self.clock.callLater(number / 1000, self._run, Command.LATER)
         else:
@@ -586,7 +589,7 @@ class RaftHost:
                 self._forget_peers()
         finally:
             self._is_turning = False
-        self._run(Command.TICK)
+        self._run(0 if self._is_idle and not self._commands else Command.TICK)
 
     def _forget_peers(self) -> None:
         silent = {key for key, peer in self._peers.items() if self.ticks - peer.last_tick > _MINUTE}

@@ -20,7 +20,7 @@ from typing import Final
 from pubsub.consensus.interfaces import ConsensusError
 
 #: ``version`` in ``engine/main.go``
-_VERSION: Final = 2
+_VERSION: Final = 3
 _PATH: Final = Path(__file__).parent / "engine" / "libraft.so"
 _ADVICE: Final = "install Go (https://go.dev/dl/) and a C compiler, then install pubsub again"
 #: operations of ``prctl``, and nanoseconds: about the time from one entry to the next
@@ -103,12 +103,14 @@ class Event:
     PROGRESS: Final = 11
     #: the leader lacks the entries that this replica needs
     BEHIND: Final = 12
-    #: a: the highest commit index known; data: the progress of each follower, from a leader
+    #: a: the leader's commit index a moment ago, or 0; data: a leader's progress of each follower
     STATUS: Final = 13
     #: the group is closed; flag: its log has lost entries; data: the reason
     FAULT: Final = 14
     #: bad input; a: the server that sent it, or 0; data: the reason
     REFUSED: Final = 15
+    #: all groups sleep, so ticks are needless until the next command
+    IDLE: Final = 16
 
 
 class Condition:

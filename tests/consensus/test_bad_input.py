@@ -163,7 +163,7 @@ def test_mutated_commands_give_well_formed_events(
                 )
             kinds |= {kind for kind, _, _ in split(engine.call(commands))}
         engine.close()
-    assert {Event.COMMITTED, Event.FAULT, Event.REFUSED} <= kinds <= set(range(1, 16))
+    assert {Event.COMMITTED, Event.FAULT, Event.REFUSED} <= kinds <= set(range(1, 17))
 
 
 def test_a_panic_stops_one_replica_which_can_be_opened_again() -> None:

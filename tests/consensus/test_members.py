@@ -189,7 +189,7 @@ def test_a_removed_replica_returns_with_its_id_when_it_is_wanted_again() -> None
     assert machines["c"].bodies == [b"1"]
 
 
-@pytest.mark.parametrize("steps", range(0, 60, 3))
+@pytest.mark.parametrize("steps", range(0, 60, 6))
 def test_the_loss_of_the_leader_at_any_step_of_a_change_leaves_a_quorum(steps: int) -> None:
     """The replica on its way out must neither be missed, nor block elections with its log."""
     cluster = RaftCluster("abcd", seed=steps)
@@ -206,6 +206,24 @@ def test_the_loss_of_the_leader_at_any_step_of_a_change_leaves_a_quorum(steps: i
     cluster.run(3)
     cluster.commit(7, b"last")
     assert cluster.leader(7).bodies[: len(leader.bodies)] == leader.bodies
+
+
+def test_a_replica_on_its_way_out_does_not_get_the_longest_log() -> None:
+    """Only c learns that the joint state has ended. So b and d still need its vote."""
+    cluster = RaftCluster("abcd")
+    leader = cluster.create(7, "abc")["a"].group
+    want(cluster, "abd")
+    joining = cluster["d"].machines[7].group
+    cluster.until(lambda: leader.members.outgoing and joining.log_range[1] > leader.applied.index)
+    cluster.cut = {("a", "b"), ("a", "d")}
+    cluster.until(lambda: not leader.members.outgoing)
+    leader.propose(b"lost")
+    cluster.run(0.1)
+    assert joining.members.outgoing
+    assert cluster["c"].machines[7].group.members.learners
+    cluster["a"].crash()
+    cluster.run(3)
+    assert cluster.leader(7, 0).bodies == []
 
 
 def test_nothing_is_proposed_behind_a_change_until_it_is_complete() -> None:

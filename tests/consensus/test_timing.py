@@ -126,6 +126,39 @@ def test_idle_groups_cost_no_frames_and_no_syncs_and_all_get_new_leaders() -> No
     assert leaders == {"b": 10, "c": 10}
 
 
+def test_the_engine_is_not_ticked_while_all_groups_sleep() -> None:
+    cluster = RaftCluster()
+    create(cluster, True)
+    turns = cluster["a"].host.turns
+    cluster.run(5)
+    assert cluster["a"].host.turns == turns
+
+
+def test_a_follower_is_current_while_it_lags_only_for_a_moment() -> None:
+    cluster = RaftCluster()
+    follower = create(cluster, True)["c"].group
+    assert follower.is_current
+    cluster["c"].log.delay = lambda: 2
+    cluster.commit(7, b"1")
+    cluster.run(0.2)
+    assert follower.is_current
+    cluster.run(0.6)
+    assert not follower.is_current
+    cluster.until(lambda: follower.is_current, 2)
+
+
+def test_a_restarted_follower_is_not_current_before_it_has_caught_up() -> None:
+    cluster = RaftCluster()
+    create(cluster, True)
+    cluster["c"].crash()
+    cluster.commit(7, b"missed")
+    cluster["c"].start()
+    cluster["c"].log.delay = lambda: 0.05
+    machine = cluster["c"].open(7)
+    cluster.until(lambda: machine.group.is_current)
+    assert machine.bodies == [b"first", b"missed"]
+
+
 def test_one_entry_after_another_takes_one_frame_each_way_and_one_sync() -> None:
     cluster = RaftCluster()
     machines = cluster.create(7)

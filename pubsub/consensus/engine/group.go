@@ -350,6 +350,9 @@ func (g *group) apply(m *pb.Message) {
 			g.applyChange(entry)
 		}
 	}
+	if g.leads {
+		g.noteCommit(g.commit())
+	}
 	g.emit(record{kind: eventCommitted, a: g.applied})
 	for _, response := range m.Responses {
 		check(g.node.Step(response))

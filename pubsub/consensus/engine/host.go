@@ -22,6 +22,7 @@ type host struct {
 	ticking  []*group
 	alarmed  []*group // to be woken, some with each tick
 	unsynced []*group // those with held messages
+	ticked   bool     // in this turn, and no server has become suspect since
 
 	servers map[uint32]*server
 	sending []*server
@@ -135,6 +136,10 @@ func (h *host) flush() {
 		h.lazyTimer = true
 		h.emit(record{kind: eventLater, a: shortestLater << h.lazyDoublings})
 	}
+	if h.ticked && len(h.ticking) == 0 && len(h.alarmed) == 0 {
+		h.emit(record{kind: eventIdle})
+	}
+	h.ticked = false
 	if h.mustSync {
 		h.mustSync = false
 		h.syncs++

@@ -145,5 +145,5 @@ func (g *group) status() {
 			data = append(data, bit(active), bit(recent), bit(progress.Match >= g.lastChange), bit(f.absent), f.condition)
 		}
 	}
-	g.emit(record{kind: eventStatus, a: max(g.commit(), g.leaderCommit), data: data})
+	g.emit(record{kind: eventStatus, a: g.commits[0], data: data})
 }

@@ -120,6 +120,8 @@ func (g *group) send(m *pb.Message) {
 		}
 		return
 	case pb.MsgHeartbeat:
+		// Raft names no more than the follower has confirmed, and does not use this field.
+		m.Index = new(g.commit())
 		if g.drowsy && len(m.Context) == 0 {
 			g.post(sleeping, m)
 			return
@@ -275,8 +277,9 @@ func (g *group) receiveFromLeader(kind byte, m *pb.Message) {
 			g.fail(true, fmt.Sprintf("its log ends at %d, but it has confirmed entry %d", g.last(), m.GetCommit()))
 			return
 		}
+		g.noteCommit(m.GetIndex())
 	case pb.MsgApp:
-		g.leaderCommit = max(g.leaderCommit, m.GetCommit())
+		g.noteCommit(m.GetCommit())
 		if term, _ := g.store.Term(m.GetIndex()); kind == earliest && m.GetIndex() > g.commit() && term != m.GetLogTerm() {
 			g.emit(record{kind: eventBehind})
 		}

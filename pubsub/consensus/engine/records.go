@@ -51,6 +51,7 @@ const (
 	eventStatus
 	eventFault
 	eventRefused
+	eventIdle
 )
 
 // The flag of commandServer.

@@ -38,11 +38,12 @@ type timers struct {
 	ticking bool // listed in host.ticking
 	alarmed bool // listed in host.alarmed
 
-	// Of a leader: the ticks without work, whether it offers sleep, and its commit index at the
-	// last ticks, the oldest first.
+	// The leader's commit index at the last ticks, the oldest first; zeros until it is known.
+	commits [idleTicks]uint64
+
+	// Of a leader: the ticks without work, whether it offers sleep, and the ticks of a handover.
 	idle          int
 	drowsy        bool
-	commits       [idleTicks]uint64
 	handoverTicks int
 
 	// Of a follower: the ticks since it has heard its leader, and since that was elected.
@@ -82,6 +83,7 @@ func (h *host) tick() {
 		g.ticking = !g.closed && !g.asleep
 		return !g.ticking
 	})
+	h.ticked = true
 }
 
 func (g *group) hasSuspect() bool {
@@ -106,7 +108,7 @@ func (h *host) alarm(concerns func(*group) bool) {
 }
 
 func (h *host) watch(s *server, state byte) {
-	s.state, s.suspect = state, true
+	s.state, s.suspect, h.ticked = state, true, false
 	if state == serverClosed {
 		for _, g := range h.ticking {
 			if !g.asleep && !g.leads && g.leader != 0 && serverOf(g.leader) == s.key {
@@ -151,7 +153,7 @@ func (g *group) tick() {
 		g.logState()
 	}
 	copy(g.commits[:], g.commits[1:])
-	g.commits[idleTicks-1] = g.commit()
+	g.commits[idleTicks-1] = g.leaderCommit
 	switch {
 	case g.leads:
 		g.tickLeader()
@@ -163,6 +165,16 @@ func (g *group) tick() {
 			g.campaign()
 		}
 	}
+}
+
+// noteCommit takes the commit index of a leader, however far behind this replica is.
+func (g *group) noteCommit(index uint64) {
+	if g.leaderCommit == 0 {
+		for i := range g.commits {
+			g.commits[i] = index
+		}
+	}
+	g.leaderCommit = max(g.leaderCommit, index)
 }
 
 func (g *group) tickLeader() {
@@ -239,9 +251,6 @@ func (g *group) hearLeader(sleep bool) {
 func (g *group) begin() {
 	g.wake()
 	g.ledTerm, g.countdown = g.term(), g.turn(1)
-	for i := range g.commits {
-		g.commits[i] = g.commit()
-	}
 	// Changes of members in the log are applied first.
 	g.settle()
 	if slices.Equal(g.store.members.Voters, []uint64{g.self}) {
