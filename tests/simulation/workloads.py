@@ -532,18 +532,19 @@ class Origin(Workload):
     def finish(self) -> None:
         simulation = self.simulation
 
-        def payloads(name: str) -> list[tuple[int, bytes]]:
-            simulation.watch.compare_replicas()
+        def payloads(name: str) -> set[tuple[int, bytes]]:
             messages = messages_of(simulation.leader_store(name))
-            return [(seq, message.payload) for seq, message in messages.items()]
+            return {(seq, message.payload) for seq, message in messages.items()}
 
         def has_all(name: str) -> bool:
-            return bool(simulation.leader_store(name).last_seq >= len(original))
+            simulation.watch.compare_replicas()
+            copy, origin = map(simulation.leader_store, (name, self.name))
+            return bool(copy.last_seq >= origin.last_seq)
 
-        original = payloads(self.name)
         for name in "MIRROR", "SOURCED":
             simulation.wait(partial(has_all, name), f"{name} has all messages")
-            require(payloads(name) == original, 1, f"{name} is not a copy of its origin")
+            wrong = sorted(payloads(name) ^ payloads(self.name))
+            require(not wrong, 1, f"{name} and its origin differ: {wrong!s:.500}")
 
 
 WORKLOADS = (Log, Queue, Interest, Bucket, Origin)
