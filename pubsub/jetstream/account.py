@@ -29,8 +29,8 @@ from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.unserved import UnservedStreams
 from pubsub.jetstream.usage import (
     UNLIMITED,
+    AccountUsage,
     Usage,
-    account_usage,
     check_reservation,
     count_reserved,
     release,
@@ -108,7 +108,7 @@ class JetStreamAccount:
         self._hook = hook
         self.slices = slices
         self.faults = faults
-        self.usage = account_usage(limits)
+        self.usage = AccountUsage(limits)
         self.streams: dict[str, HostedStream] = {}
         #: its streams that do not run; their names are taken
         self.unserved = UnservedStreams(server)
@@ -133,12 +133,17 @@ class JetStreamAccount:
             for storage, store in stores.items()
             if IReservingStore.providedBy(store)
         }
-        self._usages = (self.usage, server)
+        self._server = server
         self.open_batches = server.open_batches
         self._router = router
         self._inbox = ConsumerInbox(router, name, clock, slices)
         self.advisories = advisories
         self.clock = clock
+
+    @property
+    def _usages(self) -> tuple[Usage, ...]:
+        """Where streams reserve their bytes. In a cluster, the catalog has those of the account."""
+        return (self.usage, self._server) if self.homes is None else (self._server,)
 
     def requester(self) -> ILinkHandler | None:
         """The handler of the link that sent the current request."""
@@ -152,38 +157,38 @@ class JetStreamAccount:
     def change_limits(self, limits: JetStreamLimits) -> None:
         """Apply new limits to later requests. Existing streams and consumers are kept."""
         self.limits = limits
-        self.usage.most = account_usage(limits).most
+        self.usage.change_limits(limits)
 
     # methods for streams (IStreamAccount)
 
-    def check_space(self, storage: str, size: int) -> None:
-        """Check that ``size`` more bytes may be stored.
+    def check_space(self, storage: str, size: int, replicas: int = 1) -> None:
+        """Check that a stream with so many replicas may store ``size`` more bytes.
 
         :raises ApiError: the server or the account has reached its limit.
         """
-        own, server = self._usages
-        self.check_tier()
+        self.check_tier(replicas)
         is_full = self._is_full.get(storage)
-        if (is_full is not None and is_full()) or size > server.free_space(storage):
+        if (is_full is not None and is_full()) or size > self._server.free_space(storage):
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
-        if size > own.free_space(storage):
+        if size > self.usage.free_space(storage, replicas):
             raise ApiError(errors.ACCOUNT_RESOURCES_EXCEEDED)
 
     def hook(self) -> IStreamHook | None:
         """The hook that checks messages before they are stored, ``None`` if there is none."""
         return self._hook()
 
-    def free_space(self, storage: str) -> int:
+    def free_space(self, storage: str, replicas: int = 1) -> int:
         """The size of the largest message that :meth:`check_space` accepts."""
         if storage in self._is_full and self._is_full[storage]():
             return -UNLIMITED
-        own, server = self._usages
-        return min(own.free_space(storage), server.free_space(storage))
+        return min(self.usage.free_space(storage, replicas), self._server.free_space(storage))
 
-    def stored(self, storage: str, size: int) -> None:
-        """Count ``size`` more stored bytes."""
-        for usage in self._usages:
-            usage.stored[storage] += size
+    def stored(self, storage: str, size: int, replicas: int = 1) -> None:
+        """Count ``size`` more stored bytes of a stream with so many replicas."""
+        self.usage.stored[storage] += size
+        self._server.stored[storage] += size
+        if replicas > 1:
+            self.usage.replicated[replicas].stored[storage] += size
 
     # streams
 
@@ -263,7 +268,7 @@ class JetStreamAccount:
         :raises ApiError: the stream cannot be created, or not by this server.
         """
         self._check_limits(config)
-        check_reservation((self.usage,), None, config)
+        homes.check_quota(self, config)
         servers: Sequence[int] = homes.place(config, cluster)
         self._check_compression(config)
         return servers
@@ -322,7 +327,8 @@ class JetStreamAccount:
         self._check_compression(config)
         self._check_replicas(config)
         self._check_limits(config)
-        if 0 < self.limits.max_streams <= self.stream_count + len(self._pending):
+        most = self.limits.max_streams if self.homes is None else -1
+        if 0 < most <= self.stream_count + len(self._pending):
             raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
 
     def _check_replicas(self, config: StreamConfig) -> None:
@@ -334,18 +340,18 @@ class JetStreamAccount:
         """The number of streams on this server, including those that are offline."""
         return len(self.streams) + len(self.unserved)
 
-    def check_tier(self) -> None:
-        """Check that the account has limits for streams with one replica.
+    def check_tier(self, replicas: int) -> None:
+        """Check that the account has limits for streams with so many replicas.
 
         :raises ApiError: its JWT has only other tiers.
         """
-        if self.limits.lacks_tier:
+        if not self.limits.allows(replicas):
             raise ApiError(errors.NO_LIMITS)
 
     def _check_limits(self, config: StreamConfig) -> None:
         """Check a new or changed configuration against the limits of the account."""
-        self.check_tier()
-        if 0 < self.limits.max_consumers < config.max_consumers:
+        self.check_tier(config.num_replicas)
+        if 0 < self.limits.tier(config.num_replicas).max_consumers < config.max_consumers:
             raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
 
     def _check_compression(self, config: StreamConfig) -> None:
@@ -458,6 +464,8 @@ class JetStreamAccount:
         _check_stored(config, store.name)
         hosted = self._host(config, store)
         count_reserved(self._usages, config)
+        if config.name not in self._pending:
+            self.usage.take_over(config, store.size)
         if config.name in self._pending:
             # it was restored
             self._pending.remove(config.name)
@@ -512,6 +520,9 @@ class JetStreamAccount:
         except (ApiError, StoreFailed):
             yield from self._subjects.release(name, new)
             raise
+        counted = hosted.stream.context.counted
+        self.stored(config.storage, -counted, before.num_replicas)
+        self.stored(config.storage, counted, config.num_replicas)
         hosted.stream.configure(config)
         self._apply_compression(config, hosted.stream.store)
         yield from awaited(self.slices.begin(self._subjects.release(name, gone)))

@@ -12,7 +12,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.consumers.record import ConsumerRecord
-from pubsub.jetstream.consumers.rules import check_consumer, check_consumer_update
+from pubsub.jetstream.consumers.rules import check_consumer, check_consumer_update, consumer_tier
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, is_record, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
@@ -156,11 +156,12 @@ class AccountConsumers:
         :param action: ``"create"`` or ``"update"`` to allow only one of these.
         :raises ApiError: the consumer cannot be created or updated.
         """
-        self._account.check_tier()
-        stream = hosted.stream.config
+        stream, tiers = hosted.stream.config, self._account.limits
+        replicas = consumer_tier(requested, stream, tiers)
+        self._account.check_tier(replicas)
         if requested.num_replicas > 1 and self._account.cluster is None:
             raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
-        limits = self._account.limits, self._account.server_limits
+        limits = tiers.tier(replicas), self._account.server_limits
         config = yield from check_consumer(requested, stream, *limits, pedantic=pedantic)
         name = config.durable_name or config.name
         known = hosted.consumers.get(name)
@@ -169,7 +170,7 @@ class AccountConsumers:
             return known
         if action == "update":
             raise ApiError(errors.CONSUMER_DOES_NOT_EXIST)
-        yield from hosted.check_new_consumer(config, *limits)
+        yield from hosted.check_new_consumer(config, tiers, self._account.server_limits)
         if len(name.encode()) > MAX_NAME:
             raise ApiError(errors.CONSUMER_NAME_TOO_LONG, MAX_NAME)
         while not name or name in hosted.consumers:

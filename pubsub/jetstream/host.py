@@ -11,6 +11,7 @@ from pubsub.jetstream.compiled import compiled_acks
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ACK_FLOW_CONTROL, ACK_NONE, ALL
 from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.consumers.pullers import Pullers
+from pubsub.jetstream.consumers.rules import consumer_tier
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.limits import API_LEVEL
@@ -184,9 +185,14 @@ class HostedStream:
         stream = self.stream.config
         if not config.is_for_copies:
             counted = [c for c in self.consumers.values() if not c.config.is_for_copies]
-            given = [n for n in (stream.max_consumers, limits.max_consumers) if n > 0]
-            most = min(given, default=server_limits.default_max_consumers)
-            if 0 < most <= len(counted):
+            replicas = consumer_tier(config, stream, limits)
+            most, of_tier = stream.max_consumers, limits.tier(replicas).max_consumers
+            if most <= 0 and of_tier <= 0:
+                most = server_limits.default_max_consumers
+            alike = counted
+            if limits.tiers and 0 < of_tier <= len(counted):
+                alike = [c for c in counted if consumer_tier(c.config, stream, limits) == replicas]
+            if 0 < most <= len(counted) or 0 < of_tier <= len(alike):
                 raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
         if stream.retention != WORK_QUEUE or config.is_for_copies:
             return

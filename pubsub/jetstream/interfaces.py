@@ -93,8 +93,8 @@ class IStreamAccount(Interface):
     def selecting(subject: str) -> set[str]:
         """The names of the streams that can store a message with a subject."""
 
-    def check_space(storage: str, size: int) -> None:
-        """Check that ``size`` more bytes may be stored.
+    def check_space(storage: str, size: int, replicas: int = 1) -> None:
+        """Check that a stream with so many replicas may store ``size`` more bytes.
 
         :raises pubsub.jetstream.errors.ApiError: a limit would be exceeded.
         """
@@ -102,10 +102,10 @@ class IStreamAccount(Interface):
     def hook() -> IStreamHook | None:
         """The hook that checks messages before they are stored, ``None`` if there is none."""
 
-    def free_space(storage: str) -> int:
+    def free_space(storage: str, replicas: int = 1) -> int:
         """The size of the largest message that :meth:`check_space` accepts."""
 
-    def stored(storage: str, size: int) -> None:
+    def stored(storage: str, size: int, replicas: int = 1) -> None:
         """Count ``size`` more stored bytes; a negative number for fewer."""
 
 
@@ -172,6 +172,12 @@ class IStreamHomes(Interface):
         :param cluster: that of the client; ``None`` if another server has chosen this one.
         :raises pubsub.jetstream.errors.ApiError: there are none, or the request has to go to the
             first one.
+        """
+
+    def check_quota(account: JetStreamAccount, config: StreamConfig) -> None:
+        """Check that the limits of an account allow another stream, as far as this server knows.
+
+        :raises pubsub.jetstream.errors.ApiError: they do not.
         """
 
     def check_subjects(account: str, config: StreamConfig) -> Steps[None]:

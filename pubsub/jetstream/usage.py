@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections import defaultdict
 from collections.abc import Mapping
 
 from pubsub.jetstream import errors
@@ -12,19 +13,25 @@ from pubsub.jetstream.streams.open_batches import OpenBatches
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
+    "FIELDS",
     "UNLIMITED",
+    "AccountUsage",
     "Usage",
-    "account_usage",
     "check_reservation",
     "count_reserved",
     "most_in_memory",
     "most_on_disk",
+    "no_space",
     "release",
     "reserve",
 ]
 
 #: More bytes than any disk can store.
 UNLIMITED = 2**62
+#: the names of the kinds of storage in ``$JS.API.INFO``
+FIELDS = {MEMORY: "memory", FILE: "storage"}
+#: the numbers of replicas that a replicated stream may have
+_REPLICAS = range(2, 6)
 
 
 class Usage:
@@ -59,6 +66,80 @@ class Usage:
         return most < 0 or reserved + size <= most
 
 
+class AccountUsage(Usage):
+    """The bytes of one account. Each stream counts once, on the server that runs it.
+
+    Without tiers, the limits are for all replicas of all streams. Those of a tier are for one
+    replica of each of its streams. In a cluster, the catalog has the reserved bytes.
+
+    :ivar replicated: by their number of replicas, the part of the streams that have several.
+    :ivar arrivals: the number of streams with messages that this server has taken over.
+    """
+
+    def __init__(self, limits: JetStreamLimits) -> None:
+        super().__init__({})
+        self.replicated: defaultdict[int, Usage] = defaultdict(lambda: Usage({}))
+        self.arrivals = 0
+        self.change_limits(limits)
+
+    def change_limits(self, limits: JetStreamLimits) -> None:
+        """Apply other limits."""
+        self.most = _most(limits)
+        self._is_tiered = bool(limits.tiers)
+        self._most = {replicas: _most(limits.tier(replicas)) for replicas in _REPLICAS}
+        tiers = [tier for _, tier in limits.tiers] or [limits]
+        self.is_limited = any(max(_most(tier).values()) >= 0 for tier in tiers)
+        if not self.is_limited:
+            # the other servers are not asked any more
+            self.set_distant({})
+
+    def free_space(self, storage: str, replicas: int = 1) -> int:
+        """The number of bytes by which a stream with so many replicas may still grow."""
+        most = self._most.get(replicas, self.most)[storage]
+        if most < 0:
+            return UNLIMITED
+        used = self.stored[storage] + self.distant[storage]
+        if self._is_tiered and replicas > 1:
+            part = self.replicated[replicas]
+            return most - part.stored[storage] - part.distant[storage]
+        for count, part in self.replicated.items():
+            size = part.stored[storage] + part.distant[storage]
+            used += -size if self._is_tiered else (count - 1) * size
+        return (most - used) // replicas if replicas > 1 else most - used
+
+    def figures(self) -> dict[str, int]:
+        """The bytes of the streams that run here, for other servers. Those of replicated streams
+        are in it a second time, with their tier: ``storage``, ``R3.storage``."""
+        figures = {}
+        for storage, name in FIELDS.items():
+            figures[name] = self.stored[storage]
+            figures[f"reserved_{name}"] = self.reserved[storage]
+            figures |= {f"R{n}.{name}": part.stored[storage] for n, part in self.replicated.items()}
+        return figures
+
+    def set_distant(self, sums: Mapping[str, int]) -> None:
+        """Take the sums of the :meth:`figures` of the other servers."""
+        for storage, name in FIELDS.items():
+            self.distant[storage] = sums.get(name, 0)
+            self.distant_reserved[storage] = sums.get(f"reserved_{name}", 0)
+            for replicas in _REPLICAS:
+                size = sums.get(f"R{replicas}.{name}", 0)
+                if size or replicas in self.replicated:
+                    self.replicated[replicas].distant[storage] = size
+
+    def take_over(self, config: StreamConfig, size: int) -> None:
+        """Do not count a stream twice that has run on another server until now."""
+        self.arrivals += size > 0
+        part = self.replicated[config.num_replicas] if config.num_replicas > 1 else self
+        size = min(size, part.distant[config.storage])
+        for usage in {self, part}:
+            usage.distant[config.storage] -= size
+
+
+def _most(limits: JetStreamLimits) -> dict[str, int]:
+    return {FILE: limits.max_storage, MEMORY: limits.max_memory}
+
+
 def most_on_disk(directory: str, stored: int) -> int:
     """The default limit for files: three quarters of the space on disk.
 
@@ -77,9 +158,12 @@ def most_in_memory() -> int:
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 4 * 3
 
 
-def account_usage(limits: JetStreamLimits) -> Usage:
-    """The usage of one account."""
-    return Usage({FILE: limits.max_storage, MEMORY: limits.max_memory})
+def no_space(storage: str) -> ApiError:
+    """The error for bytes that cannot be reserved."""
+    in_memory = storage == MEMORY
+    return ApiError(
+        errors.MEMORY_RESOURCES_EXCEEDED if in_memory else errors.STORAGE_RESOURCES_EXCEEDED
+    )
 
 
 def _reserved(config: StreamConfig | None) -> int:
@@ -96,10 +180,7 @@ def check_reservation(
     """
     more = _reserved(after) - _reserved(before) if before is not None else _reserved(after) or 1
     if more > 0 and not all(usage.can_reserve(after.storage, more) for usage in usages):
-        in_memory = after.storage == MEMORY
-        raise ApiError(
-            errors.MEMORY_RESOURCES_EXCEEDED if in_memory else errors.STORAGE_RESOURCES_EXCEEDED
-        )
+        raise no_space(after.storage)
 
 
 def reserve(usages: tuple[Usage, ...], before: StreamConfig | None, after: StreamConfig) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["API_SUBJECTS", "NO_LIMITS", "TIER", "JetStreamLimits"]
+__all__ = ["API_SUBJECTS", "NO_LIMITS", "NO_TIER", "TIER", "JetStreamLimits"]
 
 #: The requests that are about a whole account. ``CONSUMER.MSG.NEXT`` and ``DIRECT.GET`` are not
 #: listed: each consumer and stream subscribes to its own, so that a client gets "no responders" at
@@ -29,7 +29,7 @@ API_SUBJECTS = tuple(
     )
 )
 
-#: the tier of streams with one replica, which all streams of this server are
+#: the tier of streams with one replica
 TIER = "R1"
 
 
@@ -57,7 +57,17 @@ class JetStreamLimits:
     @property
     def lacks_tier(self) -> bool:
         """Whether the account has limits only for replicated streams."""
-        return bool(self.tiers) and all(name != TIER for name, _ in self.tiers)
+        return not self.allows(1)
+
+    def allows(self, replicas: int) -> bool:
+        """Whether the account has limits for streams with so many replicas."""
+        return self.tier(replicas) is not NO_TIER
+
+    def tier(self, replicas: int) -> JetStreamLimits:
+        """Return the limits for streams with so many replicas, or :data:`NO_TIER`."""
+        return dict(self.tiers).get(f"R{replicas or 1}", NO_TIER) if self.tiers else self
 
 
 NO_LIMITS = JetStreamLimits()
+#: stands for the limits of a tier that an account lacks
+NO_TIER = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.api.requests import ApiRequest, Body, Row
 from pubsub.jetstream.limits import API_LEVEL
-from pubsub.values.jetstream import TIER, JetStreamLimits
+from pubsub.values.jetstream import NO_TIER, TIER, JetStreamLimits
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 __all__ = ["ROWS"]
 
-_USED = ("memory", "storage", "reserved_memory", "reserved_storage", "streams", "consumers")
-#: shown in place of limits that do not exist
-_NONE = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
+_STORED = ("memory", "storage")
+_BYTES = (*_STORED, "reserved_memory", "reserved_storage")
+_USED = (*_BYTES, "streams", "consumers")
 
 
 def _info(request: ApiRequest) -> Deferred[dict[str, Any]]:
@@ -28,31 +28,36 @@ def _info(request: ApiRequest) -> Deferred[dict[str, Any]]:
 
 def _describe(request: ApiRequest) -> Steps[dict[str, Any]]:
     account, limits = request.account, request.account.limits
-    answer: dict[str, Any] = yield from account.catalog.totals()
-    api = {
-        "level": API_LEVEL,
-        "total": answer.pop("requests"),
-        "errors": answer.pop("refused"),
-    }
-    answer["limits"] = _limits(_NONE if limits.tiers else limits)
+    totals = yield from account.catalog.totals()
+    used = _by_replicas(totals, is_tiered=bool(limits.tiers))
+    answer: dict[str, Any] = {name: sum(each[name] for each in used.values()) for name in _USED}
+    answer["limits"] = _limits(NO_TIER if limits.tiers else limits)
     if account.domain:
         answer["domain"] = account.domain
-    answer["api"] = api
+    answer["api"] = {"level": API_LEVEL, "total": totals["requests"], "errors": totals["refused"]}
     if limits.tiers:
-        answer["tiers"] = _tiers(limits, answer)
+        answer["tiers"] = _tiers(limits, used)
     return answer
 
 
-def _tiers(limits: JetStreamLimits, totals: Mapping[str, Any]) -> dict[str, Any]:
-    """The usage and the limits of each tier. All streams are in the first one."""
-    tiers = dict(limits.tiers)
-    if totals["streams"]:
-        tiers.setdefault(TIER, _NONE)
+def _by_replicas(totals: Mapping[str, int], *, is_tiered: bool) -> dict[str, dict[str, int]]:
+    """The usage of each tier. As in nats-server, the stored bytes are those of all replicas, and so
+    are the reserved ones of an account without tiers."""
+    used = {TIER: {name: totals[name] for name in _USED}}
+    for key, number in totals.items():
+        tier, _, name = key.partition(".")
+        if name and tier != TIER:
+            used[TIER][name] -= number
+            copies = int(tier[1:]) if name in (_STORED if is_tiered else _BYTES) else 1
+            used.setdefault(tier, dict.fromkeys(_USED, 0))[name] = number * copies
+    return used
+
+
+def _tiers(limits: JetStreamLimits, used: Mapping[str, Mapping[str, int]]) -> dict[str, Any]:
+    """The usage and the limits of the tiers that the account has, or whose streams it has kept."""
+    tiers = {name: NO_TIER for name, each in used.items() if each["streams"]} | dict(limits.tiers)
     return {
-        name: {
-            **{field: totals[field] if name == TIER else 0 for field in _USED},
-            "limits": _limits(tiers[name]),
-        }
+        name: {**used.get(name, dict.fromkeys(_USED, 0)), "limits": _limits(tiers[name])}
         for name in sorted(tiers)
     }
 

@@ -12,19 +12,18 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 from pubsub.consensus.interfaces import server_of
-from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.requests import ApiRequest, Body, Row
 from pubsub.jetstream.api.streams import describe_stream
 from pubsub.jetstream.catalog import moves
+from pubsub.jetstream.catalog.info import peer_id
+from pubsub.jetstream.catalog.operations import successors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields
-from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.streams.config import Placement
 from pubsub.steps import awaited
-from pubsub.values.digests import short_hash
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -114,18 +113,9 @@ def _successor(meta: MetaGroup, replica: Replica, placement: Placement | None) -
         return 0
     followers = replica.group.followers()
     able = [server_of(each.replica) for each in followers if each.is_voter and each.is_current]
-    if placement.preferred:
-        named = {meta.name_of(key): key for key in (server_of(each.replica) for each in followers)}
-        is_own = placement.preferred == meta.name_of(meta.server)
-        if is_own or placement.preferred not in named:
-            name, problem = go_json(placement.preferred).decode(), "not known"
-            problem = "is already leader" if is_own else problem
-            raise ApiError(errors.CLUSTER_NO_PEERS, f"preferred server {name} {problem}")
-        return named[placement.preferred] if named[placement.preferred] in able else 0
-    for key in able:
-        if key in meta.catalog.servers and moves.fits(placement, meta.catalog.servers[key]):
-            return key
-    raise ApiError(errors.CLUSTER_NO_PEERS, _NO_SUCCESSOR)
+    members = [server_of(each.replica) for each in followers] if placement.preferred else able
+    chosen = successors(meta, [meta.server, *members], placement)[0]
+    return chosen if chosen in able else 0
 
 
 # other servers
@@ -163,7 +153,7 @@ def _member(meta: MetaGroup, record: StreamRecord, peer: str) -> int:
     """
     for key in (*record.wanted, *record.present):
         name = meta.name_of(key)
-        if peer in ((name, short_hash(name, HASH_LENGTH).decode()) if name else (f"{key:08x}",)):
+        if peer in ((name, peer_id(name)) if name else (f"{key:08x}",)):
             return key
     raise ApiError(errors.CLUSTER_PEER_NOT_MEMBER)
 

@@ -95,12 +95,12 @@ class Restore:
         self._account = account
         self._config = config
         self._finished = finished
-        bounds = Bounds(account.free_space(config.storage))
+        bounds = Bounds(account.free_space(config.storage, config.num_replicas))
         self._backup = BackupReader(bounds)
         self._filler = StreamFiller(
             config,
             partial(account.create_store, config, INCOMPLETE),
-            (account.limits, account.server_limits),
+            (account.limits.tier(config.num_replicas), account.server_limits),
             self._take_space,
             account.now,
             bounds,
@@ -124,8 +124,8 @@ class Restore:
         """
         storage, more = self._config.storage, size - self._taken
         if more > 0:
-            self._account.check_space(storage, more)
-        self._account.stored(storage, more)
+            self._account.check_space(storage, more, self._config.num_replicas)
+        self._account.stored(storage, more, self._config.num_replicas)
         self._taken = size
 
     def _hold(self) -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import itertools
-from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from twisted.internet.defer import Deferred
@@ -13,7 +13,6 @@ from twisted.internet.task import LoopingCall
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.catalog.own import account_totals, own_infos
 from pubsub.jetstream.names import random_name
-from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.steps import awaited, collect
 from pubsub.wire.json_pieces import go_json_pieces
 
@@ -22,6 +21,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.usage import AccountUsage
     from pubsub.steps import Slices, Steps
 
 __all__ = ["Members", "Parts"]
@@ -30,7 +30,6 @@ __all__ = ["Members", "Parts"]
 PATIENCE = 2.0
 #: Seconds between two requests for the space that accounts with limits use on other servers.
 INTERVAL = 2.0
-_MEASURED = ("memory", "storage", "reserved_memory", "reserved_storage")
 
 
 class Parts(Protocol):
@@ -100,6 +99,7 @@ class Members:
         accounts: Mapping[str, JetStreamAccount],
         subject: bytes,
         tick: Callable[[], object] = lambda: None,
+        interval: float = INTERVAL,
     ) -> None:
         self.actions: dict[str, Callable[[], Deferred[Any]]] = {}
         self._subject = subject
@@ -116,7 +116,7 @@ class Members:
         client.subscribe(f"{self._inbox}.*".encode(), self._answered)
         self._measuring = LoopingCall(self._measure)
         self._measuring.clock = clock
-        self._measuring.start(INTERVAL, now=False)
+        self._measuring.start(interval, now=False)
 
     def close(self) -> None:
         """Unsubscribe, and wait for no more answers."""
@@ -144,7 +144,10 @@ class Members:
                 for info in infos.values():
                     answer.append(b"".join((yield from go_json_pieces(info))))
             else:
-                answer.append(go_json({"account": account.name, **account_totals(account)}))
+                totals = (
+                    account.usage.figures() if "bytes_only" in request else account_totals(account)
+                )
+                answer.append(go_json({"account": account.name, **totals}))
                 yield
         self._client.publish(reply, b"\n".join(answer))
 
@@ -186,26 +189,24 @@ class Members:
 
     # the space of accounts with limits
 
-    def _limited(self) -> Iterator[JetStreamAccount]:
-        for account in self._accounts.values():
-            if account.limits.max_storage >= 0 or account.limits.max_memory >= 0:
-                yield account
-
     def _measure(self) -> None:
         self._tick()
-        accounts = {account.name: account for account in self._limited()}
-        if accounts:
-            self._slices.run(self._measure_all(accounts))
+        usages = {
+            name: each.usage for name, each in self._accounts.items() if each.usage.is_limited
+        }
+        if usages:
+            self._slices.run(self._measure_all(usages))
 
-    def _measure_all(self, accounts: Mapping[str, JetStreamAccount]) -> Steps[None]:
-        sums: Counter[tuple[str, str]] = Counter()
-        for answer in (yield from self.request(list(accounts))):
-            for field in _MEASURED:
-                sums[answer["account"], field] += answer[field]
+    def _measure_all(self, usages: Mapping[str, AccountUsage]) -> Steps[None]:
+        arrivals = {name: usage.arrivals for name, usage in usages.items()}
+        sums: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        request = {"accounts": [*usages], "bytes_only": True}
+        for answer in (yield from self._gather(request, self._parts.other_parts())):
+            figures = {**answer}
+            sums[figures.pop("account")].update(figures)
             yield
-        for name, account in accounts.items():
-            memory, storage, reserved_memory, reserved_storage = (
-                sums[name, field] for field in _MEASURED
-            )
-            account.usage.distant = {MEMORY: memory, FILE: storage}
-            account.usage.distant_reserved = {MEMORY: reserved_memory, FILE: reserved_storage}
+        for name, usage in usages.items():
+            # otherwise the answers may include a stream that runs here by now
+            if usage.arrivals == arrivals[name]:
+                usage.set_distant(sums[name])
+            yield

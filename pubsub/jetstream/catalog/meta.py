@@ -33,6 +33,7 @@ from pubsub.consensus.interfaces import (
 )
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.placement import Candidate, choose_servers
+from pubsub.jetstream.catalog.quota import NO_QUOTA, Quota
 from pubsub.jetstream.catalog.records import StreamRecord
 from pubsub.jetstream.catalog.snapshot import Snapshot
 from pubsub.jetstream.catalog.state import Catalog, Conflict, Load, count_load
@@ -235,18 +236,18 @@ class MetaGroup:
                 break
         raise Unavailable
 
-    def write(self, change: Change, max_streams: int = -1) -> Deferred[None]:
+    def write(self, change: Change, quota: Quota = NO_QUOTA) -> Deferred[None]:
         """Propose a change; the Deferred fires when ``catalog`` has it.
 
         It fails with what :meth:`~pubsub.jetstream.catalog.state.Catalog.apply` raises, or with
         :class:`~pubsub.jetstream.catalog.writes.Unavailable`. After a ``Conflict``, the catalog is
         at least as new as the reason for it.
 
-        :param max_streams: the limit of the account, if the change adds a stream.
+        :param quota: the limits of the account, if the change adds or updates a stream.
         """
         if self.leaderless >= PATIENCE:
             return fail(Unavailable())
-        done = self._writes.add(change, max_streams)
+        done = self._writes.add(change, quota)
         if isinstance(change, StreamRecord):
             before, more = self.catalog.find(change.account, change.name), Load()
             count_load(more, change)
@@ -265,7 +266,7 @@ class MetaGroup:
         account: str,
         name: str,
         change: Callable[[StreamRecord | None], Change | None],
-        max_streams: int = -1,
+        quota: Quota = NO_QUOTA,
     ) -> Deferred[StreamRecord | None]:
         """Change a stream whatever others do meanwhile; the result is its record afterwards.
 
@@ -278,7 +279,7 @@ class MetaGroup:
             while (wanted := change(self.catalog.find(account, name))) is not None:
                 seen = self.catalog.version, {**self.catalog.servers}
                 try:
-                    await self.write(wanted, max_streams)
+                    await self.write(wanted, quota)
                     break
                 except Conflict:
                     if seen == (self.catalog.version, self.catalog.servers):
@@ -471,9 +472,9 @@ class MetaGroup:
             self.position = position
             return
         servers = {**catalog.servers}
-        for change, max_streams in entry.changes:
+        for change, quota in entry.changes:
             try:
-                yield from catalog.apply(change, max_streams)
+                yield from catalog.apply(change, quota)
                 outcomes.append(None)
             except (Conflict, ApiError) as refusal:
                 outcomes.append(refusal)

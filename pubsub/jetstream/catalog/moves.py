@@ -18,7 +18,8 @@ from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import Origin
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.streams.config import Placement, StreamConfig
+from pubsub.jetstream.streams.config import MEMORY, Placement, StreamConfig
+from pubsub.jetstream.usage import no_space
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup
@@ -28,8 +29,7 @@ __all__ = [
     "UNMOVABLE",
     "cancelled",
     "check_change",
-    "fits",
-    "is_move",
+    "check_room",
     "moved",
     "replaced",
     "updated",
@@ -38,7 +38,7 @@ __all__ = [
 UNMOVABLE = "this server's store supports neither several replicas nor moves"
 
 
-def is_move(before: StreamConfig, after: StreamConfig) -> bool:
+def _is_move(before: StreamConfig, after: StreamConfig) -> bool:
     """Whether an update asks for other servers. Without a placement, a stream stays where it is."""
     return after.placement is not None and after.placement != before.placement
 
@@ -49,12 +49,28 @@ def check_change(record: StreamRecord, before: StreamConfig, after: StreamConfig
     :raises ApiError: it does not.
     """
     scales = (before.num_replicas, before.retention) != (after.num_replicas, after.retention)
-    if is_move(before, after):
+    if _is_move(before, after):
         if scales:
             raise ApiError(errors.STREAM_MOVE_AND_SCALE)
         _check_at_rest(record)
     elif scales and record.origin is not None and record.origin.is_move:
         raise ApiError(errors.STREAM_MOVE_IN_PROGRESS)
+
+
+def check_room(
+    meta: MetaGroup, record: StreamRecord, before: StreamConfig, after: StreamConfig
+) -> None:
+    """Check that all servers of a stream can reserve what an update adds to ``max_bytes``.
+
+    :raises ApiError: one cannot.
+    """
+    more = after.max_bytes - max(before.max_bytes, 0)
+    if more <= 0 or after.num_replicas < before.num_replicas or _is_move(before, after):
+        return
+    for server in filter(None, map(meta.catalog.servers.get, record.wanted)):
+        most = server.max_memory if after.storage == MEMORY else server.max_file
+        if 0 <= most < meta.catalog.load[server.key, after.storage] + more:
+            raise no_space(after.storage)
 
 
 def _check_at_rest(record: StreamRecord) -> None:
@@ -83,7 +99,7 @@ def updated(
     """
     # the leader stays, and rather one that is online than one that is not
     keep = sorted(record.wanted, key=lambda key: (key != meta.server, not meta.is_online(key)))
-    if is_move(before, after):
+    if _is_move(before, after):
         return _wanting(record, _placed_again(meta, after, keep), now, moves=True)
     if after.num_replicas == before.num_replicas:
         return record
@@ -97,7 +113,9 @@ def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int])
     """Choose servers for a new placement. Those that fit it stay, and need not copy anything."""
     known = meta.catalog.servers
     keep = [
-        key for key in servers if key in known and fits(config.placement or Placement(), known[key])
+        key
+        for key in servers
+        if key in known and _fits(config.placement or Placement(), known[key])
     ]
     if keep:
         # another cluster may have enough suitable servers
@@ -106,7 +124,7 @@ def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int])
     return meta.place(config, meta.cluster)
 
 
-def fits(placement: Placement, server: ServerRecord) -> bool:
+def _fits(placement: Placement, server: ServerRecord) -> bool:
     """Whether a server has the cluster and the tags of a placement."""
     return placement.cluster in ("", server.cluster) and all(
         (tag.removeprefix("!").lower() in server.tags) != tag.startswith("!")

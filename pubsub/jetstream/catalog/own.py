@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
+from pubsub.jetstream.consumers.rules import consumer_tier
 from pubsub.jetstream.interfaces import IStreamCatalog
-from pubsub.jetstream.streams.config import FILE, MEMORY
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
@@ -31,18 +32,19 @@ def own_infos(account: JetStreamAccount, names: Sequence[str]) -> Steps[dict[str
 
 
 def account_totals(account: JetStreamAccount) -> dict[str, int]:
-    """Return the numbers of ``$JS.API.INFO`` for the streams of this server."""
-    usage = account.usage
-    return {
-        "memory": usage.stored[MEMORY],
-        "storage": usage.stored[FILE],
-        "reserved_memory": usage.reserved[MEMORY],
-        "reserved_storage": usage.reserved[FILE],
-        "streams": account.stream_count,
-        "consumers": sum(len(hosted.consumers) for hosted in account.streams.values()),
-        "requests": account.requests,
-        "refused": account.refused,
-    }
+    """Return the numbers of ``$JS.API.INFO`` for the streams of this server. Those of replicated
+    streams are in it a second time, with their tier: ``storage``, ``R3.storage``."""
+    totals = Counter(account.usage.figures())
+    totals.update(streams=account.stream_count, requests=account.requests, refused=account.refused)
+    totals["consumers"], limits = 0, account.limits
+    for hosted in account.streams.values():
+        totals["consumers"] += len(hosted.consumers)
+        config = hosted.stream.config
+        for consumer in (
+            hosted.consumers.values() if limits.tiers and config.num_replicas > 1 else ()
+        ):
+            totals[f"R{consumer_tier(consumer.config, config, limits)}.consumers"] += 1
+    return totals
 
 
 @implementer(IStreamCatalog)

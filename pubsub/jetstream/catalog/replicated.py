@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
@@ -10,12 +11,14 @@ from zope.interface import implementer
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog import moves
+from pubsub.jetstream.catalog.quota import NO_QUOTA, STREAMS, Quota
 from pubsub.jetstream.catalog.shared import SharedCatalog
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.interfaces import IStreamCatalog
 from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.jetstream.usage import FIELDS
 from pubsub.steps import awaited
 
 if TYPE_CHECKING:
@@ -123,6 +126,18 @@ class ReplicatedCatalog(SharedCatalog):
         known = {record.name: record.offline for record in records if record.offline}
         return {**super().reasons(names), **known}
 
+    def totals(self) -> Steps[dict[str, int]]:
+        """Return the sums for the streams of all servers; those that are offline reserve, too."""
+        totals = Counter((yield from super().totals()))
+        for (replicas, kind), number in self._meta.catalog.account(
+            self._account.name
+        ).shares.items():
+            name = kind if kind == STREAMS else f"reserved_{FIELDS[kind]}"
+            totals[f"R{replicas}.{name}"] = number
+            if kind != STREAMS:
+                totals[name] += number
+        return totals
+
     def remove(self, stream: str) -> Steps[None]:
         """Do nothing: the record of a stream goes before its data."""
         yield from ()
@@ -139,6 +154,7 @@ class ReplicatedCatalog(SharedCatalog):
         yield from self._replace(stream, stream.config, stream.store.config)
 
     def _replace(self, stream: Stream, config: StreamConfig, encoded: bytes) -> Steps[None]:
+        quota = NO_QUOTA if config is stream.config else Quota.of(self._account.limits, config)
         for _ in range(_ATTEMPTS):
             record = self._record(config.name)
             if record is None or record.created != stream.store.created:
@@ -150,7 +166,7 @@ class ReplicatedCatalog(SharedCatalog):
                 # a deposed leader must not undo what its successor has written
                 yield from awaited(stream.context.commits.outcome())
             try:
-                yield from awaited(self._meta.write(changed))
+                yield from awaited(self._meta.write(changed, quota))
             except Conflict:
                 continue
             return
@@ -164,6 +180,7 @@ class ReplicatedCatalog(SharedCatalog):
         before, origin = self.find(record.name) or config, record.origin
         if config is not stream.config:
             moves.check_change(record, before, config)
+            moves.check_room(self._meta, record, before, config)
         elif origin is not None and origin.config == stream.store.config:
             return record._replace(wanted=origin.servers, origin=None)
         placed = moves.updated(self._meta, record, before, config, self._account.now())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -57,7 +58,7 @@ class SharedCatalog(ABC):
     def totals(self) -> Steps[dict[str, int]]:
         """Return the sums for the streams of all servers."""
         yield from self.refresh()
-        totals = account_totals(self._account)
+        totals = Counter(account_totals(self._account))
         for answer in (yield from self._members.request([self._account.name])):
-            totals = {name: value + answer[name] for name, value in totals.items()}
+            totals.update({name: value for name, value in answer.items() if name != "account"})
         return {**totals, "streams": len(self._listed()[0])}

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import decode_object
-from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.quota import NO_QUOTA, Quota, Share, Shares
 from pubsub.jetstream.catalog.records import (
     Adopted,
     Confirm,
@@ -25,7 +25,6 @@ from pubsub.jetstream.catalog.records import (
     Tombstone,
 )
 from pubsub.jetstream.claims import SubjectClaims
-from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
 
 if TYPE_CHECKING:
@@ -48,8 +47,7 @@ class _Needs(NamedTuple):
     """What a stream takes from others."""
 
     subjects: tuple[str, ...]
-    storage: str
-    reserved: int
+    share: Share
 
 
 def _needs(record: StreamRecord) -> _Needs:
@@ -58,15 +56,16 @@ def _needs(record: StreamRecord) -> _Needs:
         config = json.loads(record.config.decode(errors="replace"))
         subjects = () if record.offline else tuple(map(str, config.get("subjects") or ()))
         storage = MEMORY if config.get("storage") == MEMORY else FILE
-        return _Needs(subjects, storage, max(int(config.get("max_bytes") or 0), 0))
+        reserved = max(int(config.get("max_bytes") or 0), 0)
+        return _Needs(subjects, Share(int(config.get("num_replicas") or 1), storage, reserved))
     except (ValueError, TypeError, AttributeError):
         # a stream whose configuration is damaged still has its name
-        return _Needs((), FILE, 0)
+        return _Needs((), Share(1, FILE, 0))
 
 
 def count_load(load: Load, record: StreamRecord, sign: int = 1) -> None:
     """Add a stream to the load of its wanted servers, or subtract it."""
-    _, storage, reserved = _needs(record)
+    _, storage, reserved = _needs(record).share
     for server in record.wanted:
         load[server, "streams"] += sign
         load[server, "replicated"] += sign * (len(record.wanted) > 1)
@@ -79,6 +78,7 @@ class AccountRecords:
     def __init__(self) -> None:
         self.records: dict[str, StreamRecord] = {}
         self.subjects = SubjectClaims()
+        self.shares = Shares()
 
     def config(self, stream: str) -> StreamConfig | None:
         """Read the configuration of a stream; ``None`` if there is no such stream."""
@@ -128,16 +128,16 @@ class Catalog:
 
     # changes
 
-    def apply(self, change: Change, max_streams: int = -1) -> Steps[None]:
+    def apply(self, change: Change, quota: Quota = NO_QUOTA) -> Steps[None]:
         """Make a change, or none.
 
-        :param max_streams: the limit of the account, if the change adds a stream.
+        :param quota: the limits of the account, if the change adds or updates a stream.
         :raises Conflict: the record has another version, or a server is gone or full by now.
         :raises ApiError: the account's other streams do not allow it.
         """
         match change:
             case StreamRecord():
-                yield from self._put(change, max_streams)
+                yield from self._put(change, quota)
             case Delete():
                 yield from self._delete(change)
             case Confirm():
@@ -158,25 +158,28 @@ class Catalog:
             case _:
                 raise Conflict
 
-    def _put(self, record: StreamRecord, max_streams: int) -> Steps[None]:
+    def _put(self, record: StreamRecord, quota: Quota) -> Steps[None]:
         streams = self.account(record.account)
         before = streams.records.get(record.name)
         if record.version != (before.version if before else 0) or self.is_deleted(*record[:3]):
             raise Conflict
-        if before is None and 0 <= max_streams <= len(streams.records):
-            raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
+        former, needs = _needs(before) if before else None, _needs(record)
+        streams.shares.check(quota, former.share if former else None, needs.share)
         self._check_servers(before, record)
         if before and before.group == record.group != 0 and {*before.wanted} != {*record.wanted}:
             # a server that was wanted may be a voter already
             record = record._replace(present=tuple(dict.fromkeys(record.present + before.wanted)))
-        old, new = _needs(before).subjects if before else (), _needs(record).subjects
+        old, new = former.subjects if former else (), needs.subjects
         if old != new:
             yield from streams.subjects.check(record.name, new)
             yield from streams.subjects.release(record.name, old)
             yield from streams.subjects.add(record.name, new)
         if before is not None:
             count_load(self.load, before, -1)
+        if former is not None:
+            streams.shares.add(former.share, -1)
         count_load(self.load, record)
+        streams.shares.add(needs.share)
         self.version += 1
         self.accounts[record.account] = streams
         streams.records[record.name] = record._replace(version=self.version)
@@ -186,7 +189,7 @@ class Catalog:
         """Check the servers that are chosen for a stream, as another stream may have been placed
         meanwhile. Those that have it already stay allowed."""
         having = {*record.present, *(before.servers if before is not None else ())}
-        _, storage, reserved = _needs(record)
+        _, storage, reserved = _needs(record).share
         for key in set(record.wanted) - having:
             server = self.servers.get(key)
             if server is None:
@@ -203,7 +206,9 @@ class Catalog:
         if record is None or record.created != created or version not in (0, record.version):
             raise Conflict
         streams = self.accounts[account]
-        yield from streams.subjects.release(name, _needs(record).subjects)
+        needs = _needs(record)
+        yield from streams.subjects.release(name, needs.subjects)
+        streams.shares.add(needs.share, -1)
         del streams.records[name]
         if not streams.records:
             del self.accounts[account]
@@ -253,7 +258,9 @@ class Catalog:
                 streams = self.accounts[record.account] = self.account(record.account)
                 streams.records[record.name] = record
                 count_load(self.load, record)
-                yield from streams.subjects.add(record.name, _needs(record).subjects)
+                needs = _needs(record)
+                streams.shares.add(needs.share)
+                yield from streams.subjects.add(record.name, needs.subjects)
             elif isinstance(record, ServerRecord):
                 self.servers[record.key] = record
             elif isinstance(record, Tombstone):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.internet.defer import Deferred
 
 from pubsub.jetstream import errors
+from pubsub.jetstream.catalog.quota import Quota
 from pubsub.jetstream.catalog.records import decode_change, encode_change
 from pubsub.jetstream.errors import ApiError
 
@@ -46,12 +47,12 @@ class Unavailable(ApiError):
 
 
 class Entry(NamedTuple):
-    """The changes of one server, each with the limit of streams of its account."""
+    """The changes of one server, each with the limits of its account."""
 
     writer: int
     #: the index of the writer's previous entry
     after: int
-    changes: Sequence[tuple[Change, int]]
+    changes: Sequence[tuple[Change, Quota]]
 
     @classmethod
     def decode(cls, body: bytes) -> Entry:
@@ -63,7 +64,11 @@ class Entry(NamedTuple):
             version, writer, after, changes = json.loads(body)
             if version != _VERSION:
                 raise ValueError(f"its format {version} needs a later release")
-            return cls(int(writer), after, [(decode_change(each), most) for each, most in changes])
+            return cls(
+                int(writer),
+                after,
+                [(decode_change(each), Quota(*most[:3])) for each, most in changes],
+            )
         except TypeError as error:
             raise ValueError(f"no entry of the catalog: {error}") from None
 
@@ -104,9 +109,9 @@ class Writes:
     def __len__(self) -> int:
         return len(self._waiting) + len(self._sent)
 
-    def add(self, change: Change, max_streams: int) -> Deferred[None]:
+    def add(self, change: Change, quota: Quota) -> Deferred[None]:
         """Propose a change in the next turn."""
-        encoded = json.dumps([encode_change(change), max_streams], separators=(",", ":"))
+        encoded = json.dumps([encode_change(change), quota], separators=(",", ":"))
         write = _Write(encoded.encode(), Deferred(), self._clock.seconds())
         self._waiting.append(write)
         if len(self) == 1:

@@ -45,7 +45,7 @@ from pubsub.router.subjects import has_wildcard, is_publishable, is_subset, is_v
 from pubsub.steps import Steps
 from pubsub.values.jetstream import JetStreamLimits
 
-__all__ = ["RULES", "check_consumer", "check_consumer_update", "check_reset"]
+__all__ = ["RULES", "check_consumer", "consumer_tier", "check_consumer_update", "check_reset"]
 
 _SECOND = 1_000_000_000
 _MILLISECOND = 1_000_000
@@ -287,6 +287,15 @@ def _test(rules: Iterable[_Rule], config: ConsumerConfig, stream: StreamConfig) 
     for rule in rules:
         if rule.broken(config, stream):
             raise ApiError(rule.problem, *rule.details)
+
+
+def consumer_tier(config: ConsumerConfig, stream: StreamConfig, limits: JetStreamLimits) -> int:
+    """The number of replicas whose limits apply to a consumer: those that it asks for. It has the
+    replicas of its stream all the same, so it does not need a tier of its own."""
+    replicas = min(config.num_replicas, stream.num_replicas)
+    if not replicas and not config.durable_name and stream.retention not in (INTEREST, WORK_QUEUE):
+        replicas = 1
+    return replicas if replicas > 0 and limits.allows(replicas) else stream.num_replicas
 
 
 def check_consumer(

@@ -12,6 +12,7 @@ from zope.interface import implementer
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.adoption import Adoption
+from pubsub.jetstream.catalog.quota import Quota, Share
 from pubsub.jetstream.catalog.records import Delete, StreamRecord
 from pubsub.jetstream.catalog.replicated import Misdirected
 from pubsub.jetstream.catalog.state import Conflict
@@ -245,6 +246,12 @@ class Assignments:
             raise Misdirected(servers[0])
         return servers
 
+    def check_quota(self, account: JetStreamAccount, config: StreamConfig) -> None:
+        """Check that the limits of an account allow another stream."""
+        share = Share(config.num_replicas, config.storage, max(config.max_bytes, 0))
+        shares = self.meta.catalog.account(account.name).shares
+        shares.check(Quota.of(account.limits, config), None, share)
+
     def check_subjects(self, account: str, config: StreamConfig) -> Steps[None]:
         """Check that no other stream has the subjects of a new one."""
         return self.meta.catalog.account(account).subjects.check(config.name, config.subjects)
@@ -260,7 +267,9 @@ class Assignments:
     ) -> Deferred[None]:
         """Create a stream."""
         record = self._new_record(account, config, self.now(), servers)
-        return self._home(account.name, config.name).create(record, _most_streams(account))
+        return self._home(account.name, config.name).create(
+            record, Quota.of(account.limits, config)
+        )
 
     def restore(
         self, account: JetStreamAccount, config: StreamConfig, store: IStreamStore
@@ -274,7 +283,9 @@ class Assignments:
         try:
             record = self._new_record(account, config, store.created, self.place(config, None))
             home = self._home(account.name, config.name)
-            await home.restore(record._replace(config=store.config), store, _most_streams(account))
+            await home.restore(
+                record._replace(config=store.config), store, Quota.of(account.limits, config)
+            )
         except ApiError as error:
             if isinstance(error, Unavailable) and error.is_uncertain:
                 raise
@@ -359,10 +370,6 @@ class Assignments:
             self._scrub.stop()
             self._ticks.stop()
         return [replica.close() for replica in self.replicas()]
-
-
-def _most_streams(account: JetStreamAccount) -> int:
-    return account.limits.max_streams if account.limits.max_streams > 0 else -1
 
 
 def _is_tried_again(failure: Failure) -> None:

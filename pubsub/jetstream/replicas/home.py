@@ -57,6 +57,7 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
+    from pubsub.jetstream.catalog.quota import Quota
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.store_interfaces import IStreamStore
@@ -551,17 +552,15 @@ class Home:
 
     # new streams
 
-    def create(self, record: StreamRecord, max_streams: int) -> Deferred[None]:
+    def create(self, record: StreamRecord, quota: Quota) -> Deferred[None]:
         """Create a stream, whose first server is this one. When the Deferred fires, the servers
         that are online have its replicas, and it runs.
 
         :raises Misdirected: (by the Deferred) another request has created one of that name.
         """
-        return self._add(lambda: self._create(record._replace(founding=self._me), max_streams))
+        return self._add(lambda: self._create(record._replace(founding=self._me), quota))
 
-    def restore(
-        self, record: StreamRecord, store: IStreamStore, max_streams: int
-    ) -> Deferred[None]:
+    def restore(self, record: StreamRecord, store: IStreamStore, quota: Quota) -> Deferred[None]:
         """Run a complete store as a new stream; the other wanted servers copy it afterwards. If
         that is refused, the store stays the caller's."""
 
@@ -569,7 +568,7 @@ class Home:
             storage = stored_fields(record.config)[0]
             self._singles.of(self.account).add(UnservedStream(self.name, storage, store))
             try:
-                await self._meta.write(record, max_streams)
+                await self._meta.write(record, quota)
             except (ApiError, Conflict) as error:
                 if not isinstance(error, Unavailable) or not error.is_uncertain:
                     await self._take()
@@ -599,8 +598,8 @@ class Home:
 
         return self._locked(between_steps)
 
-    async def _create(self, record: StreamRecord, max_streams: int) -> None:
-        await self._meta.write(record, max_streams)
+    async def _create(self, record: StreamRecord, quota: Quota) -> None:
+        await self._meta.write(record, quota)
         storage, _, first_seq = stored_fields(record.config)
         try:
             await self._create_store(storage, record.config, record.created, first_seq).commit()

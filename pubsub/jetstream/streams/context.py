@@ -128,7 +128,7 @@ class StreamContext:
         """Report the change of the stored bytes to the account."""
         size = self.store.size
         if size != self.counted:
-            self.account.stored(self.config.storage, size - self.counted)
+            self.account.stored(self.config.storage, size - self.counted, self.config.num_replicas)
             self.counted = size
 
     def appended(self) -> None:
@@ -261,5 +261,5 @@ class StreamContext:
         """Stop waiting for commits, and release the storage of the account."""
         self.closed = True
         self.commits.stop()
-        self.account.stored(self.config.storage, -self.counted)
+        self.account.stored(self.config.storage, -self.counted, self.config.num_replicas)
         self.counted = 0

@@ -217,7 +217,7 @@ def check_stream(
     if create and config.sealed:
         raise _invalid("stream configuration for create can not be sealed")
     config = yield from _with_subjects(config)
-    _check_bytes(config, limits)
+    _check_bytes(config, limits.tier(config.num_replicas))
     _check_transform(config)
     return _with_republish(config, pedantic)
 

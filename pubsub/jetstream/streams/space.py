@@ -52,7 +52,7 @@ class Space:
         stream = self._stream
         config = stream.config
         # the account does not know the latest changes of the stream yet
-        most: int = stream.counted + stream.account.free_space(config.storage)
+        most: int = stream.counted + stream.account.free_space(config.storage, config.num_replicas)
         return _UNLIMITED if 0 < config.max_bytes <= most and config.discard != NEW else most
 
     @property
@@ -78,8 +78,10 @@ class Space:
                 break
         stream.count()
         account, storage, growth = stream.account, stream.config.storage, outcome.size - before
+        replicas = stream.config.num_replicas
         # No limit refuses a message that frees enough, but a full disk does.
-        account.check_space(storage, growth if growth > 0 else account.free_space(storage))
+        needed = growth if growth > 0 else account.free_space(storage, replicas)
+        account.check_space(storage, needed, replicas)
 
 
 class _Outcome:

@@ -14,6 +14,7 @@ from zope.interface.verify import verifyObject
 from pubsub.consensus.interfaces import INetwork, IStateMachine
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog import meta, snapshot, writes
+from pubsub.jetstream.catalog.quota import Quota
 from pubsub.jetstream.catalog.records import Change, Confirm, Delete, StreamRecord
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.errors import ApiError
@@ -45,7 +46,7 @@ def write(machine: Machine, change: Change, max_streams: int = -1) -> list[Any]:
     """Propose a change; return the list that will have its outcome."""
     outcome: list[Any] = []
     with machine.process.entered():
-        done = meta_of(machine).write(change, max_streams)
+        done = meta_of(machine).write(change, Quota(max_streams))
     done.addBoth(lambda it: outcome.append(it.value if isinstance(it, Failure) else it))
     return outcome
 

@@ -1,0 +1,76 @@
+"""What a server does when its replicas have taken it beyond its own limits.
+
+A leader refuses messages that exceed the limit of its server. A follower cannot: the group has
+committed them. So it stores them, and says that it is above its limit. If it is elected, it would
+refuse all messages, so it hands over to a follower that has room.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from pubsub.consensus.interfaces import server_of
+from pubsub.jetstream.streams.config import FILE, MEMORY
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.jetstream.replicas.replica import Replica
+    from pubsub.jetstream.usage import Usage
+
+__all__ = ["Room"]
+
+#: The part of its limit that a successor may have used. A leader stops a little below the limit,
+#: and a report is a moment old.
+_ROOMY = 0.9
+#: The leaderships that are handed over at one check; each stops a stream.
+_AT_ONCE = 16
+
+
+class Room:
+    """Watches the bytes of all streams and replicas of this server."""
+
+    _log = Logger()
+
+    def __init__(self, homes: Assignments, usage: Usage) -> None:
+        self._homes = homes
+        self._usage = usage
+        self._reported: set[str] = set()
+
+    def check(self) -> None:
+        """Report a limit that is exceeded, once, and hand leaderships over."""
+        for storage in FILE, MEMORY:
+            if self._usage.free_space(storage) >= 0:
+                self._reported.discard(storage)
+                continue
+            replicas = [each for each in self._homes.replicas() if each.storage == storage]
+            if replicas and storage not in self._reported:
+                self._reported.add(storage)
+                self._log.warn(
+                    "JetStream has {stored} bytes, above max_{storage}_store of {most}. The server "
+                    "takes no new messages, but its replicas go on storing those of their leaders: "
+                    "raise the limit, or move streams to other servers",
+                    stored=self._usage.stored[storage],
+                    storage=storage,
+                    most=self._usage.most[storage],
+                )
+            handed = 0
+            for replica in replicas:
+                if handed < _AT_ONCE and (successor := self._successor(replica)):
+                    handed += 1
+                    replica.step_down(successor)
+
+    def _successor(self, replica: Replica) -> int:
+        """A server with room that can lead instead of this one; 0 if there is none."""
+        meta = self._homes.meta
+        for each in replica.group.followers() if replica.group and replica.hosted else ():
+            key = server_of(each.replica)
+            server, report = meta.catalog.servers.get(key), meta.reports.get(key)
+            if each.is_voter and each.is_current and server and report and not report.is_leaving:
+                most, used = server.max_file, report.file
+                if replica.storage == MEMORY:
+                    most, used = server.max_memory, report.memory
+                if most < 0 or used < most * _ROOMY:
+                    return key
+        return 0
