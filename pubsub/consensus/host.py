@@ -396,6 +396,7 @@ class RaftHost:
             sending, self.sending = self.sending, {}
             for peer in sending:
                 peer.flush()
+            self._network.flush()
         if self._must_sync:
             self._sync()
         if self._calls:

@@ -10,6 +10,7 @@ import os
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
@@ -311,6 +312,8 @@ class BatchClient(InternalClient, ABC):
         self._pace = BacklogPace(self)
         #: the messages that wait for later turns; the router keeps those that arrive meanwhile
         self._rest: Batch = deque()
+        #: those that :meth:`collect` has taken from the router, in batches with their sizes
+        self._later: deque[tuple[Batch, int]] = deque()
 
     @abstractmethod
     def _process(self, batch: Batch, end: float) -> Steps[None] | None:
@@ -324,6 +327,9 @@ class BatchClient(InternalClient, ABC):
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process the first messages of a turn, unless the answers to earlier ones still wait."""
         batch: Any = deque(messages) if isinstance(messages, list) else messages
+        if self._rest:
+            self._later.append((batch, sum(map(len, chain.from_iterable(batch)))))
+            return
         work = None
         try:
             if not self._pace.must_wait():
@@ -356,6 +362,22 @@ class BatchClient(InternalClient, ABC):
         except Exception:  # noqa: BLE001
             self._log.failure("Processing a message failed")
             return None
+        finally:
+            if self._later and not self._rest:
+                self._rest = self._later.popleft()[0]
+
+    def collect(self, most: int) -> Batch:
+        """Bound the messages that arrive while earlier ones wait for long: the router slows their
+        publishers down, but does not stop them.
+
+        :param most: the bytes to keep.
+        :return: the latest messages if they exceed that; they are not processed.
+        """
+        if self._rest:
+            self.link.resume_output()
+            self.link.pause_output()
+        is_full = sum(size for _, size in self._later) > most
+        return self._later.pop()[0] if is_full else deque()
 
     def process_all(self) -> None:
         """Process all messages at once, because the server stops."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from zope.interface import implementer
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.interfaces import IInternalClient, InternalMessage
+    from pubsub.router.internal import InternalClient
 
 __all__ = ["Hello", "Presence"]
 
@@ -107,7 +108,7 @@ class Presence:
         self.peers: dict[int, Hello] = {}
         self.duplicates: dict[str, Hello] = {}
         self.received: Callable[[bytes], object] = lambda frame: None
-        self._client = client
+        self._client = client = cast("InternalClient", client)
         self._clock = clock
         self._id, self._key = server_id, key
         self._heard = heard
@@ -119,7 +120,7 @@ class Presence:
         self._sources: dict[int, bytes] = {}
         self._accepted: set[bytes] = set()
         client.subscribe(self._subject, self._hello_received)
-        client.subscribe(f"$NRG.FRAMES.{server_id}.*".encode(), self._frame_received)
+        client.subscribe_passively(f"$NRG.FRAMES.{server_id}.*".encode(), self._frame_received)
 
     def close(self) -> None:
         """Unsubscribe."""
@@ -138,11 +139,15 @@ class Presence:
         """Send a frame to a server, if it has been heard."""
         subject = self._targets.get(server)
         if subject is not None:
-            self._client.publish(subject, frame)
+            self._client.link.publish(subject, b"", b"", frame)
 
-    def _frame_received(self, message: InternalMessage) -> None:
-        if message.subject in self._accepted:
-            self.received(message.payload)
+    def flush(self) -> None:
+        """Write the frames to their connections."""
+        self._client.flush()
+
+    def _frame_received(self, subject: bytes, frame: bytes) -> None:
+        if subject in self._accepted:
+            self.received(frame)
 
     def _hello_received(self, message: InternalMessage) -> None:
         hello = Hello.decode(message.payload)
