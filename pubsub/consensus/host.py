@@ -37,6 +37,7 @@ from pubsub.consensus.interfaces import (
     INetwork,
     IRaftLog,
     IStateMachine,
+    LogFailed,
     LoggedEntry,
     Position,
     server_of,
@@ -182,7 +183,7 @@ class RaftHost:
         for log in self._disk_log, self._memory_log:
             if log.recovered.pop(group, None) is not None and not self._is_closed:
                 log.remove(group)
-                self.sync_later()
+                self._erase(log, group)
 
     def received(self, frame: bytes) -> None:
         """Take a frame of another server."""
@@ -238,7 +239,14 @@ class RaftHost:
         if self.engine is None:
             self.engine = RaftEngine(self.random.getrandbits(64), self.limits.election)
             self._tick_call = self.clock.callLater(TICK, self._tick)
+            # A crash may have come between the release of entries and their erasure.
+            self._erase(self._disk_log, None)
         return self._disk_log if durable else self._memory_log
+
+    def _erase(self, log: IRaftLog, group: int | None) -> None:
+        """A replica that is gone would not learn that a message in its entries is to be erased.
+        The log reports its own failures, and the next start tries again."""
+        log.erase(group).addErrback(lambda failure: failure.trap(LogFailed) and None)
 
     def _draw_id(self) -> int:
         # Raft reserves the two highest numbers.

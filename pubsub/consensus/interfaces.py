@@ -133,8 +133,8 @@ class IRaftLog(Interface):
     def remove(group: int) -> None:
         """Forget a replica."""
 
-    def erase(group: int) -> Deferred[None]:
-        """Overwrite the bodies of the group's forgotten entries on the disk."""
+    def erase(group: int | None) -> Deferred[None]:
+        """Overwrite the bodies of the forgotten entries of a group, or of all, on the disk."""
 
     def sync() -> Deferred[None]:
         """Make all earlier calls durable. The Deferreds fire in order, or fail with LogFailed.

@@ -86,7 +86,7 @@ class MemoryRaftLog:
         if (bodies := self._groups.pop(group, None)) is not None:
             self._drop(bodies, slice(None))
 
-    def erase(self, group: int) -> Deferred[None]:
+    def erase(self, group: int | None) -> Deferred[None]:
         """Released bodies are gone already."""
         return succeed(None)
 

@@ -136,6 +136,7 @@ class CrashingLog:
         self.is_full = False
         self.damaged: set[tuple[int, int]] = set()
         self.syncs = self.reads = 0
+        self.erased: list[int | None] = []
         self._unsynced: list[tuple[Any, ...]] = []
         self._waiting: list[Deferred[None]] = []
 
@@ -183,7 +184,8 @@ class CrashingLog:
     def remove(self, group: int) -> None:
         self._call("remove", group)
 
-    def erase(self, group: int) -> Deferred[None]:
+    def erase(self, group: int | None) -> Deferred[None]:
+        self.erased.append(group)
         return self.sync()
 
     def sync(self) -> Deferred[None]:

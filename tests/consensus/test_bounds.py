@@ -166,6 +166,12 @@ def test_erasing_releases_all_applied_entries() -> None:
     assert not cluster["a"].log.durable[7].entries
 
 
+def test_entries_are_erased_at_the_start_and_when_their_replica_ends() -> None:
+    cluster = RaftCluster("a")
+    cluster.create(7)["a"].group.close(forget=True)
+    assert cluster["a"].log.erased == [None, 7]
+
+
 def test_a_long_log_is_replayed_in_several_turns() -> None:
     cluster = RaftCluster("a")
     cluster.create(7)
