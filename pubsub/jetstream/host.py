@@ -85,6 +85,7 @@ class HostedStream:
         origins.on_caught_up = self._caught_up
         stream.describe_origins = origins.describe
         stream.on_lost = self._revert
+        stream.bound_waiting(sink.collect)
 
     def begin(self) -> Steps[None]:
         """Subscribe to the subjects of a new stream, and commit it."""

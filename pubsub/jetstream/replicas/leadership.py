@@ -41,6 +41,8 @@ __all__ = ["MOST_UNCOMMITTED", "Leadership"]
 MOST_UNCOMMITTED = 8 * 1024 * 1024
 #: Seconds until a read index is requested again that the group has refused.
 _RETRY = 0.05
+#: Seconds between two looks at the messages that wait. Some megabytes can arrive in that time.
+_LOOK = 0.01
 _SECOND = 1_000_000_000
 
 
@@ -70,7 +72,7 @@ class Leadership:
         self._is_ending = False
         #: the commits that wait for a read index, and the publishers that wait for commits
         self._unconfirmed: dict[Deferred[None], None] = {}
-        self._congested: list[Deferred[None]] = []
+        self._congested: Deferred[None] | None = None
         #: fires when the account can run the stream again
         self._released: Deferred[None] = succeed(None)
         hosted.stream.replicate(self)
@@ -105,10 +107,18 @@ class Leadership:
         return bool(self._store.uncommitted > MOST_UNCOMMITTED) and not self._is_ending
 
     def drained(self) -> Steps[None]:
-        """Wait until new messages can be stored."""
+        """Wait until new messages can be stored, in steps of a short time."""
         while self.is_congested:
-            self._congested.append(Deferred())
-            yield self._congested[-1]
+            self._congested = waiting = Deferred()
+            timer = self.account.clock.callLater(_LOOK, self._go_on)
+            yield waiting
+            if timer.active():
+                timer.cancel()
+
+    def _go_on(self) -> None:
+        waiting, self._congested = self._congested, None
+        if waiting is not None:
+            waiting.callback(None)
 
     def commit(self) -> Deferred[None]:
         """Commit the changes of the store, or only confirm this leader if there are none."""
@@ -147,10 +157,8 @@ class Leadership:
 
     def applied(self) -> None:
         """An entry was committed, so waiting publishers may go on."""
-        if self._congested and not self.is_congested:
-            waiting, self._congested = self._congested, []
-            for each in waiting:
-                each.callback(None)
+        if self._congested is not None and not self.is_congested:
+            self._go_on()
 
     @property
     def is_ending(self) -> bool:

@@ -7,7 +7,8 @@ are in :mod:`~pubsub.jetstream.streams.checks`.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections import deque
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -17,6 +18,7 @@ from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_intake
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.status import status
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.answers import Answers
 from pubsub.jetstream.streams.checks import Checks, Duplicate
@@ -30,6 +32,7 @@ from pubsub.router.transforms import SubjectTransform
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IMessageTrace
+    from pubsub.jetstream.interfaces import IReplication
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.duplicates import Duplicates
     from pubsub.jetstream.streams.expiry import Expiry
@@ -44,6 +47,8 @@ __all__ = ["Intake"]
 _ONLY_TRACED = "batch publish does not support trace-only messages"
 #: The number of messages whose ids are read at once.
 _FEW = 256
+#: The bytes that may wait for the followers of a stream: nats-server's ``max_buffered_size``.
+MOST_WAITING = 128 * 1024 * 1024
 #: the headers of messages that can need much work before they are stored
 _SLOW = re.compile(rb"\r\nNats-(?:Expected-Last-Subject-Sequence|Rollup|Batch-Commit)")
 
@@ -79,6 +84,8 @@ class Intake:
         #: the start of the answer for a stored message; the sequence and a brace follow
         self.ack = b""
         self.traces = StreamTraces()
+        #: returns the waiting messages that exceed a number of bytes
+        self.collect: Callable[[int], Batch] = lambda most: deque()
         self.checks = Checks(stream, self, retention)
         self._groups = Groups(stream, self, retention)
         self.scheduler = Scheduler(stream, self.store_own)
@@ -174,7 +181,7 @@ class Intake:
         if self.held is not None:
             return self._store_held(self.held)
         if stream.replication is not None and stream.replication.is_congested:
-            return stream.replication.drained()
+            return self._wait(stream.replication)
         if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
             return self._ids.read()
         before = stream.store.last_seq
@@ -184,6 +191,27 @@ class Intake:
         finally:
             stream.commits.flush()
         return self.held and self._store_held(self.held)
+
+    def _wait(self, replication: IReplication) -> Steps[None]:
+        """Wait for the followers, and refuse the messages for which there is no room meanwhile."""
+        stream, error = self._stream, ApiError(errors.STREAM_TOO_MANY_REQUESTS)
+        answer, code = self._refusal(error), status(429, "Too Many Requests")
+        for waiting in replication.drained():
+            yield waiting
+            refused = self.collect(MOST_WAITING)
+            if refused and stream.may_log():
+                self._log.warn(
+                    "Stream {account} > {stream} drops messages, as they arrive faster than its "
+                    "replicas store them; publishers should wait for acknowledgements",
+                    account=stream.account.name,
+                    stream=stream.config.name,
+                )
+            for _, subject, reply, headers, _ in refused:
+                if headers and (trace := self.traces.find(headers)[0]) is not None:
+                    trace.stored(stream.config.name, subject, True, error.text)
+                    trace.finish()
+                if reply and not stream.config.no_ack:
+                    stream.outlet.publish(reply, answer, headers=code)
 
     def _confirm(self, answers: Answers, before: int) -> None:
         """Send the answers when the messages after the sequence ``before`` are durable."""

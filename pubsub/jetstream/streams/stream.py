@@ -102,6 +102,10 @@ class Stream:
         :meth:`Intake.receive <pubsub.jetstream.streams.intake.Intake.receive>`."""
         return self._intake.receive(batch, end)
 
+    def bound_waiting(self, collect: Callable[[int], Batch]) -> None:
+        """Set the function that returns the waiting messages above a number of bytes."""
+        self._intake.collect = collect
+
     @property
     def traces(self) -> StreamTraces:
         """The traces of messages that were not processed yet."""

@@ -14,6 +14,7 @@ from pubsub.jetstream.interfaces import IReplication
 from pubsub.jetstream.replicas import leadership
 from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
 from pubsub.jetstream.store.interfaces import IReplicaObserver
+from pubsub.jetstream.streams import intake
 from tests.jetstream.replicas.failover import SECOND, STORAGES, Failover, failover, in_both
 from tests.jetstream.world import Received
 from tests.simulation.client import NO_RESPONDERS
@@ -201,6 +202,33 @@ def test_publishers_wait_while_much_is_uncommitted(
     assert [each[0].json["seq"] for each in answers] == [*range(2, 52)]
 
 
+def test_messages_are_refused_when_too_many_wait(
+    files: Failover, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leadership, "MOST_UNCOMMITTED", 10_000)
+    monkeypatch.setattr(intake, "MOST_WAITING", 20_000)
+    files.stream()
+    cluster, leader = files.cluster, files.leader()
+    client = cluster.client(leader)
+    client.publish("S.a")
+    cluster.partition(leader)
+    answers = []
+    for _ in range(60):
+        answers.append(client.begin("S.a", bytes(1000)))
+        cluster.advance(0.005)
+    cluster.advance(0.02)
+    refused = [each[0] for each in answers if each]
+    assert 25 < len(refused) < 35
+    assert {(*each.headers, each.json["error"]["err_code"]) for each in refused} == {
+        ("NATS/1.0 429 Too Many Requests", 10167)
+    }
+    cluster.heal()
+    cluster.until(lambda: all(answers))
+    seqs = [each[0].json["seq"] for each in answers if not each[0].headers]
+    assert seqs == [*range(2, files.state()["last_seq"] + 1)]
+    assert any("drops messages" in line for line in cluster.log)
+
+
 def test_nothing_is_acknowledged_without_a_quorum(files: Failover) -> None:
     files.stream()
     cluster, leader = files.cluster, files.leader()
@@ -295,3 +323,47 @@ def test_a_running_stream_gets_replicas_and_loses_them_without_a_gap(world: Fail
     assert [each[0].json["seq"] for each in answers] == [*range(101, 201)]
     assert "replicas" not in client.request("STREAM.INFO.S")["cluster"]
     assert len(pushed) == 200
+
+
+def test_a_server_in_lame_duck_mode_hands_over_and_does_not_lead_again(files: Failover) -> None:
+    files.stream()
+    old = files.leader()
+    with old.process.entered():
+        files.replica(old).retire()
+    files.cluster.advance(0.1)
+    for _ in range(2):
+        assert files.leader() is not old
+        files.step_down()
+    assert files.cluster.until(files.begin_step_down(to=old).copy) == [False]
+    assert files.client.publish("S.a")["seq"] == 1
+    assert _sizes(files) == {(1, 1)}
+
+
+def test_a_leader_that_reads_a_damaged_message_lets_another_one_deliver_it(files: Failover) -> None:
+    files.stream()
+    for payload in (b"first", b"vulnerable", b"third"):
+        files.client.publish("S.a", payload)
+    old = files.leader()
+    for path, file in old.disk.tree.items():
+        if "/streams/" in path and file is not None and b"vulnerable" in file.data:
+            file.data[file.data.index(b"vulnerable")] ^= 1
+    got = files.client.listen("pushed")
+    files.client.consumer(deliver_subject="pushed")
+    files.cluster.advance(3)
+    assert [*dict.fromkeys(each.payload for each in got)] == [b"first", b"vulnerable", b"third"]
+    assert files.consumer_info()["num_ack_pending"] == 3
+    assert _sizes(files) == {(3, 3)}
+
+
+def test_a_leader_with_a_full_disk_gives_way_and_catches_up_later(files: Failover) -> None:
+    def is_stored() -> bool:
+        return any(each.payload and "error" not in each.json for each in client.send("S.a", big))
+
+    files.stream()
+    client, old, big = files.client, files.leader(), bytes(500_000)
+    free, old.disk.free = old.disk.free, 0
+    client.patience = 0.5
+    assert [is_stored() for _ in range(40)][-3:] == [True] * 3
+    assert files.leader() is not old
+    old.disk.free = free
+    assert len(_sizes(files)) == 1
