@@ -261,8 +261,8 @@ class Replica:
         if self.servers:
             group.want(self.servers)
         self.recovery.check()
-        if self.store is not None and self.store.erased_at > group.log_range[0]:
-            # the server has stopped before it could overwrite the entry
+        if self.store is not None and self.store.erased_at:
+            # the server may have stopped before it could overwrite the entry
             self.erased()
         # a founder may have been elected before it got its group
         if group.leads:

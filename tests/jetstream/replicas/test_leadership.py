@@ -272,7 +272,10 @@ def test_a_replica_without_its_account_follows_but_does_not_lead(world: Failover
     assert _sizes(world) == {(1, 1)}
 
 
-def test_an_erased_message_is_on_no_disk(files: Failover) -> None:
+@pytest.mark.parametrize("crashes", [False, True])
+def test_an_erased_message_is_on_no_disk(
+    files: Failover, crashes: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def copies() -> int:
         return sum(b"confidential" in data for each in files.cluster for data in contents(each))
 
@@ -284,8 +287,15 @@ def test_an_erased_message_is_on_no_disk(files: Failover) -> None:
     files.client.publish("S.a")
     files.cluster.advance(1)
     assert copies() == 6
+    machine = files.client.machine
+    if crashes:
+        monkeypatch.setattr(files.replica(machine), "_erase", lambda: None)
     assert files.client.request("STREAM.MSG.DELETE.S", {"seq": 1})["success"]
     files.cluster.advance(1)
+    if crashes:
+        assert copies() == 1
+        machine.restart()
+        files.cluster.advance(1)
     assert copies() == 0
 
 
@@ -352,6 +362,7 @@ def test_a_leader_that_reads_a_damaged_message_lets_another_one_deliver_it(files
     files.cluster.advance(3)
     assert [*dict.fromkeys(each.payload for each in got)] == [b"first", b"vulnerable", b"third"]
     assert files.consumer_info()["num_ack_pending"] == 3
+    assert any(f"{old} The replica" in line and "is rebuilt" in line for line in files.cluster.log)
     assert _sizes(files) == {(3, 3)}
 
 
