@@ -43,6 +43,7 @@ from pubsub.jetstream.replicas.leadership import Leadership
 from pubsub.jetstream.store.interfaces import Diverged, IReplicaObserver
 from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.notes import MessageNotes
+from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IAdvisories
     from pubsub.jetstream.store.interfaces import Headed, IReplicatedStream, IReplicatingStore
     from pubsub.jetstream.usage import Usage
-    from pubsub.steps import Slices
+    from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStore
 
 __all__ = ["NO_QUORUM", "Replica", "ReplicaSite"]
@@ -669,6 +670,14 @@ class Replica:
 
     def retire(self) -> Deferred[bool]:
         """Step down, and do not lead again, as the server will stop."""
+
+        def steps() -> Steps[bool]:
+            return (yield from awaited(self._retire()))
+
+        # a server may lead thousands of streams
+        return self.site.slices.begin(steps())
+
+    def _retire(self) -> Deferred[bool]:
         self._is_retired = True
         done = self.step_down()
         self._update()
@@ -688,7 +697,7 @@ class Replica:
                 handed.callback(None)
 
         limit = self.site.clock.callLater(_FAREWELL, go_on)
-        self.retire().addCallback(lambda _: self._stopped()).addBoth(go_on)
+        self._retire().addCallback(lambda _: self._stopped()).addBoth(go_on)
         yield handed
         if limit.active():
             limit.cancel()
