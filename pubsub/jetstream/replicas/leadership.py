@@ -109,9 +109,9 @@ class Leadership:
     def drained(self) -> Steps[None]:
         """Wait until new messages can be stored, in steps of a short time."""
         while self.is_congested:
-            self._congested = waiting = Deferred()
+            self._congested = Deferred()
             timer = self.account.clock.callLater(_LOOK, self._go_on)
-            yield waiting
+            yield self._congested
             if timer.active():
                 timer.cancel()
 
