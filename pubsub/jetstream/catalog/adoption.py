@@ -16,6 +16,7 @@ client could write to one of two equal copies, or create a stream that another s
 from __future__ import annotations
 
 import hashlib
+import shlex
 import struct
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -57,7 +58,7 @@ _STEP = 256 * 1024
 _COMPARING = "several servers have a copy of it, and are comparing them"
 _DIFFERENT = (
     "the servers {servers} have different copies of it. Stop the one whose copy you want to keep, "
-    "run 'pubsub-admin choose -c CONFIGURATION {account} {name}' there, and start it again; the "
+    "run `pubsub-admin choose -c CONFIGURATION {stream}` there, and start it again; the "
     "other copies go to lost+found"
 )
 _OVERLAP = (
@@ -241,13 +242,13 @@ class Adoption:
             await self._meta.update(record.account, record.name, add)
             return True
         digests = {digest for _, _, digest in record.copies}
-        if record.offline != _COMPARING or "" in digests:
+        if record.offline != _COMPARING or "" in digests or not self.is_over:
             return False
         if len(digests) == 1 and _UNIQUE not in digests:
             await self._put(record._replace(offline=""))
             return True
         names = ", ".join(sorted(self._meta.name_of(server) for server, _, _ in record.copies))
-        reason = _DIFFERENT.format(servers=names, account=record.account, name=record.name)
+        reason = _DIFFERENT.format(servers=names, stream=shlex.join(record[:2]))
         await self._meta.write(record._replace(offline=reason))
         self._report(record, reason)
         return True

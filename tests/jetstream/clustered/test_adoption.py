@@ -7,7 +7,15 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.jetstream.clustered.looking import config, holders, kept_aside, messages, problems
+from pubsub.jetstream.catalog.adoption import CHOSEN
+from tests.jetstream.clustered.looking import (
+    clustered,
+    config,
+    holders,
+    kept_aside,
+    messages,
+    problems,
+)
 from tests.simulation.client import NO_RESPONDERS, Client
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
@@ -22,13 +30,13 @@ def cluster() -> Iterator[Cluster]:
 
 def _alone(cluster: Cluster, machine: Machine, use: Callable[[Client], object]) -> None:
     """Use a server without its cluster block."""
-    clustered = machine.config
-    machine.config = re.sub(r"cluster \{.*\n", "", clustered)
+    joined = machine.config
+    machine.config = re.sub(r"cluster \{.*\n", "", joined)
     machine.start()
     use(cluster.client(machine))
     machine.stop()
     cluster.until(lambda: not machine.is_up)
-    machine.config = clustered
+    machine.config = joined
 
 
 def _filled(*payloads: bytes, name: str = "S", subject: str = "S.a") -> Callable[[Client], None]:
@@ -100,6 +108,24 @@ def test_different_copies_are_offline(cluster: Cluster) -> None:
         for each in cluster:
             each.restart()
         cluster.advance(5)
+    _choose(cluster, cluster["n3"])
+    assert client.request("STREAM.MSG.GET.S", {"seq": 1})["message"]["data"] == "dW5v"
+    assert [len(kept_aside(each)) for each in cluster] == [1, 1, 0]
+    assert [problems(each) for each in cluster] == [[], [], []]
+
+
+def _choose(cluster: Cluster, machine: Machine) -> None:
+    """Mark a copy as ``pubsub-admin choose`` does."""
+    home = clustered(machine).homes.find("A", "S")
+    assert home is not None
+    assert home.copy is not None
+    assert home.copy.store is not None
+    with machine.process.entered():
+        home.copy.store.add_consumer(CHOSEN, b"{}")
+    machine.stop()
+    cluster.until(lambda: not machine.is_up)
+    machine.start()
+    cluster.advance(5)
 
 
 def test_a_late_copy_takes_a_replicated_stream_offline(cluster: Cluster) -> None:
@@ -113,6 +139,8 @@ def test_a_late_copy_takes_a_replicated_stream_offline(cluster: Cluster) -> None
     cluster.advance(5)
     assert cluster.client().refused("STREAM.INFO.S") == 10194
     assert (cluster.serving(), len(holders(cluster))) == ([], 4)
+    _choose(cluster, late)
+    assert (messages(cluster.client()), sum(len(kept_aside(each)) for each in cluster)) == (1, 3)
 
 
 def test_a_stream_with_the_subjects_of_another_waits_for_them(cluster: Cluster) -> None:
