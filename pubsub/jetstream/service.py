@@ -214,15 +214,17 @@ class JetStream:
 
     # health
 
-    def problems(self) -> Sequence[StoreProblem]:
+    def problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost, and what should be served but is not.
 
         The streams of an account that has expired, was deleted, or has no JetStream are not meant
         to be served.
+
+        :param assigned: false to leave out what takes time for each stream of a cluster.
         """
         problems = [problem for store in self._open_stores() for problem in problems_of(store)]
         problems += self.singles.problems()
-        problems += self.cluster.homes.problems() if self.cluster is not None else ()
+        problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():
             if name not in self._owners.ended and self._server.accounts.find(name) is None:
                 reason = self._owners.errors.get(name, "the server does not know it")

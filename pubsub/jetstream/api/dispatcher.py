@@ -43,6 +43,10 @@ ROWS: tuple[Row, ...] = (
     *consumers.ROWS,
     *cluster.ROWS,
 )
+#: by the first two tokens of their subjects, which are never wildcards
+_BY_START: dict[tuple[str, ...], list[Row]] = {}
+for _row in ROWS:
+    _BY_START.setdefault(tuple(_row.subject.split(".")[:2]), []).append(_row)
 
 #: The maximum number of bytes of a request that its advisory contains. A megabyte that JSON has to
 #: escape takes tens of milliseconds.
@@ -71,7 +75,7 @@ def _match(row: Row, tokens: Sequence[str]) -> list[str] | None:
 def find_row(subject: bytes) -> tuple[Row, list[str]] | None:
     """The row that matches the subject of a request, and the names in the subject."""
     tokens = subject.decode(errors="replace").removeprefix(PREFIX).split(".")
-    for row in ROWS:
+    for row in _BY_START.get(tuple(tokens[:2]), ()):
         names = _match(row, tokens)
         if names is not None:
             return row, names[::-1] if row.names_account else names

@@ -46,14 +46,15 @@ class Passage:
     client: Mapping[str, Any]
     #: the cluster of the requester; ``None`` when the first server of a new stream is chosen
     cluster: str | None
-    #: when its client will have given up, in seconds of this server's clock
+    #: until when it is held for a leader, in seconds of this server's clock
     deadline: float
     #: It comes from a server without JetStream, and its answer goes to the system account.
     is_imported: bool = False
-    #: the number of servers that have passed it on
+    #: how often it was passed on, or has come back from its handler
     hops: int = 0
     #: whether this server's catalog has been current since it has the request
     is_refreshed: bool = False
+    is_refreshing: bool = False
 
 
 def _key(account: str, message: InternalMessage) -> int:

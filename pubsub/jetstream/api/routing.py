@@ -110,8 +110,6 @@ class RequestRouter:
         #: by account and stream, in their order
         self._held: dict[tuple[str, str], deque[Passage]] = {}
         self._held_bytes = 0
-        #: the requests for which the catalog is being brought up to date, by their ``id``
-        self._refreshing: set[int] = set()
         self._timer: IDelayedCall | None = None
         self._is_closed = False
         self._client = client = server.internal_client(server.system_account)
@@ -226,15 +224,15 @@ class RequestRouter:
         """Bring the catalog up to date for a request that is held meanwhile, and for those behind
         it, which have arrived before, too."""
         key = passage.account, name
-        if id(passage) in self._refreshing:
-            return
-        self._refreshing.add(id(passage))
+        passage.is_refreshing = True
         covered = [passage, *self._held.get(key, ())]
 
         def ended(result: Failure | None) -> None:
-            self._refreshing.discard(id(passage))
+            passage.is_refreshing = False
             if result is not None:
                 result.trap(Unavailable)
+                # not again, if its time is over
+                passage.hops += 2 * _HOPS + 1
                 return
             for each in covered:
                 each.is_refreshed = True
@@ -246,21 +244,27 @@ class RequestRouter:
 
     def _try(self, passage: Passage, *, was_held: bool = False) -> bool:
         """Answer a request, pass it on or drop it; return False to hold it."""
+        if passage.is_refreshing:
+            return False
         found, dispatcher = (
             find_row(passage.message.subject),
             self._dispatchers.get(passage.account),
         )
         assert found is not None, "route has checked that"
         row, name = found[0], found[1][0] if found[1] else ""
-        if self._clock.seconds() > passage.deadline:
+        # a request that is only late, as the servers are busy, gets its answer
+        is_late = self._clock.seconds() > passage.deadline
+        if is_late and passage.hops > 2 * _HOPS:
             return True
         if dispatcher is None:
             self._fetch(passage.account)
-            return False
+            return is_late
         verdict = self._decide(passage, row, name, dispatcher)
         if isinstance(verdict, int):
             may_pass = bool(verdict) and (was_held or passage.hops < _HOPS)
-            return may_pass and self._forwarding.send(passage, verdict)
+            if may_pass and self._forwarding.send(passage, verdict):
+                return True
+            return is_late and not passage.is_refreshing
         outlet = self._client if passage.is_imported else None
         dispatcher.answer(passage.message, row._replace(answer=verdict), found[1], passage, outlet)
         return True
@@ -346,6 +350,7 @@ class RequestRouter:
         elif not isinstance(error, ApiError) or not self._is_void(request, error):
             return isinstance(error, OutcomeUnknown)
         passage.is_refreshed = False
+        passage.hops += 1
         self._hold((passage.account, request.names[0] if request.names else ""), passage)
         return True
 

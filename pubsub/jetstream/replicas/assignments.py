@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -242,9 +243,11 @@ class Assignments:
         if cluster is None:
             return self.meta.place(config, keep=[me])
         servers = self.meta.place(config, cluster)
-        if servers[0] != me:
-            raise Misdirected(servers[0])
-        return servers
+        # at random, so that a burst of new streams does not have one leader
+        first = secrets.choice([*filter(self.meta.is_online, servers)] or servers[:1])
+        if first != me:
+            raise Misdirected(first)
+        return me, *(server for server in servers if server != me)
 
     def check_quota(self, account: JetStreamAccount, config: StreamConfig) -> None:
         """Check that the limits of an account allow another stream."""
@@ -309,9 +312,13 @@ class Assignments:
 
     async def _soon(self, condition: Callable[[], bool]) -> None:
         """Wait a short time at most until a condition holds."""
-        deadline = self.clock.seconds() + _FOLLOWING
-        while not condition() and self.clock.seconds() < deadline and not self.is_closed:
-            await deferLater(self.clock, _GLANCE)
+        began = self.clock.seconds()
+        while not condition() and not self.is_closed:
+            waited = self.clock.seconds() - began
+            if waited >= _FOLLOWING:
+                return
+            # fewer looks when it takes long, as it does for thousands of requests at once
+            await deferLater(self.clock, max(_GLANCE, waited / 4))
 
     def delete(self, account: str, name: str) -> Deferred[None]:
         """Delete a stream, wherever it is."""
@@ -342,21 +349,19 @@ class Assignments:
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return what is assigned to this server, and unavailable or in danger."""
-        problems = []
-        for home in self:
-            record, replica = home.record, home.replica
-            if record is not None and record.founding:
-                continue
-            text = home.trouble or home.leftover or (replica.problem if replica else "")
-            offline = (record.offline if record else "") or (home.offline if home.is_lost else "")
-            waits = not (self._was_current and self.is_open)
-            if waits and replica is None and not home.is_released:
-                text = text or "it waits for the catalog of the cluster"
-            if offline or text:
-                problems.append(
-                    StoreProblem(offline or text, home.account, home.name, bool(offline))
-                )
-        return problems
+        return [problem for home in self if (problem := self.problem(home)) is not None]
+
+    def problem(self, home: Home) -> StoreProblem | None:
+        """The same for one stream. One that is being created has none."""
+        record, replica = home.record, home.replica
+        if record is not None and record.founding:
+            return None
+        offline = (record.offline if record else "") or (home.offline if home.is_lost else "")
+        text = offline or home.trouble or home.leftover or (replica.problem if replica else "")
+        waits = not (self._was_current and self.is_open)
+        if not text and waits and replica is None and not home.is_released:
+            text = "it waits for the catalog of the cluster"
+        return StoreProblem(text, home.account, home.name, bool(offline)) if text else None
 
     def retire(self) -> Deferred[Any]:
         """Hand all leaderships over, as the server will stop."""
