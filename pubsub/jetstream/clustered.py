@@ -24,6 +24,7 @@ from pubsub.jetstream.catalog.replicated import ReplicatedCatalog
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.replicas.assignments import Assignments
 from pubsub.jetstream.replicas.replica import NO_QUORUM, ReplicaSite
+from pubsub.jetstream.replicas.room import Room
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -38,6 +39,9 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices
 
 __all__ = ["ClusteredJetStream", "Flush"]
+
+#: Seconds between two measurements of the accounts with limits; nats-server is as late.
+_MEASURING = 1.0
 
 
 class Flush(Protocol):
@@ -76,7 +80,14 @@ class ClusteredJetStream:
         prefix = f"$NRG.API.{domain or '_'}".encode()
         self._client = server.internal_client(system)
         self.members = Members(
-            server.internal_client(system), server.clock, slices, self, accounts, prefix + b".ALL"
+            server.internal_client(system),
+            server.clock,
+            slices,
+            self,
+            accounts,
+            prefix + b".ALL",
+            lambda: self._room.check(),
+            _MEASURING,
         )
         self.members.actions["flush"] = self._flush_gateways
         site = ReplicaSite(
@@ -93,6 +104,7 @@ class ClusteredJetStream:
             lambda replica: None,
         )
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
+        self._room = Room(self.homes, service.usage)
         self.router = RequestRouter(
             server,
             prefix,
