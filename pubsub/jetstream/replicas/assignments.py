@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, DeferredList, ensureDeferred
+from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, ensureDeferred
 from twisted.internet.task import LoopingCall, deferLater
 from zope.interface import implementer
 
@@ -41,6 +41,9 @@ __all__ = ["Assignments"]
 _RETRY = 0.5
 #: Seconds that a new stream waits for a founder that is offline.
 _ABANDONED = 3.0
+#: The number of streams that a server creates at a time. Each takes some milliseconds of all its
+#: servers; hundreds at once would all exceed their time limits.
+_CREATIONS = 8
 #: Seconds for which an answer waits until other servers have followed, and between two looks. That
 #: is enough to copy a small stream; for a large one, the answer shows the progress.
 _FOLLOWING, _GLANCE = 1.0, 0.003
@@ -68,7 +71,7 @@ class Assignments:
         self.singles = singles
         self.stores, self.clock, self.now = site.stores, site.clock, site.now
         self.adoption = Adoption(meta, site.clock, site.slices, self, self._wake_all)
-        self.is_closed = self._was_current = self._has_tidied = False
+        self.is_closed = self._was_current = False
         self._scrub: Scrub | None = None
         self._site = site
         self._slices = site.slices
@@ -78,6 +81,7 @@ class Assignments:
         self._later: dict[Home, None] = {}
         #: the streams that are being created, and since when this server knows that
         self._founding: dict[tuple[str, str], tuple[int, float]] = {}
+        self._creating = DeferredSemaphore(_CREATIONS)
         self._ticks = LoopingCall(self._tick)
         self._ticks.clock = site.clock
         singles.may_run = self._may_run
@@ -209,8 +213,8 @@ class Assignments:
         self._meta_changed()
         if self.meta.leads:
             self._undo_abandoned()
-        if self.meta.is_current and self.is_open and not self._has_tidied:
-            self._has_tidied = True
+        host = self.meta.host
+        if host is not None and self.meta.is_current and self.is_open and host.closed_groups():
             self._forget_groups()
 
     def _forget_groups(self) -> None:
@@ -269,10 +273,13 @@ class Assignments:
         self, account: JetStreamAccount, config: StreamConfig, servers: Sequence[int]
     ) -> Deferred[None]:
         """Create a stream."""
-        record = self._new_record(account, config, self.now(), servers)
-        return self._home(account.name, config.name).create(
-            record, Quota.of(account.limits, config)
-        )
+
+        def begin() -> Deferred[None]:
+            record = self._new_record(account, config, self.now(), servers)
+            home = self._home(account.name, config.name)
+            return home.create(record, Quota.of(account.limits, config))
+
+        return self._creating.run(begin)
 
     def restore(
         self, account: JetStreamAccount, config: StreamConfig, store: IStreamStore

@@ -66,8 +66,7 @@ __all__ = ["FOUNDING", "Copy", "Home", "stored_fields"]
 
 _T = TypeVar("_T")
 
-#: Seconds in which the replicas of a new stream have to join its group. Thousands of streams may be
-#: created at once.
+#: Seconds in which the replicas of a new stream have to join its group.
 FOUNDING = 20.0
 #: Seconds after which no election is to be expected. A replica that should be the only voter of its
 #: group has lost its Raft log then, and the meta group has no quorum.
