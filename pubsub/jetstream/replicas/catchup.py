@@ -373,7 +373,7 @@ class Recovery:
             )
         group.restored(state.position)
         if done.has_erased or (is_rebuilt and state.erased_at):
-            group.erase().addErrback(self._failed)
+            self._replica.erased()
         self.check()
 
     def _may_lose(self) -> None:

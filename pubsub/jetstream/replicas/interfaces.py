@@ -32,5 +32,8 @@ class IRecoveringReplica(Interface):
     def adopt(store: IReplicatedStream | None) -> None:
         """Use a store that was created or swapped; ``None`` if the old one was closed."""
 
+    def erased() -> None:
+        """Overwrite the applied entries in the Raft log, as one may have an erased message."""
+
     def recovery_changed() -> None:
         """``busy`` or ``problem`` of the recovery has changed."""

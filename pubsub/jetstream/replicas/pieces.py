@@ -1,7 +1,7 @@
 """The requests with which a replica copies the state of another one, and their answers.
 
 A request has a version, a kind, and four numbers: the incarnation of the stream, and three that
-depend on the kind. An answer has a CRC-32 of the rest, the fields of :class:`Piece`, and a body:
+depend on the kind. An answer has the fields of :class:`Piece`, and a body:
 
 =========  ========================  ==========================================================
 kind       numbers                   body
@@ -151,9 +151,7 @@ class Piece(NamedTuple):
 
     def encode(self) -> bytes:
         """The bytes of the answer."""
-        head = _piece.pack(*self[:-1])
-        checksum = records.crc32_of_group(self.body, records.crc32_of_group(head))
-        return b"".join((checksum.to_bytes(4, "little"), head, self.body))
+        return _piece.pack(*self[:-1]) + self.body
 
     @classmethod
     def decode(cls, data: bytes) -> Piece:
@@ -161,11 +159,9 @@ class Piece(NamedTuple):
 
         :raises BadPiece: it is malformed.
         """
-        if records.crc32_of_group(memoryview(data)[4:]) != int.from_bytes(data[:4], "little"):
-            raise BadPiece("an answer has a wrong checksum")
         try:
-            outcome, *fields = _piece.unpack_from(data, 4)
-            return cls._make((Outcome(outcome), *fields, bytes(data[4 + _piece.size :])))
+            outcome, *fields = _piece.unpack_from(data)
+            return cls._make((Outcome(outcome), *fields, data[_piece.size :]))
         except (struct.error, ValueError) as error:
             raise BadPiece(f"an answer is malformed: {error}") from None
 

@@ -61,7 +61,9 @@ def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Ste
         return Donor(server, (yield from peers.fetch(server, Kind.STATE, last_seq, _KEEP)))
     if 2 * len(answers) <= len(servers) or not usable:
         silent = peers.names(set(servers) - answers.keys())
-        raise Interrupted(f"no replica has a usable state{silent and f'; {silent} may have one'}")
+        if silent:
+            raise Interrupted(f"only {silent} may have a usable replica")
+        raise Interrupted("no replica has a usable state; see pubsub-admin choose")
     newest = max(state.position.index for state in states.values())
     able = [s for s in states if answers[s].is_doubtful and states[s].log_base <= newest]
     first = max([*able, peers.here], key=lambda s: (s in able, _last_index(answers, s), s))

@@ -161,9 +161,12 @@ class Source:
             piece = yield from self._consumers(store, server_of(requester), request)
         first_seq = min(_next_seq(store, 0), store.last_seq + 1)
         yield from self._committed(store)
+        is_doubtful = bool(store.damage) or self.has_diverged
+        # damage may have cost a store its later positions, but not all that came with them
+        index = store.applied.index if store.applied else 0
         return piece._replace(
-            is_doubtful=bool(store.damage) or self.has_diverged,
-            until=max(store.applied.index if store.applied else 0, store.ahead_until),
+            is_doubtful=is_doubtful,
+            until=max(index, store.ahead_until, group.log_range[1] * is_doubtful),
             first_seq=first_seq,
             erased_at=store.erased_at,
             last_index=group.log_range[1],

@@ -46,6 +46,8 @@ __all__ = ["MustRebuild", "Transfer"]
 _MOST_LOST = 8000
 #: The number of pieces that are requested at the same time.
 _IN_FLIGHT = 8
+#: The messages that a piece should have at most: with new subjects, each takes a microsecond.
+_MOST_MESSAGES = 2048
 #: The bytes that are written between two syncs. One sync may be under way meanwhile.
 _BETWEEN_SYNCS = 16 * 1024 * 1024
 #: The number of rounds after which the log is kept, however much is left.
@@ -268,8 +270,9 @@ class Transfer:
             piece = yield from awaited(answer)
             if piece is None or piece.outcome != Outcome.FOUND:
                 break
+            before = store.messages
             self._store(piece, seq, min(end, _next_start(window, piece.end)))
-            self._adapt(piece, seq, stop)
+            self._adapt(piece, seq, stop, store.messages - before)
             most = _IN_FLIGHT
             self._progress(source, state)
             yield from self._pace(len(piece.body))
@@ -289,14 +292,15 @@ class Transfer:
         if end > self.store.last_seq + 1:
             self.store.apply_piece(record(records.SKIPPED, end - 1), until)
 
-    def _adapt(self, piece: Piece, seq: int, stop: int) -> None:
+    def _adapt(self, piece: Piece, seq: int, stop: int, messages: int) -> None:
         """Choose ranges that fill a piece almost: the rest of one needs another round trip."""
-        covered = piece.end - seq
+        span = self._span
         if piece.end < stop:
-            self._span = max(1, self._span // 4, covered * 3 // 4)
-        elif stop - seq == self._span:
-            fitting = self._span * pieces.LARGEST * 3 // 4 // max(len(piece.body), 1)
-            self._span = max(1, min(fitting, 2 * self._span, 2**48))
+            span = max(span // 4, (piece.end - seq) * 3 // 4)
+        elif stop - seq == span:
+            by_size = span * pieces.LARGEST * 3 // 4 // max(len(piece.body), 1)
+            span = min(by_size, span * _MOST_MESSAGES // max(messages, 1), 2 * span, 2**48)
+        self._span = max(span, 1)
 
     def _give_up(self, failed: dict[int, Piece | None], end: int) -> None:
         """Skip messages if all replicas say that they lack them."""

@@ -195,6 +195,38 @@ def test_any_damage_of_all_replicas_but_one_loses_nothing() -> None:
         survives_harm(seed)
 
 
+def test_flipped_bits_on_all_replicas_cost_no_message() -> None:
+    for seed in range(rounds(2, 300)):
+        with Cluster(seed=seed) as cluster:
+            fill(cluster)
+            chance = Random(seed)
+            stop(cluster, *cluster)
+            for number, machine in enumerate(cluster):
+                path = segments(machine)[chance.choice((-1, -1, 0))]
+                # in different thirds of it
+                third = len(machine.disk.copy_of(path)) // 3
+                flip(machine, path, number * third + chance.randrange(third))
+            restart_all(cluster)
+            assert payloads(converge(cluster)) == published(LAST)
+            got = {each.payload for each in cluster.client().pull({"batch": LAST})}
+            (pending,) = (each[3] for n, each in converge(cluster).consumers.items() if n == "c")
+            assert pending.keys() >= {*range(1, 20, 2), *range(21, LAST + 1)}
+            assert got >= {text(seq) for seq in range(21, LAST + 1)}
+
+
+def test_end_that_all_stores_have_lost_comes_from_the_raft_logs(cluster: Cluster) -> None:
+    publish(cluster, LAST + 1, LAST + 1)
+    converge(cluster)
+    stop(cluster, *cluster)
+    for machine in cluster:
+        file = machine.disk.file(segments(machine)[-1])
+        file.truncate(file.data.index(text(LAST + 1)))
+        file.sync()
+    restart_all(cluster)
+    assert len(logged(cluster, "is rebuilt from the others")) == 3
+    assert payloads(converge(cluster)) == published(LAST + 1)
+
+
 def test_damage_that_is_ignored_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Recovery, "rebuild", lambda *_, **__: None)
     with pytest.raises(AssertionError):

@@ -17,7 +17,7 @@ from twisted.internet.task import Clock
 from pubsub.consensus.interfaces import Follower, NoAnswer, Position, server_of
 from pubsub.jetstream.replicas import pieces, source, transfer
 from pubsub.jetstream.replicas.catchup import Recovery
-from pubsub.jetstream.replicas.pieces import BadPiece, Kind, Outcome, Piece, Request, State
+from pubsub.jetstream.replicas.pieces import BadPiece, Kind, Piece, Request, State
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import Diverged
 from pubsub.steps import Slices
@@ -109,9 +109,8 @@ class Site:
         assert position == self.store.applied == self.world.log[position.index][0]
         self.world.seen["restored"] += 1
 
-    def erase(self) -> Deferred[None]:
+    def erased(self) -> None:
         self.world.seen["erased"] += 1
-        return succeed(None)
 
     def request(self, server: int, data: bytes) -> Deferred[bytes]:
         world, answer = self.world, Deferred[bytes]()
@@ -364,7 +363,6 @@ def test_stop_ends_a_rebuild_and_deletes_its_copy() -> None:
 @pytest.mark.usefixtures("small")
 @pytest.mark.parametrize("kind", [Files, Memory])
 def test_malformed_records_change_nothing_for_good(kind: type) -> None:
-    """The checksum of an answer is right, but its records are not."""
     chance = Random(1)
 
     def garble(answer: bytes) -> bytes:
@@ -382,18 +380,15 @@ def test_malformed_records_change_nothing_for_good(kind: type) -> None:
     assert world.seen["garbled"] > 3
 
 
-def test_each_changed_byte_of_an_answer_is_noticed() -> None:
-    answer = Piece(Outcome.FOUND, until=3, end=9, body=b"body").encode()
-    for at in range(len(answer)):
-        with pytest.raises(BadPiece):
-            Piece.decode(answer[:at] + bytes([answer[at] ^ 1]) + answer[at + 1 :])
-        with pytest.raises(BadPiece):
-            Piece.decode(answer[:at])
-
-
 def test_decoders_refuse_random_bytes_or_return_something_bounded() -> None:
     chance, refused = Random(0), 0
-    decoders = Request.decode, State.decode, pieces.decode_blocks, pieces.Standing.decode
+    decoders = (
+        Request.decode,
+        Piece.decode,
+        State.decode,
+        pieces.decode_blocks,
+        pieces.Standing.decode,
+    )
     for _ in range(3000):
         data = bytes(chance.choices((0, 0, 0, 1, 255), k=chance.choice((0, 9, 34, 80, 600))))
         try:

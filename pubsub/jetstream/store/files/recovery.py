@@ -575,6 +575,9 @@ class _Reader:
                 contents.floor = max(contents.floor, known.first_seq)
         elif not contents.missing:
             return
+        if contents.position.standing.group:
+            # all of this follows its position, so the entries of the group bring it again
+            last_seq = contents.index.last_seq
         contents.lose_up_to(last_seq)
         contents.entry, contents.new_segment = entry, number + 1
 
