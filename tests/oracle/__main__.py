@@ -2,11 +2,12 @@
 
     python -m tests.oracle --minutes 20 --jobs 2
     python -m tests.oracle --seed 17
+    python -m tests.oracle --servers 3 --minutes 20
 
 NATS_SERVER is the path of a nats-server of the version that this server follows. Each finding is
 printed as a short history; ``steps.py`` explains its placeholders. The exit status is 1 after a
 finding. ``intended.py`` lists the intended differences, ``incomparable.py`` what depends on the
-moment, and ``avoided.py`` the steps that are left out.
+moment, ``clustered.py`` both for three servers, and ``avoided.py`` the steps that are left out.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--seed", type=int, help="the first seed; by default a random one")
     parser.add_argument("--minutes", type=float, help="go on with the next seeds for this long")
     parser.add_argument("--jobs", type=int, default=1, help="histories at the same time")
+    parser.add_argument("--servers", type=int, choices=(1, 3), default=1, help="on each side")
     parser.add_argument("--show", action="store_true", help="print all steps of each history")
     options = parser.parse_args(arguments)
     if options.jobs < 1:
@@ -55,7 +57,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error(f"set NATS_SERVER to the path of nats-server {NATS_VERSION}")
     first = random.randrange(10**9) if options.seed is None else options.seed
     seconds = 60 * (options.minutes or 0)
-    return _report(first, _search(Programs([command]), first, seconds, options.jobs, options.show))
+    return _report(first, _search(Programs([command]), first, seconds, options))
 
 
 class _Outcome(NamedTuple):
@@ -67,9 +69,9 @@ class _Outcome(NamedTuple):
     text: str
 
 
-def _examine(programs: Programs, seed: int, show: bool) -> _Outcome:
-    history = explore(programs, seed)
-    verdict, lines = "same", [f"seed {seed}, {history}"] if show else []
+def _examine(programs: Programs, seed: int, options: argparse.Namespace) -> _Outcome:
+    history = explore(programs, seed, servers=options.servers)
+    verdict, lines = "same", [f"seed {seed}, {history}"] if options.show else []
     if (mismatch := history.mismatch) and is_confirmed(programs, history):
         verdict = "finding"
         lines += [f"FINDING of seed {seed}: {mismatch.kind}", f"{shrink(programs, history)}\n"]
@@ -80,13 +82,13 @@ def _examine(programs: Programs, seed: int, show: bool) -> _Outcome:
 
 
 def _search(
-    programs: Programs, first: int, seconds: float, jobs: int, show: bool
+    programs: Programs, first: int, seconds: float, options: argparse.Namespace
 ) -> Iterator[_Outcome]:
     """Begin histories until the time is over, and finish all that were begun."""
     deadline = time.monotonic() + seconds
-    with ProcessPoolExecutor(jobs) as pool:
-        begun = (pool.submit(_examine, programs, seed, show) for seed in count(first))
-        running = {*islice(begun, jobs if seconds else 1)}
+    with ProcessPoolExecutor(options.jobs) as pool:
+        begun = (pool.submit(_examine, programs, seed, options) for seed in count(first))
+        running = {*islice(begun, options.jobs if seconds else 1)}
         while running:
             done, running = wait(running, return_when=FIRST_COMPLETED)
             if time.monotonic() < deadline:

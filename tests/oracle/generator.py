@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
@@ -22,9 +24,12 @@ def _restart(c: Choices) -> Iterator[Step]:
 def _grant(c: Choices) -> Iterator[Step]:
     """Change the limits of the account; without accounts, reload the same configuration."""
     limits = c.fields({name: values for name, (_, values) in LIMITS.items()}, 3)
+    if c.view.setup.servers > 1:
+        # the servers of a cluster learn late how much the others store
+        limits = {name: value for name, value in limits.items() if not name.endswith("_storage")}
     if c.view.setup.has_operator and c.maybe(0.3):
         limits["tiered"] = True
-    if c.view.setup.accounts != "none" and c.maybe(0.15):
+    if c.view.setup.accounts != "none" and c.maybe(0.15) and c.view.setup.servers == 1:
         yield Step("grant", argument=None)
         yield api(c.one("INFO", f"STREAM.INFO.{c.name}"))
         yield Step("grant", argument={})
@@ -35,6 +40,22 @@ def _grant(c: Choices) -> Iterator[Step]:
 def _purge_account(c: Choices) -> Iterator[Step]:
     if c.view.setup.accounts != "none":
         yield replace(api(f"ACCOUNT.PURGE.<account {c.account}>"), account="SYS")
+
+
+def _step_down(c: Choices) -> Iterator[Step]:
+    if c.name in c.streams:
+        yield Step("step_down", argument=c.name)
+
+
+def _replicated(step: Step, replicas: int) -> Step:
+    """Give each stream that a step creates or changes this number of replicas."""
+    messages = [
+        message._replace(body=json.dumps(message.fields | {"num_replicas": replicas}))
+        if re.search(r"API\.STREAM\.(CREATE|UPDATE)\.", message.subject) and message.fields
+        else message
+        for message in step.messages
+    ]
+    return replace(step, messages=tuple(messages))
 
 
 #: how often each move is chosen, on average
@@ -84,14 +105,18 @@ def generate(chance: Random, view: View, length: int) -> Iterator[Step]:
     Each history leaves out some moves and prefers others, which finds more than an even mixture.
     """
     c = Choices(chance, view)
-    weights = [weight * chance.choice((0, 0.5, 1, 1, 3)) for weight in MOVES.values()]
+    servers = view.setup.servers
+    # nats-server takes seconds to elect leaders after a start
+    moves = MOVES if servers == 1 else MOVES | {_restart: 0.4, _step_down: 2}
+    weights = [weight * chance.choice((0, 0.5, 1, 1, 3)) for weight in moves.values()]
     accounts = "AAAB" if view.setup.accounts != "none" and c.maybe(0.3) else "A"
 
     def numbered(move: Move) -> Iterator[Step]:
         for step in move(c):
             c.number += 1
             account = c.account if step.account == "A" else step.account
-            yield replace(step, account=account, number=c.number - 1)
+            placed = replace(step, account=account, number=c.number - 1)
+            yield placed if servers == 1 else _replicated(placed, servers)
 
     while c.number <= length:
         c.account = c.one(*accounts)
@@ -101,6 +126,6 @@ def generate(chance: Random, view: View, length: int) -> Iterator[Step]:
             continue
         if c.name not in c.streams or c.maybe(0.25):
             c.name = c.one(*sorted(c.streams)) if c.maybe(0.97) else "T"
-        yield from numbered(chance.choices(list(MOVES), weights)[0])
+        yield from numbered(chance.choices(list(moves), weights)[0])
     for c.account in sorted(set(accounts)):
         yield from numbered(stream_steps.read_all)

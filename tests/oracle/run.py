@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from tests.interop.json_differences import MISSING, Difference, differences
 from tests.oracle.avoided import is_avoided
+from tests.oracle.clustered import CLUSTERED
 from tests.oracle.connection import ConnectionFailed
 from tests.oracle.incomparable import INCOMPARABLE
 from tests.oracle.intended import INTENDED
@@ -99,7 +100,7 @@ class Run:
             getattr(self._ours, step.action)(step)
             found = self._settle(situation)
         except (ConnectionFailed, ServerFailed, Unresolved) as error:
-            found = [Difference("failure", f"{error}\n{self._ours.server.log[-3000:]}", MISSING)]
+            found = [Difference("failure", f"{error}\n{self._ours.servers.log}", MISSING)]
         self.effects[step.number] = {
             f"{account}.{name}"
             for account, streams in self.view.state.items()
@@ -111,7 +112,7 @@ class Run:
     def finish(self) -> Mismatch | None:
         """Stop our server, which must not have logged an exception."""
         try:
-            self._ours.server.stop()
+            self._ours.servers.stop()
         except ServerFailed as error:
             return Mismatch(Step("restart"), [Difference("failure", str(error), MISSING)])
         return None
@@ -172,7 +173,8 @@ def _compare(situation: Situation, ours: Any, theirs: Any) -> list[tuple[Differe
 
 
 def _row(difference: Difference, situation: Situation) -> Row | None:
-    rows = (*INCOMPARABLE, *INTENDED)
+    rows = [*INCOMPARABLE, *INTENDED]
+    rows += CLUSTERED if situation.view.setup.servers > 1 else ()
     return next((row for row in rows if row.covers(difference, situation)), None)
 
 
@@ -204,7 +206,7 @@ def running(programs: Programs, setup: Setup, patience: float) -> Iterator[Run]:
             Side(programs.theirs, directory / "theirs", site, timeline, ours=False),
         ]
         for side in sides:
-            stack.callback(side.server.kill)
+            stack.callback(side.servers.kill)
             stack.callback(side.disconnect)
-            side.server.start()
+            side.servers.start()
         yield Run(site, timeline, sides, patience)

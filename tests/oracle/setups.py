@@ -17,7 +17,7 @@ from pubsub.credentials.nkeys import KeyPair
 from tests.credentials.tokens import encode
 
 #: The limits of an account by their names in JWTs, or ``None`` for no JetStream. In a JWT, those
-#: with ``tiered`` are the tier R1.
+#: with ``tiered`` are the tier of the streams' replicas.
 Grant = Mapping[str, Any] | None
 
 #: for each limit, its name in the configuration and some values
@@ -56,10 +56,12 @@ class Setup:
     strict: bool = True
     #: whether the client receives the audit advisories of its requests
     audited: bool = False
+    #: the number of servers on each side, and of the replicas of each stream
+    servers: int = 1
 
     @classmethod
-    def choose(cls, chance: Random) -> Setup:
-        backend = chance.choice(["file", "file", "sqlite"])
+    def choose(cls, chance: Random, servers: int = 1) -> Setup:
+        backend = chance.choice(["file", "file", "sqlite" if servers == 1 else "file"])
         return cls(
             accounts=chance.choice(["none", "configured", "configured", "memory", "full"]),
             backend=backend,
@@ -69,7 +71,9 @@ class Setup:
             long_acks=chance.random() < 0.15,
             server_limits=chance.random() < 0.1,
             strict=chance.random() < 0.9,
-            audited=chance.random() < 0.1,
+            # in a cluster, nats-server's advisories have no request
+            audited=chance.random() < 0.1 and servers == 1,
+            servers=servers,
         )
 
     @property
@@ -122,7 +126,8 @@ class Site:
         limits = {**_NO_LIMITS, "conn": -1, "leaf": -1, "imports": -1, "exports": -1}
         if grant is not None:
             given = {"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1, **grant}
-            limits |= {"tiered_limits": {"R1": given}} if given.pop("tiered", False) else given
+            tiers = {"tiered_limits": {f"R{self.setup.servers}": given}}
+            limits |= tiers if given.pop("tiered", False) else given
         claims = self._claims(
             self._keys[account],
             "account",
@@ -132,7 +137,7 @@ class Site:
         self._issued += 2
         self.tokens[account] = encode(claims, self._operator, self._issued)
 
-    def config(self, directory: Path, *, ours: bool) -> str:
+    def config(self, directory: Path, *, ours: bool, name: str = "test") -> str:
         setup = self.setup
         # open batches must not time out
         limits = 'batch { timeout: "1h" }'
@@ -141,7 +146,7 @@ class Site:
                 max_ack_pending: 10, max_request_batch: 4, duplicate_window: "30m"
                 default_max_consumers: 2"""
         lines = [
-            "server_name: test",
+            f"server_name: {name}",
             f"feature_flags {{ js_ack_fc_v2: {setup.long_acks} }}",
             "jetstream {",
             f'store_dir: "{directory / "store"}", max_memory_store: 64MB, max_file_store: 1GB',

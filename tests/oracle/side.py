@@ -1,15 +1,16 @@
-"""One of the two servers, with the clients that perform steps on it and observe it."""
+"""One of the two servers or clusters, with the clients that perform steps on it and observe it."""
 
 from __future__ import annotations
 
 import json
+import time
 from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pubsub.testing.child import ChildServer
 from tests.oracle.connection import Connection, Received
+from tests.oracle.servers import Servers
 from tests.oracle.setups import Site
 from tests.oracle.steps import API, Message, Step
 from tests.oracle.symbols import Symbols, Timeline
@@ -22,15 +23,6 @@ _DETAILS = b'{"deleted_details":true,"subjects_filter":">"}'
 _EVENTS = ("ADVISORY.STREAM.>", "ADVISORY.CONSUMER.>", "METRIC.>")
 
 
-class _Server(ChildServer):
-    """A server that can run without compiled modules."""
-
-    compiled = True
-
-    def _environment(self) -> dict[str, str]:
-        return super()._environment() | ({} if self.compiled else {"PUBSUB_NO_EXTENSIONS": "1"})
-
-
 class Side:
     """:ivar messages: what the clients have received and was not compared yet, by subscription.
     :ivar deliveries: by account, the placeholders for the acknowledgements of all deliveries.
@@ -41,7 +33,6 @@ class Side:
     def __init__(
         self, command: Sequence[str], directory: Path, site: Site, timeline: Timeline, *, ours: bool
     ) -> None:
-        directory.mkdir()
         self.symbols = Symbols(site, timeline)
         self.messages: dict[str, list[Received]] = defaultdict(list)
         self.deliveries: dict[str, list[str]] = defaultdict(list)
@@ -55,8 +46,7 @@ class Side:
         self._streams: dict[str, list[str]] = {}
         #: the accounts with a stream that does not acknowledge messages
         self._silent: set[str] = set()
-        self.server = _Server(directory, site.config(directory, ours=ours), command=command)
-        self.server.compiled = site.setup.compiled or not ours
+        self.servers = Servers(command, directory, site, ours=ours)
 
     def disconnect(self) -> None:
         for connections in (self._clients, self._observers):
@@ -128,21 +118,29 @@ class Side:
 
     def restart(self, step: Step) -> None:
         self.disconnect()
-        self.server.restart()
+        self.servers.stop()
+        self.servers.start()
 
     def crash(self, step: Step) -> None:
-        """Kill our server. nats-server stops in order, since it promises less after a crash."""
+        """Kill our servers. nats-server stops in order, since it promises less after a crash."""
         if self._ours:
-            self.server.kill()
+            self.servers.kill()
         self.restart(step)
 
+    def step_down(self, step: Step) -> None:
+        """Give the stream that the argument names another leader, and wait for that."""
+        observer = self._observer(step.account)
+        observer.publish(f"{API}STREAM.LEADER.STEPDOWN.{step.argument}", "_OBSERVED.step", b"")
+        self._take(observer, "observed")
+        # the followers may still name the old leader
+        time.sleep(0.1)
+        self.servers.wait()
+
     def grant(self, step: Step) -> None:
-        """Give the server the limits that the site has now: push the JWT, or reload."""
-        config = self._site.config(self.server.directory, ours=self._ours)
+        """Give the servers the limits that the site has now: push the JWT, or reload."""
+        self.servers.configure(reload=self._site.setup.accounts != "full")
         if self._site.setup.accounts != "full":
-            self.server.reload(config)
             return
-        (self.server.directory / "server.conf").write_text(config, encoding="utf-8")
         system = self._observer("SYS")
         token = self._site.tokens[step.account].encode()
         system.publish("$SYS.REQ.CLAIMS.UPDATE", "_OBSERVED.update", token)
@@ -228,7 +226,7 @@ class Side:
         return self._observers[account]
 
     def _connect(self, account: str, name: str) -> Connection:
-        return Connection(self.server.port, {"name": name, **self._site.credentials(account)})
+        return Connection(self.servers.port, {"name": name, **self._site.credentials(account)})
 
     def _fill(self, account: str, message: Message) -> Message:
         subject, body, *headers = (

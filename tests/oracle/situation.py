@@ -8,6 +8,8 @@ from collections.abc import Callable
 from tests.oracle.steps import API, Message, Step
 from tests.oracle.view import Info, View
 
+#: the actions whose argument is the name of a stream
+_NAMING = ("restore", "step_down")
 _NO_STREAM: Info = {"config": {}, "state": {}, "consumers": {}}
 
 
@@ -49,7 +51,7 @@ class Situation:
                 )
             ]
         else:
-            self.request, names = step.action, [step.argument] * (step.action == "restore")
+            self.request, names = step.action, [step.argument] * (step.action in _NAMING)
         self.name, self.consumer_name, *_ = (*names, "", "")
         self.stream = streams.get(self.name, _NO_STREAM)
         self.config = self.stream["config"]

@@ -76,7 +76,7 @@ class Step:
     """One thing that is done to both servers."""
 
     #: a method of :class:`tests.oracle.side.Side`: ``send``, ``subscribe``, ``unsubscribe``,
-    #: ``leave``, ``back_up``, ``restore``, ``restart``, ``crash``, ``grant``
+    #: ``leave``, ``back_up``, ``restore``, ``restart``, ``crash``, ``step_down``, ``grant``
     action: str = "send"
     #: sent together, without waiting for answers
     messages: tuple[Message, ...] = ()

@@ -42,6 +42,20 @@ _IDENTITY = re.compile(
 _SOURCE_KEY = ("name", "external", "filter_subject", "subject_transforms")
 
 
+def _forget_places(members: dict[str, Any]) -> None:
+    """Leave out which server has which role."""
+    if isinstance(cluster := members.get("cluster"), dict):
+        others = cluster.get("replicas", ())
+        members["cluster"] = {"name": cluster.get("name"), "has_leader": "leader" in cluster}
+        # a consumer has the replicas of its stream, see differences.rst
+        if "stream_name" not in members:
+            members["cluster"]["replicas"] = len(others)
+    if members.get("type", "").endswith("_leader_elected"):
+        members |= {"leader": "<any>", "replicas": len(members["replicas"])}
+    if "server" in members:
+        members["server"] = "<any>"
+
+
 class Unresolved(Exception):
     """A placeholder has no value, since the step that gave it one is not in the history."""
 
@@ -139,6 +153,8 @@ class Symbols:
     def _object(self, members: dict[str, Any]) -> dict[str, Any]:
         if "hdrs" in members:
             members["hdrs"] = self._headers(base64.b64decode(members["hdrs"]))
+        if self._site.setup.servers > 1:
+            _forget_places(members)
         if "response" in members:
             # an audit advisory; the answer itself is compared where the client receives it
             members["response"] = json.loads(members["response"]).get("type")

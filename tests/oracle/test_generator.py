@@ -7,6 +7,7 @@ import inspect
 import json
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
@@ -82,7 +83,9 @@ def generated(tmp_path_factory: pytest.TempPathFactory) -> Sequence[Situation]:
     side = Side(OWN_COMMAND, tmp_path_factory.mktemp("oracle") / "ours", site, timeline, ours=True)
     view = View(site, side)
     timeline.begin(0)
-    with side.server:
+    with ExitStack() as stack:
+        stack.callback(side.servers.stop)
+        side.servers.start()
         for account in "AB":
             for number, step in enumerate(_state()):
                 getattr(side, step.action)(
