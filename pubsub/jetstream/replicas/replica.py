@@ -194,7 +194,8 @@ class Replica:
         """What is wrong with this replica, for the operator; ``""`` if nothing."""
         stalled = self.store.write_error if self.store is not None else ""
         text = self.recovery.problem or self._diverged or stalled or self._unstartable
-        if not text and self.leaderless >= NO_QUORUM:
+        # without their account, the replicas begin to elect a leader only after that time
+        if not text and self.leaderless >= NO_QUORUM * (1 if self.account is not None else 2):
             return self._ended or "its group has no leader: most of its replicas are unavailable"
         return text or self._ended
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from zope.interface.verify import verifyObject
 
+from pubsub.config.build import configure
 from pubsub.consensus.interfaces import IStateMachine
 from pubsub.jetstream.interfaces import IReplication
 from pubsub.jetstream.replicas import leadership
@@ -18,6 +19,7 @@ from pubsub.jetstream.streams import intake
 from tests.jetstream.replicas.failover import SECOND, STORAGES, Failover, failover, in_both
 from tests.jetstream.world import Received
 from tests.simulation.client import NO_RESPONDERS
+from tests.simulation.machine import Machine
 
 _CHANGE = ["NATS/1.0 409 Leadership Change"]
 
@@ -263,13 +265,26 @@ def test_a_follower_that_differs_is_rebuilt(world: Failover) -> None:
 
 
 def test_a_replica_without_its_account_follows_but_does_not_lead(world: Failover) -> None:
+    def reload(machine: Machine, state: str) -> None:
+        text = machine.config.replace("A { jetstream: enabled", f"A {{ jetstream: {state}")
+        options = configure(text=text, flags={"dont_listen": True}).options
+        with machine.process.entered():
+            machine.server.apply_reload(machine.server.prepare_reload(options))
+
     world.stream()
     old = world.leader()
-    with old.process.entered():
-        world.replica(old).serve(None)
+    _publish_during(world, lambda: reload(old, "disabled"))
     assert world.leader() is not old
-    world.client.publish("S.a")
-    assert _sizes(world) == {(1, 1)}
+    last = world.client.publish("S.a")["seq"]
+    assert _sizes(world) == {(last, last)}
+    for machine in world.cluster.others(old):
+        reload(machine, "disabled")
+    world.cluster.advance(15)
+    assert world.cluster.serving() == []
+    assert [world.replica(each).problem for each in world.cluster] == [""] * 3
+    reload(old, "enabled")
+    assert world.leader() is old
+    assert world.cluster.client(old).publish("S.a")["seq"] == last + 1
 
 
 @pytest.mark.parametrize("crashes", [False, True])
