@@ -88,8 +88,7 @@ class Event:
     MESSAGES: Final = 4
     #: a: number
     SYNC: Final = 5
-    #: followers lack only a commit index, which is sent later unless entries bring it; a: the
-    #: milliseconds until ``Command.LATER``
+    #: commit indexes are delayed; a: the milliseconds until ``Command.LATER``
     LATER: Final = 6
     #: to be logged; a: term; b: vote; c: commit index
     STATE: Final = 7

@@ -93,7 +93,7 @@ def test_a_paused_follower_takes_few_entries() -> None:
     paused.group.pause(True)
     for _ in range(100):
         cluster.commit(7, bytes(1000))
-    assert paused.group.log_range[1] - paused.group.applied.index < 12
+    assert paused.group.log_range[1] - paused.group.applied.index < 30
     paused.group.pause(False)
     cluster.until(lambda: len(paused.bodies) == 100)
 

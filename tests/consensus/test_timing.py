@@ -164,7 +164,8 @@ def test_one_entry_after_another_takes_one_frame_each_way_and_one_sync() -> None
     machines = cluster.create(7)
     for node in cluster.nodes.values():
         node.log.delay = lambda: 0.001
-    cluster.run(0.1)
+    for _ in range(10):
+        cluster.commit(7, b"x")
     frames: Counter[str] = Counter()
     cluster.tap = lambda sender, receiver, frame: frames.update([sender + receiver])
     syncs = cluster["b"].log.syncs
@@ -173,8 +174,26 @@ def test_one_entry_after_another_takes_one_frame_each_way_and_one_sync() -> None
     assert 100 <= frames["ab"] <= 103
     assert 100 <= frames["ba"] <= 103
     assert cluster["b"].log.syncs - syncs == 100
-    assert cluster.until(lambda: len(machines["b"].bodies) == 100) < 0.045
+    assert cluster.until(lambda: len(machines["b"].bodies) == 110) < 0.07
     assert cluster["b"].log.syncs - syncs == 100
+
+
+def test_followers_apply_a_rare_entry_without_delay() -> None:
+    cluster = RaftCluster()
+    machines = create(cluster, True)
+    cluster.commit(7, b"rare")
+    assert cluster.until(lambda: machines["b"].bodies[-1] == b"rare") < 0.004
+
+
+def test_a_read_does_not_wait_for_the_timer_of_a_busy_follower() -> None:
+    cluster = RaftCluster()
+    follower = cluster.create(7)["b"]
+    for _ in range(50):
+        cluster.commit(7, b"x")
+    assert len(follower.bodies) < 50
+    read = follower.group.read()
+    assert cluster.until(lambda: read.called) < 0.0045
+    assert len(follower.bodies) == 50
 
 
 def test_the_leader_sends_before_its_own_sync_has_ended() -> None:

@@ -14,9 +14,6 @@ const (
 	initialCredit = 2 << 20
 	// An append has bodies of at most this size, or one body.
 	appendSize = 256 << 10
-	// the milliseconds of the caller's timer for commit indexes, and how often they are doubled
-	shortestLater  = 5
-	laterDoublings = 2
 )
 
 // bodySize is what the data of a normal entry stands for.
@@ -56,11 +53,9 @@ type queued struct {
 type appends struct {
 	queue   []queued
 	waiting bool // listed in server.waiting
-	// An append without entries, which only brings the commit index. The next entries make it
-	// needless, so it waits for one whole period of the caller's timer.
+	// a delayed append without entries, and whether the timer has fired since
 	commit *pb.Message
 	aged   bool
-	lazy   bool // listed in host.lazy
 }
 
 func (f *follower) drop() {
@@ -99,14 +94,8 @@ func (f *follower) send(m *pb.Message) {
 		f.enqueue(plain, m)
 	case len(f.queue) > 0:
 		// Each append leaves with the latest commit index.
-	case m.GetIndex() == g.lastBodiless:
-		f.enqueue(plain, m)
 	default:
-		f.commit = m
-		if !f.lazy {
-			f.lazy = true
-			g.host.lazy = append(g.host.lazy, f)
-		}
+		f.sendCommit(m)
 	}
 }
 
@@ -117,20 +106,6 @@ func (f *follower) enqueue(kind byte, m *pb.Message) {
 		f.server.waiting = append(f.server.waiting, f)
 		f.group.host.willSend(f.server)
 	}
-}
-
-func (h *host) sendCommits() {
-	h.lazyTimer = false
-	h.lazyDoublings = min(h.lazyDoublings+1, laterDoublings)
-	h.lazy = slices.DeleteFunc(h.lazy, func(f *follower) bool {
-		if f.commit != nil && f.aged {
-			f.enqueue(plain, f.commit)
-			h.lazyDoublings = 0
-		}
-		f.lazy = f.commit != nil
-		f.aged = f.lazy
-		return !f.lazy
-	})
 }
 
 // flushAppends serves the followers on a server in turn, as far as its credit goes.

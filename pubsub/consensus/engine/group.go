@@ -69,6 +69,8 @@ type group struct {
 	lastChange, appliedChange uint64
 	// the last entry without a body: a change of members, or the first entry of a leader
 	lastBodiless uint64
+	// the last entry that a read waits for
+	lastRead uint64
 
 	held     []held
 	unsynced bool // listed in host.unsynced
@@ -85,6 +87,7 @@ type group struct {
 	transferring bool
 
 	timers
+	delays
 }
 
 func (h *host) open(r record) {
@@ -120,7 +123,7 @@ func (g *group) load(r record) {
 
 func (g *group) start(r record) {
 	g.blind, g.stated = r.flag != 0, byte(r.c)
-	g.applied, g.appliedChange, g.loggedCommit = r.a, r.a, g.commit()
+	g.applied, g.reported, g.appliedChange, g.loggedCommit = r.a, r.a, r.a, g.commit()
 	g.setMembers(decodeMembers(r.data))
 	node, err := raft.NewRawNode(&raft.Config{
 		ID: g.self, Storage: g.store, Applied: g.applied, Logger: silent,
@@ -163,7 +166,7 @@ func (g *group) execute(r record) {
 	case r.kind == commandRead:
 		g.wake()
 		g.node.ReadIndex(le.AppendUint64(nil, r.a))
-	case r.kind == commandCompact && r.a <= g.applied:
+	case r.kind == commandCompact && r.a <= g.reported:
 		_ = g.store.Compact(r.a) // fails if that is done already
 	case r.kind == commandCondition:
 		g.stated = r.flag
@@ -216,6 +219,8 @@ func (g *group) settle() {
 			g.send(m)
 		}
 		for _, read := range ready.ReadStates {
+			g.lastRead = max(g.lastRead, g.readIndex(read.Index))
+			g.report()
 			g.emit(record{kind: eventRead, a: le.Uint64(read.RequestCtx), b: g.readIndex(read.Index)})
 		}
 	}
@@ -228,6 +233,7 @@ func (g *group) readIndex(index uint64) uint64 {
 }
 
 func (g *group) changeRole() {
+	g.report()
 	status := g.node.BasicStatus()
 	led, before := g.leads, g.leader
 	g.leader, g.leads = status.Lead, status.RaftState == raft.StateLeader
@@ -282,6 +288,7 @@ func (g *group) note(entry *pb.Entry) {
 // wait for a sync.
 func (g *group) persist(m *pb.Message) []*pb.Message {
 	check(g.store.Append(m.Entries))
+	g.entries += len(m.Entries)
 	for _, entry := range m.Entries {
 		g.note(entry)
 		g.emit(record{
@@ -353,7 +360,7 @@ func (g *group) apply(m *pb.Message) {
 	if g.leads {
 		g.noteCommit(g.commit())
 	}
-	g.emit(record{kind: eventCommitted, a: g.applied})
+	g.collect(m.Entries)
 	for _, response := range m.Responses {
 		check(g.node.Step(response))
 	}

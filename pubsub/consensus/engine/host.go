@@ -26,11 +26,10 @@ type host struct {
 
 	servers map[uint32]*server
 	sending []*server
-	// followers that lack only the commit index, and whether the caller's timer runs for them
-	lazy      []*follower
-	lazyTimer bool
-	// That timer is slower while entries keep making it needless.
-	lazyDoublings int
+	// see commits.go
+	delaying       []*group
+	timerRuns      bool
+	timerDoublings int
 
 	// the number of the last eventSync, and whether another is needed
 	syncs    uint64
@@ -85,7 +84,7 @@ func (h *host) execute(r record) {
 	case commandTick:
 		h.tick()
 	case commandLater:
-		h.sendCommits()
+		h.endDelays()
 	case commandServer:
 		h.watch(h.server(uint32(r.a)), r.flag)
 	case commandCredit:
@@ -132,10 +131,7 @@ func (h *host) flush() {
 		s.sending = len(s.waiting) > 0
 		return !s.sending
 	})
-	if len(h.lazy) > 0 && !h.lazyTimer {
-		h.lazyTimer = true
-		h.emit(record{kind: eventLater, a: shortestLater << h.lazyDoublings})
-	}
+	h.startTimer()
 	if h.ticked && len(h.ticking) == 0 && len(h.alarmed) == 0 {
 		h.emit(record{kind: eventIdle})
 	}

@@ -152,6 +152,7 @@ func (g *group) tick() {
 	if g.loggedCommit < g.commit() {
 		g.logState()
 	}
+	g.entries, g.entriesBefore = 0, g.entries
 	copy(g.commits[:], g.commits[1:])
 	g.commits[idleTicks-1] = g.leaderCommit
 	switch {
