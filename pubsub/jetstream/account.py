@@ -1,9 +1,8 @@
-"""Creates, updates and deletes the streams of one account."""
+"""Starts, stops and deletes the streams of one account, and gives them its services."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +12,7 @@ from zope.interface import implementer
 from pubsub.gojson import decode_object
 from pubsub.jetstream import errors
 from pubsub.jetstream.account_consumers import AccountConsumers
+from pubsub.jetstream.admission import StreamAdmission
 from pubsub.jetstream.catalog.own import OwnCatalog
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
@@ -23,24 +23,19 @@ from pubsub.jetstream.interfaces import IStreamAccount
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.jetstream.origins.stream import StreamOrigins
-from pubsub.jetstream.streams.config import FILE, StreamConfig
-from pubsub.jetstream.streams.rules import check_stream, check_update
+from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.unserved import UnservedStreams
 from pubsub.jetstream.usage import (
     UNLIMITED,
     AccountUsage,
     Usage,
-    check_reservation,
     count_reserved,
     release,
-    reserve,
 )
 from pubsub.router.internal import MessageSink
-from pubsub.steps import awaited, difference
 from pubsub.store_interfaces import ICompressingStore, IReservingStore, StoreFailed
 from pubsub.values.digests import short_hash
-from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -114,10 +109,9 @@ class JetStreamAccount:
         self.unserved = UnservedStreams(server)
         #: whether the account has lost JetStream; it gets another object if it has it again
         self._suspended = False
+        self.admission = StreamAdmission(self)
         self.consumers = AccountConsumers(self)
-        self._subjects = SubjectClaims()
-        #: the names of streams that are being created, or whose restore is almost complete
-        self._pending: set[str] = set()
+        self.subjects = SubjectClaims()
         #: also has the streams on other servers, if several have the same catalog
         self.catalog: IStreamCatalog = OwnCatalog(self)
         #: creates and deletes its streams if JetStream is clustered
@@ -125,7 +119,7 @@ class JetStreamAccount:
         #: push consumers by their deliver subject, and the readers of mirrors and sources by the
         #: subject of their requests
         self.interest = InterestObservers(slices)
-        self._stores = stores
+        self.stores = stores
         #: A full disk has to refuse messages before they are stored: they would fail the commit of
         #: the purge or the acknowledgements that make room.
         self._is_full: dict[str, Callable[[], bool]] = {
@@ -141,7 +135,7 @@ class JetStreamAccount:
         self.clock = clock
 
     @property
-    def _usages(self) -> tuple[Usage, ...]:
+    def usages(self) -> tuple[Usage, ...]:
         """Where streams reserve their bytes. In a cluster, the catalog has those of the account."""
         return (self.usage, self._server) if self.homes is None else (self._server,)
 
@@ -204,137 +198,6 @@ class JetStreamAccount:
             raise ApiError(errors.STREAM_NOT_FOUND if own else errors.CLUSTER_NOT_AVAIL)
         return hosted
 
-    def _config_of(self, name: str) -> StreamConfig | None:
-        """The configuration of a stream, ``None`` if there is none of that name."""
-        hosted = self.streams.get(name)
-        return hosted.stream.config if hosted is not None else self.catalog.find(name)
-
-    def create_stream(self, requested: StreamConfig, *, pedantic: bool) -> Steps[HostedStream]:
-        """Create a stream in steps, unless an identical one exists.
-
-        :raises ApiError: the stream cannot be created.
-        """
-        limits = self.limits, self.server_limits
-        yield from self.catalog.refresh()
-        config = yield from check_stream(
-            requested, *limits, pedantic=pedantic, find=self._config_of
-        )
-        known = self.streams.get(config.name)
-        if known is not None:
-            if known.stream.config != config:
-                raise ApiError(errors.STREAM_NAME_EXIST)
-            # the stream may not be on disk yet if the disk was full when the stream was created
-            known.stream.context.commits.changed()
-            return known
-        self.unserved.check(config.name)
-        if config.name in self._pending:
-            raise ApiError(errors.STREAM_NAME_EXIST)
-        self._check_new_stream(config)
-        self._pending.add(config.name)
-        try:
-            hosted = yield from self._create(config)
-        finally:
-            self._pending.discard(config.name)
-        yield from awaited(hosted.stream.context.work.run_request(hosted.begin))
-        self.advise("CREATED", "create", config.name)
-        return hosted
-
-    def create_in_cluster(
-        self, requested: StreamConfig, cluster: str | None, *, pedantic: bool
-    ) -> Steps[Deferred[HostedStream]]:
-        """Check a stream that the catalog does not have, and begin to create it.
-
-        :param cluster: that of the client; ``None`` if another server has chosen this one.
-        :raises ApiError: the stream cannot be created, or not by this server.
-        """
-        assert self.homes is not None
-        limits = self.limits, self.server_limits
-        config = yield from check_stream(
-            requested, *limits, pedantic=pedantic, find=self._config_of
-        )
-        if self.catalog.find(config.name) not in (None, config):
-            raise ApiError(errors.STREAM_NAME_EXIST)
-        # the leader of an identical stream answers
-        self.catalog.is_responsible(config.name)
-        servers = self._place(self.homes, config, cluster)
-        created = self.homes.create(self, config, servers)
-        return created.addCallback(lambda _: self.added(config.name))
-
-    def _place(
-        self, homes: IStreamHomes, config: StreamConfig, cluster: str | None
-    ) -> Sequence[int]:
-        """Choose the servers of a new stream; the limits of this one apply if it is the first.
-
-        :raises ApiError: the stream cannot be created, or not by this server.
-        """
-        self._check_limits(config)
-        homes.check_quota(self, config)
-        servers: Sequence[int] = homes.place(config, cluster)
-        self._check_compression(config)
-        return servers
-
-    def added(self, name: str) -> Deferred[HostedStream]:
-        """Announce a new stream of the cluster; the Deferred fires when it has started here."""
-        self.advise("CREATED", "create", name)
-        hosted = self.find(name)
-        return hosted.stream.context.work.run_request(lambda: hosted)
-
-    def _create(self, config: StreamConfig) -> Steps[HostedStream]:
-        """Create a stream that does not accept messages yet.
-
-        :raises ApiError: another stream or a limit excludes it, or there is no space.
-        """
-        yield from self._subjects.claim(config.name, config.subjects)
-        try:
-            yield from self._admit(None, config)
-            store = yield from self._make_store(config)
-        except ApiError:
-            yield from self._subjects.release(config.name, config.subjects)
-            raise
-        return self._host(config, store)
-
-    def _admit(self, before: StreamConfig | None, config: StreamConfig) -> Steps[None]:
-        """Reserve space for a new or changed stream, and add it to the catalog.
-
-        :raises ApiError: there is no space, or another server has a stream that excludes it.
-        """
-        reserve(self._usages, before, config)
-        try:
-            yield from self.catalog.add(config)
-        except ApiError:
-            release(self._usages, config)
-            if before is not None:
-                count_reserved(self._usages, before)
-            raise
-
-    def _make_store(self, config: StreamConfig) -> Steps[IStreamStore]:
-        """Create the store of a new stream.
-
-        :raises ApiError: the store could not be created.
-        """
-        record = b"".join((yield from go_json_pieces(config.to_json())))
-        yield
-        try:
-            if not self.catalog.is_responsible(config.name):
-                raise ApiError(errors.CLUSTER_NOT_AVAIL)
-            return self.create_store(config, record, config.first_seq or 1)
-        except ApiError:
-            release(self._usages, config)
-            yield from self.catalog.remove(config.name)
-            raise
-
-    def _check_new_stream(self, config: StreamConfig) -> None:
-        self._check_compression(config)
-        self._check_replicas(config)
-        self._check_limits(config)
-        most = self.limits.max_streams if self.homes is None else -1
-        if 0 < most <= self.stream_count + len(self._pending):
-            raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
-
-    def _check_replicas(self, config: StreamConfig) -> None:
-        if config.num_replicas > 1 and self.homes is None:
-            raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
-
     @property
     def stream_count(self) -> int:
         """The number of streams on this server, including those that are offline."""
@@ -348,21 +211,9 @@ class JetStreamAccount:
         if not self.limits.allows(replicas):
             raise ApiError(errors.NO_LIMITS)
 
-    def _check_limits(self, config: StreamConfig) -> None:
-        """Check a new or changed configuration against the limits of the account."""
-        self.check_tier(config.num_replicas)
-        if 0 < self.limits.tier(config.num_replicas).max_consumers < config.max_consumers:
-            raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
-
-    def _check_compression(self, config: StreamConfig) -> None:
-        """Check that the store compresses streams if that is requested. In memory, nothing is."""
-        able = ICompressingStore.providedBy(self._stores[config.storage])
-        if config.compression != "none" and config.storage == FILE and not able:
-            text = "this server's store does not support compression"
-            raise ApiError(errors.STREAM_INVALID_CONFIG, text)
-
-    def _apply_compression(self, config: StreamConfig, store: IStreamStore) -> None:
-        stores = self._stores[config.storage]
+    def apply_compression(self, config: StreamConfig, store: IStreamStore) -> None:
+        """Let a store compress a stream or not, if it can."""
+        stores = self.stores[config.storage]
         if ICompressingStore.providedBy(stores):
             stores.compress(store, config.compression != "none")
 
@@ -372,77 +223,23 @@ class JetStreamAccount:
         :param record: the encoded configuration.
         :raises ApiError: the store could not be created.
         """
-        self._check_enabled()
+        self.check_enabled()
         try:
-            store: IStreamStore = self._stores[config.storage].create(
+            store: IStreamStore = self.stores[config.storage].create(
                 self.name, config.name, record, self.now(), first_seq
             )
         except StoreFailed as error:
             raise ApiError(errors.STREAM_CREATE, error) from None
         return store
 
-    def _check_enabled(self) -> None:
+    def check_enabled(self) -> None:
         """Requests that began before the account lost JetStream must not create streams."""
         if self._suspended:
             raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
 
-    def check_restored(
-        self, requested: StreamConfig, cluster: str | None = None
-    ) -> Steps[StreamConfig]:
-        """Return the complete configuration of a stream that is restored from an archive.
-
-        :param cluster: as for :meth:`create_in_cluster`.
-        :raises ApiError: the stream cannot be restored.
-        """
-        self._check_enabled()
-        if requested.name in self.streams or requested.name in self.unserved:
-            raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
-        limits = self.limits, self.server_limits
-        yield from self.catalog.refresh()
-        config = yield from check_stream(
-            requested, *limits, pedantic=False, create=False, find=self._config_of
-        )
-        if self.homes is not None:
-            if self.catalog.find(config.name) is not None:
-                raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
-            yield from self.homes.check_subjects(self.name, config)
-            self._place(self.homes, config, cluster)
-        self._check_new_stream(config)
-        check_reservation(self._usages, None, config)
-        yield from self._subjects.check(config.name, config.subjects)
-        return config
-
-    def admit_restored(self, config: StreamConfig) -> Steps[None]:
-        """Reserve the name and the subjects of a stream whose restore is almost complete. The next
-        steps are :meth:`recover` and :meth:`resume`, or :meth:`refuse_restored`.
-
-        :raises ApiError: another stream that excludes it was created in the meantime.
-        """
-        yield from self.check_restored(config)
-        if config.name in self._pending or config.name in self.streams:
-            raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
-        self._pending.add(config.name)
-        try:
-            yield from self._subjects.claim(config.name, config.subjects)
-        except ApiError:
-            self._pending.discard(config.name)
-            raise
-        try:
-            yield from self.catalog.add(config)
-        except ApiError:
-            yield from self.refuse_restored(config)
-            raise
-
-    def refuse_restored(self, config: StreamConfig) -> Steps[None]:
-        """Forget a stream whose restore has failed at the end."""
-        self._pending.discard(config.name)
-        yield from self._subjects.release(config.name, config.subjects)
-        # if this fails, the next server with the shard corrects the catalog
-        with suppress(ApiError):
-            yield from self.catalog.remove(config.name)
-
-    def _host(self, config: StreamConfig, store: IStreamStore) -> HostedStream:
-        self._apply_compression(config, store)
+    def host(self, config: StreamConfig, store: IStreamStore) -> HostedStream:
+        """Add a stream that does not accept messages yet."""
+        self.apply_compression(config, store)
         stream = Stream(config, store, self, self.client, self.clock, self.now)
         make_sink = partial(MessageSink, self._router, self.name, self.clock, self.slices)
         sink = make_sink(stream.context.notices.paced(stream.receive), stream.traces.watch)
@@ -453,7 +250,7 @@ class JetStreamAccount:
 
     def selecting(self, subject: str) -> set[str]:
         """The names of the streams that can store a message with a subject."""
-        return self._subjects.selecting(subject)
+        return self.subjects.selecting(subject)
 
     def recover(self, store: IStreamStore) -> HostedStream:
         """Start a stream whose messages are already in a store. Call :meth:`resume` after it.
@@ -462,13 +259,13 @@ class JetStreamAccount:
         """
         config = StreamConfig.from_json(decode_object(store.config), unknown=lambda name: None)
         _check_stored(config, store.name)
-        hosted = self._host(config, store)
-        count_reserved(self._usages, config)
-        if config.name not in self._pending:
+        hosted = self.host(config, store)
+        count_reserved(self.usages, config)
+        if config.name not in self.admission.pending:
             self.usage.take_over(config, store.size)
-        if config.name in self._pending:
+        if config.name in self.admission.pending:
             # it was restored
-            self._pending.remove(config.name)
+            self.admission.pending.remove(config.name)
             self.advise("CREATED", "create", config.name)
         return hosted
 
@@ -478,74 +275,12 @@ class JetStreamAccount:
         :raises ApiError: the configuration of a consumer cannot be read.
         """
         config = hosted.stream.config
-        if self._suspended:
+        if self._suspended and self.homes is None:
             # a restore has ended too late
             yield from self.delete_stream(config.name)
             raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
-        yield from self._subjects.add(config.name, config.subjects)
+        yield from self.subjects.add(config.name, config.subjects)
         yield from hosted.resume(self.consumers.resume(hosted))
-
-    def update_stream(
-        self, name: str, requested: StreamConfig, *, pedantic: bool
-    ) -> Steps[HostedStream]:
-        """Update the configuration of a stream, in steps.
-
-        :raises ApiError: there is no such stream, or the update is not allowed.
-        :raises StoreFailed: it could not be stored, and has no effect.
-        """
-        limits = self.limits, self.server_limits
-        yield from self.catalog.refresh()
-        requested = yield from check_stream(
-            requested, *limits, pedantic=pedantic, create=False, find=self._config_of
-        )
-        if requested.name != name:
-            raise ApiError(errors.STREAM_MISMATCH)
-        hosted = self.find(name)
-        before = hosted.stream.config
-        config = yield from check_update(
-            before, requested, *limits, pedantic=pedantic, find=self._config_of
-        )
-        self._check_replicas(config)
-        self._check_compression(config)
-        self._check_limits(config)
-        hosted.check_consumers(config)
-        record = b"".join((yield from go_json_pieces(config.to_json())))
-        new = yield from difference(config.subjects, before.subjects)
-        gone = yield from difference(before.subjects, config.subjects)
-        yield from self._subjects.claim(name, new)
-        try:
-            yield
-            yield from self._admit(before, config)
-            yield from self._store_update(hosted.stream, config, record)
-        except (ApiError, StoreFailed):
-            yield from self._subjects.release(name, new)
-            raise
-        counted = hosted.stream.context.counted
-        self.stored(config.storage, -counted, before.num_replicas)
-        self.stored(config.storage, counted, config.num_replicas)
-        hosted.stream.configure(config)
-        self._apply_compression(config, hosted.stream.store)
-        yield from awaited(self.slices.begin(self._subjects.release(name, gone)))
-        yield from hosted.listen()
-        yield from hosted.stream.conform(before)
-        self.advise("UPDATED", "modify", config.name)
-        return hosted
-
-    def _store_update(self, stream: Stream, config: StreamConfig, record: bytes) -> Steps[None]:
-        """Make an admitted configuration durable before it applies: what it does to messages and
-        sources cannot be reverted with the commit. After a failure, admit the present one again."""
-        stream.store.update(record)
-        stream.context.commits.changed()
-        try:
-            yield from awaited(stream.context.commits.outcome())
-        except (ApiError, StoreFailed) as error:
-            release(self._usages, config)
-            count_reserved(self._usages, stream.config)
-            # otherwise, or if this fails, the next server that runs the stream corrects the catalog
-            if not isinstance(error, OutcomeUnknown):
-                with suppress(ApiError):
-                    yield from self.catalog.add(stream.config)
-            raise
 
     def delete_stream(self, name: str) -> Steps[Deferred[None]]:
         """Delete a stream in steps; the Deferred fires when its messages are deleted, too.
@@ -566,10 +301,10 @@ class JetStreamAccount:
         yield from self.consumers.delete_all(hosted)
         yield from hosted.leave()
         yield from hosted.stream.forget_ids()
-        yield from self._subjects.release(name, hosted.stream.config.subjects)
+        yield from self.subjects.release(name, hosted.stream.config.subjects)
         del self.streams[name]
         hosted.destroy()
-        release(self._usages, hosted.stream.config)
+        release(self.usages, hosted.stream.config)
         # in a cluster, the server that has deleted it does that: it may run nowhere
         if self.homes is None:
             self.advise("DELETED", "delete", name)
@@ -580,7 +315,7 @@ class JetStreamAccount:
         removal = self.catalog.remove(name)
         gone: Deferred[None] = stream.store.destroy()
         self.advise("DELETED", "delete", name)
-        self.slices.run(self._subjects.release(name, stream.subjects))
+        self.slices.run(self.subjects.release(name, stream.subjects))
         yield from ()
         return gone.addCallback(lambda _: self.slices.begin(removal))
 
@@ -617,7 +352,7 @@ class JetStreamAccount:
 
     def release_subjects(self, name: str, subjects: Sequence[str]) -> Deferred[None]:
         """Let other streams have the subjects of one that does not run."""
-        return self.slices.begin(self._subjects.release(name, subjects))
+        return self.slices.begin(self.subjects.release(name, subjects))
 
     def withdraw(self, name: str) -> Deferred[Any]:
         """Stop a stream, and leave it in ``unserved``. It can run again when the Deferred fires."""
@@ -643,7 +378,7 @@ class JetStreamAccount:
         hosted = self.streams.pop(name)
         hosted.stream.context.work.stop(error)
         self.consumers.forget(hosted)
-        release(self._usages, hosted.stream.config)
+        release(self.usages, hosted.stream.config)
         hosted.stop(moves=True)
         return hosted.stream
 

@@ -194,9 +194,7 @@ class ClusteredJetStream:
         self._client.close()
 
 
-def _is_gone(failure: Failure) -> Failure | None:
+def _is_gone(failure: Failure) -> None:
     """Another request may have deleted the stream."""
-    is_gone = (
-        isinstance(failure.value, ApiError) and failure.value.problem == errors.STREAM_NOT_FOUND
-    )
-    return None if is_gone else failure
+    if not isinstance(failure.value, ApiError) or failure.value.problem != errors.STREAM_NOT_FOUND:
+        failure.raiseException()

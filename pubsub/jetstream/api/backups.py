@@ -107,7 +107,7 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
         info.pop("domain", None)
         return {**kind, **info}
 
-    restored = yield from account.check_restored(with_level(config), request.cluster)
+    restored = yield from account.admission.check_restored(with_level(config), request.cluster)
     restore = Restore(account, restored, finished)
     _advise(request, "restore_create", name, {"stream": name, "client": client})
     return {"deliver_subject": restore.subject}

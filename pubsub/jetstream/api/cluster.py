@@ -233,7 +233,7 @@ def _cancel_move(request: ApiRequest) -> Steps[dict[str, Any]]:
     yield from _change(request, change)
     if config != hosted.stream.config:
         # the catalog has this configuration, so the update chooses no servers
-        yield from request.account.update_stream(config.name, config, pedantic=False)
+        yield from request.account.admission.update(config.name, config, pedantic=False)
     return describe_stream(hosted)
 
 

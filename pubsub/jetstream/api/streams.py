@@ -136,10 +136,12 @@ def _create(request: ApiRequest) -> Steps[Any]:
         raise ApiError(errors.STREAM_MISMATCH)
     account = request.account
     if account.homes is None or config.name in account.streams:
-        request.hosted = yield from account.create_stream(config, pedantic=pedantic)
+        request.hosted = yield from account.admission.create(config, pedantic=pedantic)
         return _created(request.hosted, request)
     # other requests do not wait for the other servers
-    created = yield from account.create_in_cluster(config, request.cluster, pedantic=pedantic)
+    created = yield from account.admission.create_in_cluster(
+        config, request.cluster, pedantic=pedantic
+    )
     return created.addCallback(_created, request)
 
 
@@ -154,7 +156,7 @@ def _created(hosted: HostedStream, request: ApiRequest) -> dict[str, Any]:
 def _update(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     account, name = request.account, request.names[0]
-    hosted = request.hosted = yield from account.update_stream(name, config, pedantic=pedantic)
+    hosted = request.hosted = yield from account.admission.update(name, config, pedantic=pedantic)
     request.has_subscribed = True
     if account.homes is None:
         return describe_stream(hosted)

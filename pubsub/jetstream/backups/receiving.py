@@ -190,10 +190,10 @@ class Restore:
         # later chunks could end the restore in the middle of this
         self._account.client.unsubscribe(self._sid)
         if self._account.homes is None:
-            yield from self._account.admit_restored(self._config)
+            yield from self._account.admission.admit_restored(self._config)
             self._is_admitted = True
         else:
-            yield from self._account.check_restored(self._config)
+            yield from self._account.admission.check_restored(self._config)
         return (yield from self._filler.complete())
 
     def _refuse(self, failure: Failure, reply: bytes) -> None:
@@ -214,7 +214,7 @@ class Restore:
             done: Deferred[Any] = hosted.stream.context.work.run_request(account.resume, hosted)
         else:
             done = account.homes.restore(account, config, store)
-            done.addCallback(lambda _: account.added(config.name))
+            done.addCallback(lambda _: account.admission.added(config.name))
         result = done.addCallbacks(lambda _: self._config.name, _refusal)
         return result.addCallback(partial(self._send_answer, reply))
 
@@ -227,7 +227,7 @@ class Restore:
             # otherwise the next start removes it
             self._filler.store.destroy().addErrback(lambda failure: failure.trap(StoreFailed))
         if self._is_admitted:
-            self._account.slices.run(self._account.refuse_restored(self._config))
+            self._account.slices.run(self._account.admission.refuse_restored(self._config))
         known = isinstance(error, ApiError)
         self._send_answer(reply, error if known else ApiError(errors.STREAM_RESTORE, error))
 

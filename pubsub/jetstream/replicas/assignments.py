@@ -20,7 +20,8 @@ from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamHomes
-from pubsub.jetstream.replicas.home import FOUNDING, Home
+from pubsub.jetstream.replicas.creation import FOUNDING, Creation
+from pubsub.jetstream.replicas.home import Home
 from pubsub.jetstream.replicas.scrub import Scrub
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
@@ -277,7 +278,7 @@ class Assignments:
         def begin() -> Deferred[None]:
             record = self._new_record(account, config, self.now(), servers)
             home = self._home(account.name, config.name)
-            return home.create(record, Quota.of(account.limits, config))
+            return Creation(self, home, record, Quota.of(account.limits, config)).create()
 
         return self._creating.run(begin)
 
@@ -293,9 +294,8 @@ class Assignments:
         try:
             record = self._new_record(account, config, store.created, self.place(config, None))
             home = self._home(account.name, config.name)
-            await home.restore(
-                record._replace(config=store.config), store, Quota.of(account.limits, config)
-            )
+            quota = Quota.of(account.limits, config)
+            await Creation(self, home, record._replace(config=store.config), quota).restore(store)
         except ApiError as error:
             if isinstance(error, Unavailable) and error.is_uncertain:
                 raise

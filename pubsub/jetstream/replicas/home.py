@@ -40,7 +40,6 @@ from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import ConsensusError
 from pubsub.gojson import decode_object
-from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import Confirm, Delete
 from pubsub.jetstream.catalog.replicated import Misdirected, ReplicatedCatalog
 from pubsub.jetstream.catalog.state import Conflict
@@ -57,17 +56,14 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
-    from pubsub.jetstream.catalog.quota import Quota
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["FOUNDING", "Copy", "Home", "stored_fields"]
+__all__ = ["Copy", "Home", "stored_fields"]
 
 _T = TypeVar("_T")
 
-#: Seconds in which the replicas of a new stream have to join its group.
-FOUNDING = 20.0
 #: Seconds after which no election is to be expected. A replica that should be the only voter of its
 #: group has lost its Raft log then, and the meta group has no quorum.
 _ALONE = 3.0
@@ -110,6 +106,7 @@ class Home:
     """One name of a stream on this server.
 
     :ivar is_released: whether the catalog has confirmed that the single stream is to run here.
+    :ivar first_members: the servers that a stream waits for while this one creates it.
     :ivar trouble: why this server cannot do what the catalog says; ``""`` if it can.
     :ivar leftover: says that the copy is of no use, and cannot be put aside; else ``""``.
     """
@@ -119,6 +116,7 @@ class Home:
     def __init__(self, homes: Assignments, account: str, name: str) -> None:
         self.account, self.name = account, name
         self.replica: Replica | None = None
+        self.first_members: tuple[int, ...] = (homes.meta.server,)
         self.is_released = self.is_lost = False
         self.trouble = self.leftover = ""
         self._homes = homes
@@ -178,15 +176,23 @@ class Home:
             self._is_due = True
             self.align().addErrback(_is_repeated)
 
+    def changed(self) -> Deferred[None]:
+        """Fires at the next change, or after a short time."""
+        self._waiting = Deferred()
+        self.wake_later()
+        return self._waiting
+
     def wake_later(self) -> None:
         """Look again after a short time."""
         self._homes.later(self)
 
     def align(self) -> Deferred[None]:
         """Take all steps that are possible now. If one fails, it is repeated later."""
-        return self._locked(self._align)
+        return self.locked(self.take_steps)
 
-    def _locked(self, work: Callable[[], Coroutine[Deferred[Any], Any, _T]]) -> Deferred[_T]:
+    def locked(self, work: Callable[[], Coroutine[Deferred[Any], Any, _T]]) -> Deferred[_T]:
+        """Do some work between two steps."""
+
         def ended(result: _T) -> _T:
             self._homes.forget_if_idle(self)
             return result
@@ -194,7 +200,8 @@ class Home:
         done: Deferred[_T] = self._lock.run(lambda: ensureDeferred(work()))
         return done.addBoth(ended)
 
-    async def _align(self) -> None:
+    async def take_steps(self) -> None:
+        """The same as :meth:`align`, within :meth:`locked`."""
         self._is_due = False
         try:
             while not self._homes.is_closed and await self._step():
@@ -309,7 +316,7 @@ class Home:
             self.leftover = _LEFTOVER
             self.warn(_LEFTOVER)
             return False
-        store = await self._take()
+        store = await self.take()
         place = (
             await cast("IReplicatingStore", stores).put_aside(store) if store is not None else ""
         )
@@ -317,7 +324,7 @@ class Home:
             self.warn(f"the cluster does not use this server's copy, which is kept in {place}")
         return True
 
-    async def _take(self) -> IReplicatedStream | None:
+    async def take(self) -> IReplicatedStream | None:
         """Stop the copy, whose store belongs to the caller then."""
         replica, self.is_released = self.replica, False
         if replica is None:
@@ -336,7 +343,7 @@ class Home:
         elif account is not None and self.name in account.streams:
             work = account.streams[self.name].stream.context.work
             await work.run_request(account.delete_stream, self.name)
-        elif (store := await self._take()) is not None:
+        elif (store := await self.take()) is not None:
             await store.destroy()
 
     async def withdraw(self) -> None:
@@ -356,7 +363,7 @@ class Home:
     async def _reopen(self, copy: Copy) -> bool:
         if self._meta.host is None:
             return False
-        store = await self._take()
+        store = await self.take()
         self._new_replica(copy.storage, copy.created, copy.group).open(store)
         return True
 
@@ -375,9 +382,7 @@ class Home:
         replica.serve(account, founding=bool(record.founding or record.offline or not is_own))
         # an older catalog would undo a change of members, and others may join a recorded group only
         if self._meta.is_current and record.group == replica.group_id:
-            wanted = record.wanted
-            if record.founding == self._me:
-                wanted = tuple(filter(self._meta.is_online, wanted))
+            wanted = self.first_members if record.founding == self._me else record.wanted
             replica.want(wanted, self._desired(record))
 
     def _desired(self, record: StreamRecord) -> dict[str, Any] | None:
@@ -443,7 +448,7 @@ class Home:
         if self.offline:
             return False
         if not stays and IReplicatedStream.providedBy(copy.store):
-            await self._found(copy)
+            await self.found(copy)
             return True
         if stays and record.origin is not None:
             await self._meta.write(record._replace(origin=None))
@@ -451,11 +456,11 @@ class Home:
         self._correct(record)
         return False
 
-    async def _found(self, copy: Copy) -> None:
+    async def found(self, copy: Copy) -> None:
         """Make the single stream the only voter of a new group."""
         account = self._homes.accounts.get(self.account)
         if account is None or self.name not in account.streams:
-            await self._take()
+            await self.take()
         self.is_released = False
         replica = self._new_replica(copy.storage, copy.created, secrets.randbits(63) + 1)
         try:
@@ -486,7 +491,7 @@ class Home:
             await self._meta.write(record)
         if replica.leads or replica.storage == FILE:
             self._keep_single(replica.storage, await replica.dissolve())
-        elif (store := await self._take()) is not None:
+        elif (store := await self.take()) is not None:
             await self._keep_remains(store)
         return True
 
@@ -518,11 +523,12 @@ class Home:
         """Replace a stream whose memory is lost by another incarnation, so that its mirrors and
         sources notice that the sequences begin again."""
         created = max(self._homes.now(), record.created + 1)
-        self._create_store(MEMORY, record.config, created, first_seq)
+        self.create_store(MEMORY, record.config, created, first_seq)
         await self._meta.write(record._replace(created=created, group=0, present=(self._me,)))
         self.warn("its messages were in memory and are lost; it begins again without them")
 
-    def _create_store(self, storage: str, config: bytes, created: int, first: int) -> IStreamStore:
+    def create_store(self, storage: str, config: bytes, created: int, first: int) -> IStreamStore:
+        """Create a single stream without messages, which waits."""
         stores = self._homes.stores[storage]
         store: IStreamStore = stores.create(self.account, self.name, config, created, first)
         self._singles.of(self.account).add(UnservedStream(self.name, storage, store))
@@ -548,96 +554,6 @@ class Home:
     def _corrected(self, result: _T) -> _T:
         self._is_correcting = False
         return result
-
-    # new streams
-
-    def create(self, record: StreamRecord, quota: Quota) -> Deferred[None]:
-        """Create a stream, whose first server is this one. When the Deferred fires, the servers
-        that are online have its replicas, and it runs.
-
-        :raises Misdirected: (by the Deferred) another request has created one of that name.
-        """
-        return self._add(lambda: self._create(record._replace(founding=self._me), quota))
-
-    def restore(self, record: StreamRecord, store: IStreamStore, quota: Quota) -> Deferred[None]:
-        """Run a complete store as a new stream; the other wanted servers copy it afterwards. If
-        that is refused, the store stays the caller's."""
-
-        async def add() -> None:
-            storage = stored_fields(record.config)[0]
-            self._singles.of(self.account).add(UnservedStream(self.name, storage, store))
-            try:
-                await self._meta.write(record, quota)
-            except (ApiError, Conflict) as error:
-                if not isinstance(error, Unavailable) or not error.is_uncertain:
-                    await self._take()
-                raise
-
-        return self._add(add)
-
-    def _add(self, add: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> Deferred[None]:
-        async def between_steps() -> None:
-            try:
-                # an earlier stream of this name has to be gone
-                await self._align()
-                if self.record is not None or (self.copy is not None and not self.leftover):
-                    raise Misdirected
-                if self.leftover:
-                    raise ApiError(errors.STREAM_CREATE, self.leftover)
-                await add()
-            except Exception as error:
-                # a creation that has failed is undone before the client learns of it
-                with suppress(Exception):
-                    await self._align()
-                if isinstance(error, Conflict):
-                    raise Misdirected from None
-                raise
-            with suppress(Exception):
-                await self._align()
-
-        return self._locked(between_steps)
-
-    async def _create(self, record: StreamRecord, quota: Quota) -> None:
-        await self._meta.write(record, quota)
-        storage, _, first_seq = stored_fields(record.config)
-        try:
-            await self._create_store(storage, record.config, record.created, first_seq).commit()
-            if len(record.wanted) > 1:
-                await self._found(cast("Copy", self.copy))
-        except (StoreFailed, ConsensusError) as error:
-            raise ApiError(errors.STREAM_CREATE, error) from None
-        present = (self._me,)
-        if self.replica is not None:
-            await self._meta.write(self._own(record)._replace(group=self.replica.group_id))
-            present = await self._joined(self.replica, record)
-        await self._meta.write(self._own(record)._replace(founding=0, present=present))
-
-    def _own(self, created: StreamRecord) -> StreamRecord:
-        """The latest record of a stream that this server is creating.
-
-        :raises Conflict: the creation was undone.
-        """
-        record = self.record
-        if record is None or record.created != created.created:
-            raise Conflict
-        return record
-
-    async def _joined(self, replica: Replica, created: StreamRecord) -> Any:
-        """Wait until the wanted servers that are online vote, and are most of them; return these.
-
-        :raises ApiError: they do not.
-        """
-        deadline = self._homes.clock.seconds() + FOUNDING
-        while self._homes.clock.seconds() < deadline and not self._homes.is_closed:
-            self.steer()
-            if 2 * len(replica.servers) <= len(self._own(created).wanted):
-                break
-            if replica.is_settled and replica.leader:
-                return tuple(replica.servers)
-            self._waiting = Deferred()
-            self._homes.later(self)
-            await self._waiting
-        raise ApiError(errors.CLUSTER_NO_PEERS, "no suitable peers for placement, peer offline")
 
 
 def _is_repeated(failure: Failure) -> None:
