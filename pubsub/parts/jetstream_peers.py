@@ -114,7 +114,7 @@ class JetStreamPeers:
             self._routes.solicitor.hurry()
         self.connected()
 
-    def heard(self, servers: Collection[str], is_clustered: bool) -> None:
+    def replicate_with(self, servers: Collection[str], is_clustered: bool) -> None:
         """This server replicates, and these have announced that they do so, too."""
         self._replicates, self._is_clustered = True, is_clustered
         self._heard.update(servers)
@@ -218,7 +218,7 @@ class JetStreamPeers:
     def _is_unheard(self, server_id: str, peer: Peer) -> bool:
         """Whether a server has JetStream in this domain, and has not announced itself."""
         is_near = peer.jetstream and peer.domain == self._state.options.jetstream.domain
-        return is_near and server_id not in self._heard
+        return bool(is_near) and server_id not in self._heard
 
     def _is_rival(self, server_id: str, peer: Peer) -> bool:
         if not self._is_unheard(server_id, peer):

@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import DeferredList, ensureDeferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
+from zope.interface import implementer
 
 from pubsub.consensus import library
 from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.founding import Founding
+from pubsub.jetstream.catalog.interfaces import IFoundingServer
 from pubsub.jetstream.catalog.meta import Report
 from pubsub.jetstream.catalog.operations import MetaOperations
 from pubsub.jetstream.catalog.records import ServerRecord
@@ -61,6 +63,7 @@ def check_alone(directory: str) -> None:
         )
 
 
+@implementer(IFoundingServer)
 class Replication:
     """Makes the JetStream of this server one with those of the others, as soon as there are any.
 
@@ -89,7 +92,7 @@ class Replication:
         self._disk = Disk()
         self._keys: EncryptionKeys | None = None
         self._secret = b""
-        self._has_joined = self._is_leaving = False
+        self._has_joined = self._is_leaving = self._is_isolated = False
         files = MetaFiles(self._disk, service.directory, self._framing)
         try:
             remembered = files.recall()
@@ -105,6 +108,8 @@ class Replication:
         self._peers.connected = self.founding.hurry
         self._peers.disconnected = self.founding.disconnected
         self.founding.start()
+        # from the next turn on, when the streams are recovered
+        self._is_isolated = library.missing() is None
         self.founding.hurry()
 
     def tick(self) -> None:
@@ -125,7 +130,7 @@ class Replication:
             texts += [self.meta.log.problem, "" if is_voter else self.meta.log.lost]
         return [StoreProblem(text) for text in texts if text]
 
-    # Surroundings
+    # IFoundingServer
 
     def describe(self) -> tuple[ServerRecord, Report]:
         """The options of the server, and its present use."""
@@ -145,6 +150,15 @@ class Replication:
         """The routes, gateways and servers from which an announcement may still come."""
         return self._peers.unreached()
 
+    def is_isolated(self) -> bool:
+        """Whether it has no streams, and has reached none of the servers that it should."""
+        state, service = self._state, self._service
+        if self._is_isolated:
+            is_linked = state.cluster.members.remotes or state.gateways.nearest()
+            has_streams = any(service.singles) or any(a.streams for a in service.accounts.values())
+            self._is_isolated = bool(self.unreached()) and not (is_linked or has_streams)
+        return self._is_isolated
+
     def open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
         """Load the library, and open the Raft log."""
         from pubsub.consensus.host import RaftHost
@@ -161,6 +175,11 @@ class Replication:
         log = self.meta.log = open_raft_log(
             self._service.directory, access.clock, access.defer_to_thread, keys=keys
         )
+        if not options.server_name:
+            self._log.warn(
+                "JetStream: set server_name. Without one, this server cannot take its own place in "
+                "the cluster after the loss of its store_dir"
+            )
         links = (options.cluster, options.gateway)
         if keys is not None and any(each.port and each.tls is None for each in links):
             self._log.warn(
@@ -175,7 +194,7 @@ class Replication:
         """Give the meta group to JetStream, once the server is clustered."""
         founding = self.founding
         self.meta.unique_tag = self._state.options.jetstream.unique_tag
-        self._peers.heard(founding.presence.ids(), founding.is_clustered)
+        self._peers.replicate_with(founding.presence.ids(), founding.is_clustered)
         if founding.is_clustered and not self._has_joined:
             self._has_joined = True
             self._service.join(self.meta)

@@ -12,8 +12,9 @@ no server has ever been a member, each has reached all its the server with the f
 routes and gateways, and all name the same founder         founds a group of one
 ========================================================== ====================================
 
-So a server that has lost its disk founds nothing while a server that may know better is away. The
-meta leader adds the record of each server that announces its group.
+So a server that has lost its disk founds nothing while a server that may know better is away. Nor
+does it serve alone before it has reached any other: its new streams could not be kept. The meta
+leader adds the record of each server that announces its group.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import ensureDeferred
 from twisted.logger import Logger
@@ -30,7 +31,7 @@ from pubsub.consensus.interfaces import ConsensusError
 from pubsub.consensus.library import EngineUnavailable
 from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.catalog.presence import Hello, Presence
-from pubsub.jetstream.catalog.snapshot import Membership
+from pubsub.jetstream.catalog.snapshot import MetaMembership
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 
@@ -38,19 +39,20 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IDelayedCall
 
-    from pubsub.consensus.interfaces import IHost, INetwork
     from pubsub.interfaces import IServerAccess
-    from pubsub.jetstream.catalog.meta import Report
+    from pubsub.jetstream.catalog.interfaces import IFoundingServer
     from pubsub.jetstream.catalog.records import ServerRecord
     from pubsub.jetstream.catalog.snapshot import MetaFiles, Remembered
 
-__all__ = ["Founding", "Surroundings"]
+__all__ = ["Founding"]
 
 #: After a new connection, a server announces itself at these intervals in seconds, since it cannot
 #: tell when the subscriptions of the other one have arrived.
 _HURRIED = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.4)
 #: Seconds for which a state may be a passing one, before it is logged.
 _PASSING = 4.0
+#: Seconds between two attempts to open the Raft log or the group.
+_AGAIN = 1.0
 
 _TWO_CLUSTERS = (
     "JetStream is suspended: {names} belong to another JetStream cluster, and both have streams. "
@@ -66,6 +68,10 @@ _REMOVED = (
     "JetStream is suspended: this server was removed from the cluster. Its streams are kept. It "
     "can return by a restart, five minutes after its removal"
 )
+_ISOLATED = (
+    "JetStream waits for one of {names}: this server has no streams yet, and the others may have "
+    "the streams of a cluster. Start them, or remove them from routes and gateways"
+)
 _UNKNOWN = (
     "JetStream waits for the catalog of its cluster. If no server has that any more, or no "
     "majority can return, request $JS.API.META.RESCUE in the system account"
@@ -74,25 +80,6 @@ _WAITING = (
     "JetStream waits to form a cluster: {reason}. Each server of routes and gateways has to be "
     "reached once, as it may belong to a cluster already; remove those that do not exist"
 )
-
-
-class Surroundings(Protocol):
-    """What founding needs of its server."""
-
-    def describe(self) -> tuple[ServerRecord, Report]:
-        """The options of the server, and its present use."""
-
-    def unreached(self) -> Sequence[str]:
-        """The routes, gateways and servers from which an announcement may still come."""
-
-    def open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
-        """Load the library and open the Raft log; return the host and the log's identity.
-
-        :raises ConsensusError: one of them is not available.
-        """
-
-    def changed(self) -> None:
-        """``is_clustered`` or ``refusal`` of founding may have changed."""
 
 
 class Founding:
@@ -107,26 +94,26 @@ class Founding:
     def __init__(
         self,
         server: IServerAccess,
-        surroundings: Surroundings,
+        site: IFoundingServer,
         files: MetaFiles,
         remembered: Remembered,
         domain: str,
         now: Callable[[], int],
     ) -> None:
         self._server, self._clock = server, server.clock
-        self._surroundings = surroundings
+        self._site = site
         self._files = files
         self._now = now
         name = remembered.name or server.server_name
         self.meta = meta = MetaGroup(files, server.clock, server.defer_to_thread, now, name)
         client = server.internal_client(server.system_account)
         self.presence = Presence(
-            client, server.clock, server.server_id, meta.server, domain, self._heard
+            client, server.clock, server.server_id, meta.server, domain, self._announced_by
         )
         self.is_clustered = self._was_member = remembered.was_member
         self._membership = remembered.membership
         self._identity = 0
-        #: why it cannot take part until it is restarted
+        #: why it cannot take part
         self._inability = ""
         self._has_been_current = self._is_busy = self._is_closed = False
         #: the servers whose records are being written
@@ -136,20 +123,16 @@ class Founding:
         self._hurrying: list[IDelayedCall] = []
         #: what is wrong, since when, and what has been logged
         self._trouble, self._troubled, self._logged = "", 0.0, ""
-        #: when the group may be opened again, after it has ended
-        self._reopening = 0.0
+        #: when the host may be opened again after a failure, and the group after its end
+        self._attaching = self._reopening = 0.0
         if remembered.snapshot is not None:
             meta.load(remembered.snapshot)
         meta.watch(self._consider_soon)
 
     def start(self) -> None:
         """Go on as a member, if the server has been one."""
-        meta, membership = self.meta, self._membership
-        if self._was_member and self._attach() and membership is not None:
-            if meta.membership == membership and meta.position and not meta.position.index:
-                self._run(self._found(membership))
-            else:
-                self._open(membership)
+        if self._was_member and self._attach() and self._membership is not None:
+            self._open(self._membership)
         self.consider()
 
     def stop(self) -> None:
@@ -190,7 +173,7 @@ class Founding:
             self.meta.host.disconnected(key)
         self._consider_soon()
 
-    def _heard(self, hello: Hello, before: Hello | None) -> None:
+    def _announced_by(self, hello: Hello, before: Hello | None) -> None:
         if hello.is_stopping:
             self.disconnected(hello.id)
         elif before is None or before.essence != hello.essence:
@@ -215,7 +198,7 @@ class Founding:
         return [hello for hello in self._able() if own and hello.membership == own]
 
     def _hello(self) -> Hello:
-        meta, (record, report) = self.meta, self._surroundings.describe()
+        meta, (record, report) = self.meta, self._site.describe()
         position, catalog = meta.position, meta.catalog
         return Hello(
             self._server.server_id,
@@ -224,7 +207,7 @@ class Founding:
             self._membership,
             self._was_member,
             self._inability,
-            "" if self._was_member or self._surroundings.unreached() else self._founder(),
+            "" if self._was_member or self._site.unreached() else self._founder(),
             meta.is_known and bool(catalog.accounts or catalog.tombstones),
             (position.term, position.index) if position is not None else (0, 0),
             meta.leader,
@@ -260,17 +243,19 @@ class Founding:
             self._announced = own.essence
             self.presence.announce(own)
         self._log_trouble()
-        self._surroundings.changed()
+        self._site.changed()
 
     def _attach(self) -> bool:
         """Open the host; return whether this server can take part."""
-        if self.meta.host is None and not self._inability:
+        if self.meta.host is None and self._clock.seconds() >= self._attaching:
+            # the disk may be full only for a while
+            self._attaching = self._clock.seconds() + _AGAIN
             try:
-                host, self._identity = self._surroundings.open_host(self.meta.server, self.presence)
+                host, self._identity = self._site.open_host(self.meta.server, self.presence)
             except ConsensusError as error:
                 self._inability = _UNABLE.format(error=error)
             else:
-                self.meta.host, self.presence.received = host, host.received
+                self.meta.host, self.presence.received, self._inability = host, host.received, ""
         return not self._inability
 
     def _choose(self, own: Hello) -> None:
@@ -289,17 +274,21 @@ class Founding:
             able and not self.presence.duplicates and {h.founder for h in (own, *able)} == {own.id}
         ):
             group = secrets.randbits(63) + 1
-            self._run(self._found(Membership(group, group)))
+            self._run(self._found(MetaMembership(group, group)))
 
-    def _open(self, membership: Membership) -> None:
-        self._reopening = self._clock.seconds() + _PASSING
+    def _open(self, membership: MetaMembership) -> None:
+        meta, self._reopening = self.meta, self._clock.seconds() + _AGAIN
+        if meta.membership == membership and meta.position and not meta.position.index:
+            # pubsub-admin has forced a new group
+            self._run(self._found(membership))
+            return
         try:
             self.meta.open(membership)
         except ConsensusError as error:
             self._inability = _UNABLE.format(error=error)
 
     @staticmethod
-    def _best(servers: Sequence[Hello]) -> Membership | None:
+    def _best(servers: Sequence[Hello]) -> MetaMembership | None:
         """The latest group of the cluster that has streams, or else of that with the higher id."""
         filled = _filled(servers)
         return max(
@@ -346,14 +335,14 @@ class Founding:
         self._is_busy = True
         return ensureDeferred(guarded())
 
-    async def _join(self, membership: Membership) -> None:
+    async def _join(self, membership: MetaMembership) -> None:
         await self._remember(membership)
         if not self._is_closed:
             self._log.info("JetStream joins the cluster {id:016x}", id=membership.cluster)
             self._membership, self._was_member, self._has_been_current = membership, True, False
             self._open(membership)
 
-    async def _found(self, membership: Membership) -> None:
+    async def _found(self, membership: MetaMembership) -> None:
         what = "a new meta group of the cluster" if membership.generation else "the cluster"
         self._log.info("JetStream founds {what} {id:016x}", what=what, id=membership.cluster)
         others = self.members() if self._was_member else self._able()
@@ -361,7 +350,7 @@ class Founding:
         self._membership, self._was_member, self._has_been_current = membership, True, False
         await self._remember(membership)
 
-    async def _remember(self, membership: Membership) -> None:
+    async def _remember(self, membership: MetaMembership) -> None:
         await self._server.defer_to_thread(self._files.write_membership, membership, self.meta.name)
 
     def rescue(self) -> None:
@@ -369,7 +358,7 @@ class Founding:
         own, old = self._hello(), self._membership
         latest = max([own, *self.members()], key=lambda hello: (hello.progress, hello.id))
         if latest is own and old is not None and not self._is_busy:
-            new = Membership(old.cluster, secrets.randbits(63) + 1, old.generation + 1)
+            new = MetaMembership(old.cluster, secrets.randbits(63) + 1, old.generation + 1)
             self._run(self._found(new))
 
     def _add_servers(self, servers: Sequence[Hello]) -> None:
@@ -402,6 +391,8 @@ class Founding:
             return _REMOVED
         if rivals := self._rivals(self._announced or self._hello()):
             return _TWO_CLUSTERS.format(names=", ".join(rivals))
+        if not self.is_clustered and self._site.is_isolated():
+            return _ISOLATED.format(names=", ".join(self._site.unreached()))
         if not self.is_clustered and self.presence.peers:
             peer = next(iter(self.presence.peers.values()))
             return f"JetStream is suspended because of {peer.record.name}: {peer.refusal}"
@@ -418,7 +409,7 @@ class Founding:
             return _UNKNOWN
         if not self.is_clustered or self._membership is not None:
             return ""
-        if unreached := self._surroundings.unreached():
+        if unreached := self._site.unreached():
             return _WAITING.format(reason=f"it has not reached {', '.join(unreached)}")
         others = sorted(hello.record.name for hello in self._able() if not hello.founder)
         if self._was_member or not others:
@@ -429,7 +420,7 @@ class Founding:
         problem, now = self.problem, self._clock.seconds()
         if problem != self._trouble:
             self._trouble, self._troubled, self._logged = problem, now, ""
-        if problem != self._logged and (self.refusal or now >= self._troubled + _PASSING):
+        if problem != self._logged and (self._inability or now >= self._troubled + _PASSING):
             self._logged = problem
             self._log.error("{problem}", problem=problem)
 

@@ -66,7 +66,7 @@ def meta_cluster(meta: MetaGroup, *, brief: bool = False) -> dict[str, Any]:
     :param brief: as in statistics, where only the leader lists the replicas.
     """
     leader, stored = meta.name_of(meta.leader), meta.stored
-    entries = meta.position.index - stored.index if meta.position is not None else 0
+    entries = meta.position.index - stored.entry if meta.position is not None else 0
     return {
         **omit_empty(
             name=meta.cluster,

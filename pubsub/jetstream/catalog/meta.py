@@ -35,9 +35,9 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.placement import Candidate, choose_servers
 from pubsub.jetstream.catalog.quota import NO_QUOTA, Quota
 from pubsub.jetstream.catalog.records import StreamRecord
-from pubsub.jetstream.catalog.snapshot import Snapshot
+from pubsub.jetstream.catalog.snapshot import CatalogSnapshot
 from pubsub.jetstream.catalog.state import Catalog, Conflict, Load, count_load
-from pubsub.jetstream.catalog.writes import PATIENCE, Entry, Unavailable, Writes
+from pubsub.jetstream.catalog.writes import PATIENCE, CatalogEntry, Unavailable, Writes
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.usage import UNLIMITED
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from pubsub.consensus.interfaces import IGroup, IHost, Position
     from pubsub.consensus.log import RaftLog
     from pubsub.jetstream.catalog.records import Change, ServerRecord
-    from pubsub.jetstream.catalog.snapshot import Membership, MetaFiles
+    from pubsub.jetstream.catalog.snapshot import MetaFiles, MetaMembership
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
 
@@ -82,7 +82,7 @@ class Report(NamedTuple):
 class Stored(NamedTuple):
     """The last snapshot of this server, for monitoring. Times are in nanoseconds."""
 
-    index: int = 0
+    entry: int = 0
     applied_bytes: int = 0
     time: int = 0
     duration: int = 0
@@ -121,7 +121,7 @@ class MetaGroup:
         self.server = server_key(name)
         self.unique_tag = ""
         self.catalog = Catalog()
-        self.membership: Membership | None = None
+        self.membership: MetaMembership | None = None
         self.group: IGroup | None = None
         self.reports: dict[int, Report] = {}
         self._stream_listeners: list[Callable[[str, str], object]] = []
@@ -276,6 +276,7 @@ class MetaGroup:
 
         async def attempts() -> StreamRecord | None:
             await self._refresh()
+            deadline = self._clock.seconds() + PATIENCE
             while (wanted := change(self.catalog.find(account, name))) is not None:
                 seen = self.catalog.version, {**self.catalog.servers}
                 try:
@@ -284,6 +285,8 @@ class MetaGroup:
                 except Conflict:
                     if seen == (self.catalog.version, self.catalog.servers):
                         raise
+                    if self._clock.seconds() > deadline:
+                        raise Unavailable from None
             return self.catalog.find(account, name)
 
         return ensureDeferred(attempts())
@@ -365,12 +368,12 @@ class MetaGroup:
 
     # beginning and ending
 
-    def load(self, snapshot: Snapshot) -> None:
+    def load(self, snapshot: CatalogSnapshot) -> None:
         """Take the snapshot of this server, at its start."""
         complete(self._install(snapshot))
         self._stored, self.stored = snapshot.position, Stored(snapshot.position.index)
 
-    def open(self, membership: Membership) -> None:
+    def open(self, membership: MetaMembership) -> None:
         """Go on as a member of a group, or ask to become one. The catalog of another group stays
         readable until that of this one has arrived."""
         assert self.host is not None
@@ -388,7 +391,7 @@ class MetaGroup:
         if self.host is not None and self.membership is not None:
             self.host.forget(self.membership.group)
 
-    async def found(self, membership: Membership, servers: Sequence[ServerRecord]) -> None:
+    async def found(self, membership: MetaMembership, servers: Sequence[ServerRecord]) -> None:
         """Begin a group as its only voter, with the present catalog and these servers. That may
         lack the latest streams, so all servers have to offer theirs again."""
         assert self.host is not None
@@ -457,14 +460,16 @@ class MetaGroup:
         self.applied_bytes += len(body)
         self._enqueue(self._apply(self.membership, position, bytes(body)))
 
-    def _apply(self, membership: Membership | None, position: Position, body: bytes) -> Steps[None]:
+    def _apply(
+        self, membership: MetaMembership | None, position: Position, body: bytes
+    ) -> Steps[None]:
         if self.position is None or membership != self.membership:
             return
         if position.index <= self.position.index or self.is_stopped:
             return
         catalog, outcomes = self.catalog, list[Exception | None]()
         try:
-            entry = Entry.decode(body) if body else None
+            entry = CatalogEntry.decode(body) if body else None
         except ValueError as error:
             self._stop(f"entry {position.index} of the catalog cannot be applied: {error}")
             return
@@ -591,7 +596,7 @@ class MetaGroup:
             await self._store(snapshot)
         return snapshot.position.index
 
-    async def _store(self, snapshot: Snapshot) -> None:
+    async def _store(self, snapshot: CatalogSnapshot) -> None:
         began, applied = self._now(), self.applied_bytes
         try:
             await self._in_thread(self._files.write_catalog, snapshot)
@@ -603,11 +608,11 @@ class MetaGroup:
         if not self.is_stopped:
             self.problem = ""
 
-    def _snapshot(self) -> Steps[Snapshot | None]:
+    def _snapshot(self) -> Steps[CatalogSnapshot | None]:
         yield from ()
         if self.membership is None or self.position is None:
             return None
-        return Snapshot(self.membership, self.name, self.position, *self.catalog.contents())
+        return CatalogSnapshot(self.membership, self.name, self.position, *self.catalog.contents())
 
     def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
         """Propose the entry of another member, or give it a piece of a snapshot."""
@@ -616,7 +621,7 @@ class MetaGroup:
             if kind == _FETCH and len(rest) == _piece.size:
                 return ensureDeferred(self._offer(self.group, replica, *_piece.unpack(rest)))
             with suppress(ValueError, RecursionError):
-                if kind == _PROPOSE and Entry.decode(rest).writer == server_of(replica):
+                if kind == _PROPOSE and CatalogEntry.decode(rest).writer == server_of(replica):
                     self.group.propose(rest)
         return succeed(b"")
 
@@ -644,7 +649,7 @@ class MetaGroup:
     async def _catch_up(self, group: IGroup) -> None:
         try:
             data = await self._fetch(group, self.leader)
-            snapshot: Snapshot = await self._in_thread(Snapshot.decode, data)
+            snapshot: CatalogSnapshot = await self._in_thread(CatalogSnapshot.decode, data)
             await self._storing.run(lambda: ensureDeferred(self._restore(group, snapshot)))
         except (ConsensusError, OSError):
             # the host calls again
@@ -664,7 +669,7 @@ class MetaGroup:
             data += answer[_piece.size :]
         return bytes(data)
 
-    async def _restore(self, group: IGroup, snapshot: Snapshot) -> None:
+    async def _restore(self, group: IGroup, snapshot: CatalogSnapshot) -> None:
         if group is not self.group or snapshot.membership != self.membership:
             return
         await self._store(snapshot._replace(name=self.name))
@@ -674,7 +679,7 @@ class MetaGroup:
             group.restored(snapshot.position)
             self.changed()
 
-    def _install(self, snapshot: Snapshot) -> Steps[None]:
+    def _install(self, snapshot: CatalogSnapshot) -> Steps[None]:
         old, new = self.catalog, Catalog()
         yield from new.fill(snapshot.numbers, snapshot.records)
         if old.writers.get(self.server) != new.writers.get(self.server):

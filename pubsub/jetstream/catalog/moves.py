@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog.records import Origin
+from pubsub.jetstream.catalog.records import FormerPlacement
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY, Placement, StreamConfig
 from pubsub.jetstream.usage import no_space
@@ -86,7 +86,7 @@ def _wanting(record: StreamRecord, wanted: Sequence[int], now: int, *, moves: bo
         return record
     origin = record.origin
     if origin is None or not origin.config:
-        origin = Origin(record.wanted, record.config, now, moves)
+        origin = FormerPlacement(record.wanted, record.config, now, moves)
     return record._replace(wanted=tuple(wanted), origin=origin)
 
 
@@ -176,7 +176,7 @@ def replaced(meta: MetaGroup, record: StreamRecord, server: int, now: int) -> St
     (added,) = {*changed.wanted} - {*record.wanted}
     if server in known and known[added].cluster != known[server].cluster:
         raise ApiError(errors.PEER_REMAP)
-    origin = record.origin or Origin(record.wanted, b"", now, is_move=False)
+    origin = record.origin or FormerPlacement(record.wanted, b"", now, is_move=False)
     if origin.config and added not in origin.servers:
         former = tuple(added if key == server else key for key in origin.servers)
         origin = origin._replace(servers=former)

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, NamedTuple, cast
+from itertools import cycle
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from zope.interface import implementer
 
 from pubsub.consensus.interfaces import INetwork
 from pubsub.jetstream.catalog.meta import Report
 from pubsub.jetstream.catalog.records import ServerRecord, decode_change, encode_change
-from pubsub.jetstream.catalog.snapshot import Membership
+from pubsub.jetstream.catalog.snapshot import MetaMembership
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -40,7 +41,7 @@ class Hello(NamedTuple):
     id: str
     record: ServerRecord
     report: Report
-    membership: Membership | None = None
+    membership: MetaMembership | None = None
     #: whether it has belonged to a cluster, even if it cannot tell to which
     was_member: bool = False
     #: why it takes no part; ``""`` if it does
@@ -71,18 +72,27 @@ class Hello(NamedTuple):
     def decode(cls, data: bytes) -> Hello | None:
         """The inverse of :meth:`encode`; ``None`` for anything else."""
         try:
-            name, record, report, membership, *rest = json.loads(data)[: len(cls._fields)]
-            hello = cls(
-                name,
-                decode_change(record),
-                Report(*report[: len(Report._fields)]),
-                membership and Membership(*map(int, membership)),
-                *(tuple(each) if type(each) is list else each for each in rest),
-            )
+            name, record, report, membership, *fields = json.loads(data)[: len(cls._fields)]
+            rest: list[Any] = [tuple(each) if type(each) is list else each for each in fields]
+            report = Report(*report[: len(Report._fields)])
+            membership = None if membership is None else MetaMembership(*membership)
+            hello = cls(name, decode_change(record), report, membership, *rest)
         except (ValueError, TypeError, LookupError, RecursionError):
             return None
-        is_valid = type(hello.record) is ServerRecord and type(name) is str and name.isalnum()
-        return hello if is_valid else None
+        typed = hello if membership is not None else hello._replace(membership=_TYPES.membership)
+        return hello if _is_like(typed, _TYPES) and name.isalnum() else None
+
+
+#: has the type of each field, and one item for each sequence
+_TYPES = Hello("", ServerRecord("", tags=("",)), Report(), MetaMembership(0, 0))._replace(
+    duplicates=("",), removed=(0,)
+)
+
+
+def _is_like(value: Any, example: Any) -> bool:
+    if type(value) is not type(example) or not isinstance(example, tuple):
+        return type(value) is type(example)
+    return all(map(_is_like, value, example if hasattr(example, "_fields") else cycle(example)))
 
 
 @implementer(INetwork)
@@ -90,7 +100,7 @@ class Presence:
     """The other servers of the domain that can form a cluster with this one.
 
     :param client: a client of the system account; it is closed with this object.
-    :param heard: called with the announcement of another server, and its previous one.
+    :param announced: called with the announcement of another server, and its previous one.
     :ivar peers: the latest announcements of the online servers, by key.
     :ivar duplicates: those of servers whose key this one or a peer has, by id.
     :ivar received: gets the frames.
@@ -103,7 +113,7 @@ class Presence:
         server_id: str,
         key: int,
         domain: str,
-        heard: Callable[[Hello, Hello | None], object],
+        announced: Callable[[Hello, Hello | None], object],
     ) -> None:
         self.peers: dict[int, Hello] = {}
         self.duplicates: dict[str, Hello] = {}
@@ -111,7 +121,7 @@ class Presence:
         self._client = client = cast("InternalClient", client)
         self._clock = clock
         self._id, self._key = server_id, key
-        self._heard = heard
+        self._announced = announced
         self._subject = f"$NRG.HELLO.{domain or '_'}".encode()
         #: by id: when it was last heard
         self._times: dict[str, float] = {}
@@ -167,7 +177,7 @@ class Presence:
             is_accepted = self.peers.get(key) is before is not None
             self._accept(hello)
             before = before if is_accepted else None
-        self._heard(hello, before)
+        self._announced(hello, before)
 
     def _accept(self, hello: Hello) -> None:
         key = hello.record.key

@@ -17,7 +17,7 @@ __all__ = [
     "Confirm",
     "Delete",
     "Evacuate",
-    "Origin",
+    "FormerPlacement",
     "RemoveServer",
     "ServerRecord",
     "StreamRecord",
@@ -27,7 +27,7 @@ __all__ = [
 ]
 
 
-class Origin(NamedTuple):
+class FormerPlacement(NamedTuple):
     """A stream before a change of its servers that is under way, so that it can be cancelled."""
 
     servers: tuple[int, ...]
@@ -55,7 +55,7 @@ class StreamRecord(NamedTuple):
     present: tuple[int, ...] = ()
     #: the server that is still to create it, or to found its group; then 0
     founding: int = 0
-    origin: Origin | None = None
+    origin: FormerPlacement | None = None
     #: Why it is not served, such as copies that differ. Then it claims no subjects.
     offline: str = ""
     #: set by the catalog at each change; 0 for a stream that it does not have yet
@@ -188,7 +188,7 @@ def decode_change(encoded: Sequence[Any]) -> Any:
         change = _build(kind, encoded[1:])
         if kind is not StreamRecord:
             return change
-        origin = change.origin and _build(Origin, change.origin)
+        origin = change.origin and _build(FormerPlacement, change.origin)
         origin = origin and origin._replace(config=_bytes(origin.config))
         return change._replace(config=_bytes(change.config), origin=origin)
     except (LookupError, TypeError, AttributeError) as error:

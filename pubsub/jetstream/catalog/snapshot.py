@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.frames import Framing
 
-__all__ = ["Membership", "MetaFiles", "Remembered", "Snapshot", "has_been_member"]
+__all__ = ["MetaMembership", "MetaFiles", "Remembered", "CatalogSnapshot", "has_been_member"]
 
 _T = TypeVar("_T")
 
@@ -38,7 +38,7 @@ _FORMAT = re.compile(rb"pubsub catalog ([0-9]{1,9})\n")
 _CATALOG, _MEMBERSHIP = "catalog", "membership"
 
 
-class Membership(NamedTuple):
+class MetaMembership(NamedTuple):
     """The meta group to which a server belongs."""
 
     #: the id of the group with which the cluster was founded
@@ -47,19 +47,19 @@ class Membership(NamedTuple):
     #: the number of times that a rescue has replaced the group
     generation: int = 0
 
-    def precedes(self, other: Membership) -> bool:
+    def precedes(self, other: MetaMembership) -> bool:
         """Whether the other one is a later group of the same cluster."""
         return self.cluster == other.cluster and self.generation < other.generation
 
 
-class Snapshot(NamedTuple):
+class CatalogSnapshot(NamedTuple):
     """The catalog at a position; see :meth:`~pubsub.jetstream.catalog.state.Catalog.contents`.
 
     :ivar name: that with which the server that has stored it has joined.
     :ivar position: with the index 0, the server is to found the group with this catalog.
     """
 
-    membership: Membership
+    membership: MetaMembership
     name: str
     position: Position
     numbers: Mapping[str, Any]
@@ -72,7 +72,7 @@ class Snapshot(NamedTuple):
         return _encode(self.membership, self.name, head, self.records)
 
     @classmethod
-    def decode(cls, data: bytes) -> Snapshot:
+    def decode(cls, data: bytes) -> CatalogSnapshot:
         """The inverse of :meth:`encode`.
 
         :raises ValueError: the data is incomplete, or no snapshot.
@@ -88,20 +88,20 @@ class Snapshot(NamedTuple):
 
 
 def _encode(
-    membership: Membership, name: str, head: Mapping[str, Any], records: Sequence[Any]
+    membership: MetaMembership, name: str, head: Mapping[str, Any], records: Sequence[Any]
 ) -> bytes:
     first = {"membership": membership, "name": name, "records": len(records), **head}
     lines: Iterable[object] = [first, *map(encode_change, records)]
     return "\n".join(json.dumps(line, separators=(",", ":")) for line in lines).encode()
 
 
-def _decode(data: bytes) -> tuple[Membership, str, dict[str, Any], list[bytes]]:
+def _decode(data: bytes) -> tuple[MetaMembership, str, dict[str, Any], list[bytes]]:
     first, *lines = data.split(b"\n")
     try:
         head = json.loads(first)
         if head["records"] != len(lines):
             raise ValueError("its end is missing")
-        return Membership(*head["membership"]), head["name"], head, lines
+        return MetaMembership(*head["membership"]), head["name"], head, lines
     except (LookupError, TypeError) as error:
         raise ValueError(f"no snapshot: {error!r}") from None
 
@@ -111,11 +111,11 @@ class Remembered(NamedTuple):
 
     #: true even if both are damaged
     was_member: bool
-    membership: Membership | None
+    membership: MetaMembership | None
     #: that with which it has joined
     name: str
     #: possibly that of an earlier group
-    snapshot: Snapshot | None
+    snapshot: CatalogSnapshot | None
 
 
 def has_been_member(disk: Disk, directory: str) -> bool:
@@ -178,25 +178,25 @@ class MetaFiles:
             )
             return None
 
-    def read_catalog(self) -> Snapshot | None:
+    def read_catalog(self) -> CatalogSnapshot | None:
         """Return the snapshot, if there is one.
 
         :raises ValueError: it is damaged.
         :raises StoreFailed: a later release has written it.
         """
         data = self._read(_CATALOG)
-        return None if data is None else Snapshot.decode(data)
+        return None if data is None else CatalogSnapshot.decode(data)
 
-    def read_membership(self) -> tuple[Membership, str] | None:
+    def read_membership(self) -> tuple[MetaMembership, str] | None:
         """Return the membership and the server's name, like :meth:`read_catalog`."""
         data = self._read(_MEMBERSHIP)
         return None if data is None else _decode(data)[:2]
 
-    def write_catalog(self, snapshot: Snapshot) -> None:
+    def write_catalog(self, snapshot: CatalogSnapshot) -> None:
         """Replace the snapshot durably."""
         self._write(_CATALOG, snapshot.encode())
 
-    def write_membership(self, membership: Membership, name: str) -> None:
+    def write_membership(self, membership: MetaMembership, name: str) -> None:
         """Replace the membership durably."""
         self._write(_MEMBERSHIP, _encode(membership, name, {}, ()))
 
@@ -216,7 +216,8 @@ class MetaFiles:
         # the version is part of the checksums, so a flipped bit does not make a later release
         framing = self._framing(f"{name} {version}")
         framing.accepts_plain = True
-        at, size, parts, is_sound = found.end(), 0, [], True
+        at, size, is_sound = found.end(), 0, True
+        parts: list[bytes] = []
         while at < len(data) or not parts:
             head = parse_head(data, at, framing.salt)
             if head is not None and version > _VERSION:
@@ -243,3 +244,6 @@ class MetaFiles:
         disk.rename(f"{path}.new", path)
         disk.sync_directory(self.directory)
         self._sound.add(name)
+
+
+Membership, Snapshot = MetaMembership, CatalogSnapshot

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import decode_object
@@ -50,6 +51,8 @@ class _Needs(NamedTuple):
     share: Share
 
 
+# one change needs this several times, and a configuration may have a megabyte
+@lru_cache(maxsize=4)
 def _needs(record: StreamRecord) -> _Needs:
     """Read only these fields: a whole StreamConfig takes many times as long."""
     try:
@@ -143,9 +146,10 @@ class Catalog:
             case Confirm():
                 self._confirm(change)
             case ServerRecord():
+                # What a removed server has beside the catalog's streams was deleted meanwhile.
                 known = self.servers.get(change.key, change)
                 self.servers[change.key] = change._replace(
-                    evacuating=known.evacuating, adopted=known.adopted
+                    evacuating=known.evacuating, adopted=known.adopted or change.key in self.removed
                 )
                 self.removed.pop(change.key, None)
             case Evacuate(server, evacuating) if server in self.servers:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.catalog.records import Change
 
-__all__ = ["PATIENCE", "Entry", "Unavailable", "Writes"]
+__all__ = ["PATIENCE", "CatalogEntry", "Unavailable", "Writes"]
 
 #: Seconds to wait for the meta group: two elections, and less than the time-out of most clients.
 PATIENCE = 4.0
@@ -46,7 +46,7 @@ class Unavailable(ApiError):
         self.is_uncertain = is_uncertain
 
 
-class Entry(NamedTuple):
+class CatalogEntry(NamedTuple):
     """The changes of one server, each with the limits of its account."""
 
     writer: int
@@ -55,7 +55,7 @@ class Entry(NamedTuple):
     changes: Sequence[tuple[Change, Quota]]
 
     @classmethod
-    def decode(cls, body: bytes) -> Entry:
+    def decode(cls, body: bytes) -> CatalogEntry:
         """Read the body of an entry.
 
         :raises ValueError: it is none, or one of a later release.
@@ -174,3 +174,6 @@ class Writes:
         while self._waiting:
             self._waiting.popleft().done.errback(Unavailable())
         self.repeat()
+
+
+Entry = CatalogEntry

@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
 
 from pubsub.consensus import library
+from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.founding import Founding
+from pubsub.jetstream.catalog.meta import Report
+from pubsub.jetstream.catalog.presence import Hello
+from pubsub.jetstream.catalog.records import ServerRecord
+from pubsub.jetstream.catalog.snapshot import MetaMembership
+from pubsub.jetstream.replicas import raft_log
 from pubsub.parts.jetstream import Streams
 from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, reload, route, stored
+from tests.simulation.client import NO_RESPONDERS
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 
@@ -64,6 +72,33 @@ def test_wiped_servers_that_start_first_wait_for_the_one_that_may_know_better() 
         formed(cluster)
         cluster.leader_of()
         assert (stored(cluster, "n1"), logged(cluster, FOUNDS)) == (1, ["n1"])
+
+
+def test_a_wiped_server_that_is_alone_acknowledges_nothing() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        cluster.client().publish("S.a")
+        for machine in cluster:
+            machine.crash()
+        cluster["n1"].wipe()
+        cluster["n1"].start()
+        (answer,) = cluster.client().send("$JS.API.STREAM.CREATE.S", b'{"name": "S"}')
+        assert answer.headers[0] == NO_RESPONDERS
+        cluster.advance(6)
+        assert logged(cluster, "waits for one of 192.0.2.2:6222, 192.0.2.3:6222") == ["n1"]
+        for machine in cluster.others("n1"):
+            machine.start()
+        formed(cluster)
+        assert stored(cluster, "n1") == 1
+
+
+def test_announcements_that_are_malformed_are_ignored() -> None:
+    sound = json.loads(Hello("A", ServerRecord("x"), Report(), MetaMembership(1, 1)).encode())
+    assert Hello.decode(json.dumps([*sound, "of a later release"]).encode()) is not None
+    broken = [None, {}, sound[:2], ["a.b", *sound[1:]], [sound[0], ["server", 5], *sound[2:]]]
+    broken += [[*sound[:at], [["x"]], *sound[at + 1 :]] for at in range(len(sound))]
+    assert {Hello.decode(json.dumps(each).encode()) for each in broken} == {None}
+    assert Hello.decode(b"[" * 100_000) is None
 
 
 def test_a_route_that_never_connects_is_named_until_a_reload_removes_it() -> None:
@@ -196,6 +231,22 @@ def test_a_second_server_with_one_name_is_told_so_and_replaces_nothing() -> None
         assert replica in meta_of(formed(cluster, cluster.others(twin))).group.members.voters
         assert [health(each) for each in cluster.others(twin)] == [""] * 3
         assert cluster.client("n3").publish("S.a")["seq"] == 1
+
+
+def test_a_member_that_cannot_open_its_log_tries_again() -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise LogFailed("No space left on device")
+
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(raft_log, "open_raft_log", refuse)
+            cluster["n2"].restart()
+            cluster.advance(3)
+        assert "No space left on device" in health(cluster["n2"])
+        formed(cluster, seconds=3)
+        assert (stored(cluster, "n2"), health(cluster["n2"])) == (0, "")
+        assert logged(cluster, "No space left on device") == ["n2"]
 
 
 def test_without_the_library_servers_say_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:

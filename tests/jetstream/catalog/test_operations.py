@@ -108,6 +108,21 @@ def test_a_removed_server_stays_away_until_a_later_restart(
         assert stored(cluster, others[0]) == 1
 
 
+def test_a_removed_server_that_returns_does_not_bring_a_deleted_stream_back() -> None:
+    with Cluster(3) as cluster:
+        cluster.patch.setattr(operations, "_BARRED", 0)
+        cluster.client().stream()
+        cluster["n3"].crash()
+        formed(cluster)
+        assert cluster.client("n1", "SYS").request("SERVER.REMOVE", {"peer": "n3"})["success"]
+        cluster.advance(2)
+        assert cluster.client().request("STREAM.DELETE.S")["success"]
+        cluster["n3"].start()
+        formed(cluster)
+        cluster.advance(2)
+        assert cluster.client("n3").refused("STREAM.INFO.S") == 10059
+
+
 def test_a_removal_that_would_cost_the_quorum_is_refused() -> None:
     with Cluster(3) as cluster:
         formed(cluster)
