@@ -260,9 +260,9 @@ class PubSubServer:
         """The streams of this server, ``None`` without them and before they are open."""
         return self._streams.service
 
-    def jetstream_problems(self) -> Sequence[StoreProblem]:
+    def jetstream_problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
-        return self._streams.problems()
+        return self._streams.problems(assigned)
 
     @property
     def port(self) -> int:

@@ -113,8 +113,11 @@ class IServerState(Interface):
         :raises pubsub.transport.inprocess.InProcessRefused: the server is not running.
         """
 
-    def jetstream_problems() -> Sequence[StoreProblem]:
-        """What is lost or unavailable, also while JetStream cannot start."""
+    def jetstream_problems(assigned: bool = True) -> Sequence[StoreProblem]:
+        """What is lost or unavailable, also while JetStream cannot start.
+
+        :param assigned: false to leave out what takes time for each stream of a cluster.
+        """
 
     def not_ready() -> str:
         """Return ``""`` if clients can connect, otherwise the name of the unavailable part:

@@ -14,7 +14,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} accepts no clients, or has lost a stream; see /healthz"
+          summary: "{{ $labels.instance }} accepts no clients, or has a stream that is lost or behind; see /healthz"
 
       - alert: SlowConsumers
         expr: increase(gnatsd_varz_slow_consumers[10m]) > 0
@@ -42,6 +42,46 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has lost the routes to a server of its cluster"
+
+      - alert: NoMetaLeader
+        expr: pubsub_meta_has_leader == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} knows no meta leader, so no stream can be created or deleted"
+
+      - alert: StreamsWithoutLeader
+        expr: pubsub_replicas_without_leader > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} streams of {{ $labels.instance }} have no leader; see /healthz?details=true"
+
+      - alert: StreamsDegraded
+        expr: pubsub_streams_degraded > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} streams that {{ $labels.instance }} leads have a follower that is offline or behind"
+
+      - alert: FrequentElections
+        expr: delta(pubsub_replica_term[15m]) > 10
+        labels: { severity: warning }
+        annotations:
+          summary: "The leader of {{ $labels.stream_name }} keeps changing"
+
+      - alert: RaftLogLost
+        expr: pubsub_raft_log_lost == 1 and pubsub_uptime_seconds < 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has started with a lost or damaged Raft log; check its disk"
+
+      - alert: RaftLogLarge
+        expr: pubsub_raft_log_bytes > 512 * 1024 * 1024
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The Raft log of {{ $labels.instance }} has {{ $value | humanize1024 }}B, as its streams cannot be synced"
 
       - alert: ReactorBlocked
         expr: histogram_quantile(0.99, rate(pubsub_event_loop_lag_seconds_bucket[5m])) > 0.1

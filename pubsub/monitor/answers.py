@@ -84,7 +84,7 @@ def _gatewayz_options(request: Mapping[str, Any]) -> GatewayzOptions:
     )
 
 
-def _healthz(state: IServerState, request: Mapping[str, Any]) -> dict[str, Any]:
+def _healthz(state: IServerState, request: Mapping[str, Any]) -> Steps[dict[str, Any]]:
     options = HealthzOptions(
         account=request.get("account", ""),
         stream=request.get("stream", ""),
@@ -93,8 +93,9 @@ def _healthz(state: IServerState, request: Mapping[str, Any]) -> dict[str, Any]:
         operators_valid=request.get("operators-valid", False),
         details=request.get("details", False),
         without_streams=any(request.get(name, False) for name in WITHOUT_STREAMS),
+        meta_only=request.get("js-meta-only", False),
     )
-    health = healthz(state, options)
+    health = yield from healthz(state, options)
     page = dict(health.page)
     return {"status": page.pop("status"), "status_code": health.code, **page}
 
@@ -110,8 +111,18 @@ def _jsz(state: IServerState, request: Mapping[str, Any]) -> Steps[dict[str, Any
         offset=request.get("offset", 0),
         limit=request.get("limit", 0),
         raft=request.get("raft", False),
+        stream_leader_only=request.get("stream_leader_only", False),
     )
     return jsz_account(state, options) if request.get("of_account") else jsz(state, options)
+
+
+def _raftz(state: IServerState, request: Mapping[str, Any]) -> Any:
+    service = state.jetstream
+    if service is None or service.cluster is None:
+        return {}
+    from pubsub.monitor.raftz import raftz
+
+    return raftz(service.cluster, request.get("account", ""), request.get("group", ""))
 
 
 def _leafz_options(request: Mapping[str, Any]) -> LeafzOptions:
@@ -137,7 +148,7 @@ ANSWERS: Mapping[str, Callable[[IServerState, Mapping[str, Any]], Any]] = {
     "JSZ": _jsz,
     "PROFILEZ": lambda state, request: profilez(state, _profilez_options(request)),
     "EXPVARZ": lambda state, request: expvarz(state),
-    # The server has no queues between threads, and no replicated streams.
+    # The server has no queues between threads.
     "IPQUEUESZ": lambda state, request: {},
-    "RAFTZ": lambda state, request: {},
+    "RAFTZ": _raftz,
 }

@@ -6,18 +6,22 @@ A request can also check whether the hubs are connected. Texts and codes are tho
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.config.options import LeafRemoteOptions
 from pubsub.errors import go_quote
 from pubsub.gojson import omit_empty
+from pubsub.monitor.copies import find_copy
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.jetstream.service import JetStream
+    from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreProblem
 
 __all__ = ["Health", "HealthzOptions", "healthz"]
@@ -48,6 +52,8 @@ class HealthzOptions:
     details: bool = False
     #: do not check streams
     without_streams: bool = False
+    #: in a cluster, check the catalog, but no streams
+    meta_only: bool = False
 
     @classmethod
     def from_query(cls, query: Query) -> HealthzOptions:
@@ -56,14 +62,13 @@ class HealthzOptions:
         :raises BadMonitorQuery: a parameter is invalid.
         """
         given = [query.boolean(name) for name in WITHOUT_STREAMS]
-        # A single server has no metadata except its streams.
-        query.boolean("js-meta-only")
+        meta_only = query.boolean("js-meta-only")
         leaf_remotes = query.boolean("leaf-remotes-connected")
         operators = query.boolean("operators-valid")
         details = query.boolean("details")
         return cls(
             query.text("account"), query.text("stream"), query.text("consumer"), leaf_remotes,
-            operators, details, any(given),
+            operators, details, any(given), meta_only,
         )  # fmt: skip
 
 
@@ -75,7 +80,7 @@ class Health:
     page: dict[str, Any]
 
 
-def healthz(state: IServerState, options: HealthzOptions) -> Health:
+def healthz(state: IServerState, options: HealthzOptions) -> Steps[Health]:
     """The health of the server, for ``/healthz``."""
     if options.stream and not options.account:
         return _unwell(options, BAD_REQUEST, "BAD_REQUEST", _missing("account", "stream"))
@@ -95,12 +100,35 @@ def healthz(state: IServerState, options: HealthzOptions) -> Health:
             return _unavailable(options, [text])
     if options.without_streams:
         return Health(OK, {"status": "ok"})
-    errors = [_error(each) for each in state.jetstream_problems() if _concerns(each, options)]
+    service = state.jetstream
+    cluster = service.cluster if service is not None else None
+    problems = [each for each in state.jetstream_problems(False) if _concerns(each, options)]
+    if cluster is None:
+        errors = [_error(each) for each in problems]
+    else:
+        errors = yield from _cluster_errors(cluster, problems, options)
     if errors:
         return _faults(options, SERVICE_UNAVAILABLE, errors)
-    if state.jetstream is None:
+    if service is None or (cluster is not None and options.meta_only):
         return Health(OK, {"status": "ok"})
-    return _assets(state.jetstream, options)
+    return _assets(service, options)
+
+
+def _cluster_errors(
+    cluster: ClusteredJetStream, problems: Sequence[StoreProblem], options: HealthzOptions
+) -> Steps[list[dict[str, str]]]:
+    """The errors of the whole server, and then those of its streams."""
+    from pubsub.monitor.cluster_health import meta_error, stream_problems
+
+    errors = [_error(each) for each in problems if not each.account]
+    if text := meta_error(cluster):
+        reasons = "; ".join(error["error"] for error in errors)
+        errors = [{"type": "JETSTREAM", "error": f"{text}: {reasons}" if reasons else text}]
+    if options.meta_only or (errors and not options.details):
+        return errors
+    assigned = yield from stream_problems(cluster, options.account, options.stream)
+    errors += [_error(each) for each in problems if each.account]
+    return errors + [_error(each, " is not current") for each in assigned]
 
 
 def _concerns(problem: StoreProblem, options: HealthzOptions) -> bool:
@@ -109,12 +137,12 @@ def _concerns(problem: StoreProblem, options: HealthzOptions) -> bool:
     return all(not (affected and wanted) or affected == wanted for affected, wanted in pairs)
 
 
-def _error(problem: StoreProblem) -> dict[str, str]:
+def _error(problem: StoreProblem, state: str = "") -> dict[str, str]:
     text, account, stream, unopened = problem
     if not stream:
         kind = "ACCOUNT" if account else "JETSTREAM"
         return {"type": kind, **omit_empty(account=account), "error": text}
-    state = " could not be recovered" if unopened else ""
+    state = " could not be recovered" if unopened else state
     text = f"JetStream stream '{account} > {stream}'{state}: {text}"
     return {"type": "STREAM", "account": account, "stream": stream, "error": text}
 
@@ -137,15 +165,16 @@ def _not_found(service: JetStream, options: HealthzOptions) -> tuple[str, str]:
     )
     if not options.account:
         return "", ""
-    known = service.accounts.get(options.account)
-    if known is None:
+    # the catalog of a cluster knows only the accounts with streams
+    known = service.accounts if service.cluster is None else service.cluster.meta.catalog.accounts
+    if options.account not in known:
         return "account", f"JetStream account {account} not found"
     if not options.stream:
         return "", ""
-    hosted = known.streams.get(options.stream)
-    if hosted is None:
+    copy = find_copy(service, options.account, options.stream)
+    if copy is None:
         return "stream", f"JetStream stream {stream} not found on account {account}"
-    if options.consumer and options.consumer not in hosted.consumers:
+    if options.consumer and copy.consumer_info(options.consumer) is None:
         text = f"JetStream consumer {consumer} not found for stream {stream} on account {account}"
         return "consumer", text
     return "", ""

@@ -5,21 +5,24 @@ Names and order are those of nats-server 2.15 (``Jsz`` in ``server/monitor.go``)
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.errors import BadMonitorQuery
 from pubsub.gojson import omit_empty
 from pubsub.jetstream.figures import limits, meta_block, no_stats, settings, stats
+from pubsub.jetstream.names import HASH_LENGTH
+from pubsub.monitor.copies import StreamCopy, find_copy, stream_copies
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState
 from pubsub.steps import Collected, for_each
+from pubsub.values.digests import short_hash
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.replicas.replica import Replica
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Steps
 
@@ -47,6 +50,8 @@ class JszOptions:
     #: only the leader of JetStream's metadata answers
     leader_only: bool = False
     raft: bool = False
+    #: leave out the streams that this server follows
+    stream_leader_only: bool = False
 
     @classmethod
     def from_query(cls, query: Query) -> JszOptions:
@@ -60,8 +65,6 @@ class JszOptions:
         )
         offset, limit = query.integer("offset"), query.integer("limit")
         leader_only, raft = query.boolean("leader-only"), query.boolean("raft")
-        # A single server is the leader of all its streams.
-        query.boolean("stream-leader-only")
         return cls(
             query.text("acc"),
             accounts,
@@ -73,6 +76,7 @@ class JszOptions:
             limit,
             leader_only,
             raft,
+            query.boolean("stream-leader-only"),
         )
 
 
@@ -99,19 +103,19 @@ def jsz(state: IServerState, options: JszOptions) -> Steps[dict[str, Any]]:
             "config": {"max_memory": 0, "max_storage": 0},
             **dict.fromkeys(("streams", "consumers", "messages", "bytes", "total"), 0),
         }
-    totals = yield from stream_totals(service)
+    totals = yield from stream_totals(stream_copies(service))
     details = []
     for account in _selected(service, options):
-        details.append((yield from _detail(state, account, options)))
+        details.append((yield from _detail(state, service, account, options)))
     return {
         **stats(service),
         **identity,
         "config": settings(service, state.options.jetstream),
         "limits": limits(state.options.jetstream),
         "streams": totals["streams"],
-        **omit_empty(streams_leader=totals["streams"] if options.raft else 0),
+        **omit_empty(streams_leader=totals["streams_leader"] if options.raft else 0),
         "consumers": totals["consumers"],
-        **omit_empty(consumers_leader=totals["consumers"] if options.raft else 0),
+        **omit_empty(consumers_leader=totals["consumers_leader"] if options.raft else 0),
         "messages": totals["messages"],
         "bytes": totals["bytes"],
         **omit_empty(meta_cluster=meta_block(service), account_details=details),
@@ -119,19 +123,23 @@ def jsz(state: IServerState, options: JszOptions) -> Steps[dict[str, Any]]:
     }
 
 
-def stream_totals(service: JetStream) -> Steps[dict[str, int]]:
-    """The numbers of streams, consumers, messages and bytes of the server, counted in steps."""
-    totals = dict.fromkeys(("streams", "consumers", "messages", "bytes"), 0)
+def stream_totals(copies: Iterable[StreamCopy]) -> Steps[dict[str, int]]:
+    """The numbers of streams, consumers, messages and bytes, counted in steps."""
+    names = ("streams", "streams_leader", "consumers", "consumers_leader", "messages", "bytes")
+    totals = dict.fromkeys(names, 0)
 
-    def add(hosted: HostedStream) -> None:
-        store = hosted.stream.store
-        totals["streams"] += 1
-        totals["consumers"] += hosted.stream.context.listed_readers
-        totals["messages"] += store.messages
-        totals["bytes"] += store.size
+    def add(copy: StreamCopy) -> None:
+        store, consumers = copy.store, copy.consumers
+        if store is not None:
+            totals["streams"] += 1
+            totals["consumers"] += consumers
+            totals["messages"] += store.messages
+            totals["bytes"] += store.size
+        if copy.hosted is not None:
+            totals["streams_leader"] += 1
+            totals["consumers_leader"] += consumers
 
-    for account in list(service.accounts.values()):
-        yield from for_each(list(account.streams.values()), add)
+    yield from for_each(copies, add)
     return totals
 
 
@@ -147,7 +155,7 @@ def jsz_account(state: IServerState, options: JszOptions) -> Steps[dict[str, Any
     account = state.jetstream.accounts.get(options.account)
     if account is None:
         raise BadMonitorQuery(f'account "{options.account}" not jetstream enabled')
-    return (yield from _detail(state, account, options))
+    return (yield from _detail(state, state.jetstream, account, options))
 
 
 # parts of the page
@@ -167,20 +175,31 @@ def _selected(service: JetStream, options: JszOptions) -> Sequence[JetStreamAcco
 
 
 def _detail(
-    state: IServerState, account: JetStreamAccount, options: JszOptions
+    state: IServerState, service: JetStream, account: JetStreamAccount, options: JszOptions
 ) -> Steps[dict[str, Any]]:
     """``AccountDetail``."""
     known = state.accounts.find(account.name)
     streams: Collected[dict[str, Any]] = Collected()
-    for each in list(account.streams.values()) if options.streams or options.consumers else ():
-        streams.append((yield from _stream(state, each, options)))
+    is_listed = options.streams or options.consumers
+    for copy in stream_copies(service, account.name) if is_listed else ():
+        if copy.hosted is not None or not options.stream_leader_only:
+            detail = yield from _stream(state, service, copy, options)
+            streams += [detail] if detail else []
         yield
+    stored = {**account.usage.stored}
+
+    def add_follower(replica: Replica) -> None:
+        if replica.hosted is None and replica.store is not None:
+            stored[replica.storage] += replica.store.size
+
+    if service.cluster is not None:
+        yield from for_each(service.cluster.homes.replicas(account.name), add_follower)
     return {
         "name": (known.name_tag if known is not None else "") or account.name,
         "id": account.name,
         **no_stats(0),
-        "memory": account.usage.stored["memory"],
-        "storage": account.usage.stored["file"],
+        "memory": stored["memory"],
+        "storage": stored["file"],
         "reserved_memory": account.limits.max_memory & _NO_LIMIT,
         "reserved_storage": account.limits.max_storage & _NO_LIMIT,
         "api": {"level": 0, "total": account.requests, "errors": account.refused},
@@ -189,34 +208,59 @@ def _detail(
 
 
 def _stream(
-    state: IServerState, hosted: HostedStream, options: JszOptions
+    state: IServerState, service: JetStream, copy: StreamCopy, options: JszOptions
 ) -> Steps[dict[str, Any]]:
-    """``StreamDetail``."""
-    info = hosted.stream.info()
+    """``StreamDetail``; empty while a replica has no store."""
+    info = copy.info()
+    if info is None:
+        return {}
     detail: dict[str, Any] = {
-        "name": hosted.stream.name,
+        "name": copy.name,
         "created": info["created"],
-        "cluster": {"leader": state.info.server_name},
+        "cluster": info.get("cluster") or {"leader": state.info.server_name},
         **({"config": info["config"]} if options.config else {}),
         "state": info["state"],
-        **{name: info[name] for name in ("mirror", "sources") if name in info},
     }
-    if not options.consumers:
-        return detail
-    consumers = []
-    for each in list(hosted.consumers.values()):
-        info = _without(() if options.config else ("config",), each.info())
-        consumers.append((each.config.direct, info))
+    group = _group_name(copy) if options.raft and service.cluster is not None else ""
+    listed: list[dict[str, Any]] = []
+    direct: list[dict[str, Any]] = []
+    for name in copy.consumer_names() if options.consumers else ():
+        # the stream may have got another leader since the last step
+        present = find_copy(service, copy.account, copy.name)
+        if present is not None and (consumer := present.consumer_info(name)) is not None:
+            kind = direct if consumer["config"].get("direct") else listed
+            kind.append(_without(() if options.config else ("config",), consumer))
         yield
     return {
         **detail,
         **omit_empty(
-            consumer_detail=[info for direct, info in consumers if not direct],
-            direct_consumer_detail=[
-                info for direct, info in consumers if direct and options.direct_consumers
-            ],
+            consumer_detail=listed, direct_consumer_detail=options.direct_consumers and direct
+        ),
+        **{name: info[name] for name in ("mirror", "sources") if name in info},
+        **omit_empty(
+            stream_raft_group=group,
+            consumer_raft_groups=group
+            and [_consumer_group(group, each["name"]) for each in listed],
         ),
     }
+
+
+def _consumer_group(group: str, name: str) -> dict[str, str]:
+    """A consumer is in the group of its stream, but tools tell consumers apart by this name."""
+    kind = group.split("-")[1]
+    suffix = short_hash(f"{group} {name}", HASH_LENGTH).decode()
+    return {"name": name, "raft_group": f"C-{kind}-{suffix}"}
+
+
+def _group_name(copy: StreamCopy) -> str:
+    """A stream with one replica has no group, but tools tell streams apart by this name."""
+    from pubsub.jetstream.replicas.info import group_name, name_group
+
+    if copy.replica is not None:
+        return group_name(copy.replica)
+    assert copy.hosted is not None
+    stream = copy.hosted.stream
+    return name_group(1, stream.config.storage, f"{copy.name} {stream.store.created}")
 
 
 def _without(names: Sequence[str], info: dict[str, Any]) -> dict[str, Any]:

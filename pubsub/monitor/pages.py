@@ -244,9 +244,13 @@ class Pages:
         query.boolean("all")
         return {}
 
-    def _raftz(self, query: Query) -> Answer:
-        """The answer of a server without replicated streams."""
-        return Answer(404, [b"No Raft nodes registered"], _TEXT)
+    def _raftz(self, query: Query) -> Page:
+        service = self._state.jetstream
+        if service is None or service.cluster is None:
+            return Answer(404, [b"No Raft nodes registered"], _TEXT)
+        from pubsub.monitor.raftz import raftz
+
+        return raftz(service.cluster, query.text("acc"), query.text("group"))
 
     def _expvarz(self, query: Query) -> Answer:
         return expvars(self._state)
@@ -292,9 +296,9 @@ class Pages:
             self._metrics_page = self._metrics_page or module.MetricsPage(self._state, self._clock)
         return Answer(*(yield from self._metrics_page.answer()))
 
-    def _healthz(self, query: Query) -> Answer:
+    def _healthz(self, query: Query) -> Steps[Answer]:
         self._count("/healthz")
-        health = healthz(self._state, HealthzOptions.from_query(query))
+        health = yield from healthz(self._state, HealthzOptions.from_query(query))
         reason = ""
         if "error" in health.page:
             reason = go_quote(health.page["error"].encode())

@@ -228,15 +228,16 @@ class Streams(_JetStreamPart):
         if self.replication is not None:
             self.replication.retire()
 
-    def problems(self) -> Sequence[StoreProblem]:
+    def problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
         problems = [*self._failure]
         if self._peers is not None and (rivals := self._peers.rivals()):
             from pubsub.store_interfaces import StoreProblem
 
             problems.append(StoreProblem(_RIVALS.format(names=", ".join(rivals))))
-        for part in (self._shared, self.replication, self.service):
+        for part in (self._shared, self.replication):
             problems += part.problems() if part is not None else ()
+        problems += self.service.problems(assigned) if self.service is not None else ()
         return problems
 
     # the streams
@@ -424,6 +425,6 @@ class NoStreams(_JetStreamPart):
         self._options = reload.new
         self._pass_on_requests()
 
-    def problems(self) -> Sequence[StoreProblem]:
+    def problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return none: the process with the streams reports them."""
         return ()

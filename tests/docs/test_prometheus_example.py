@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.monitor.metrics.page import GROUPS
+from pubsub.monitor.metrics.replicas import FOLLOWERS, REPLICAS, REPLICATION
 from tests.docs.terminal import need
 from tests.docs.test_examples import EXAMPLES, ROOT
 from tests.monitor.metrics.everything import linked_server, page_of
@@ -48,6 +49,9 @@ def labels() -> dict[str, set[str]]:
         if not line.startswith("#"):
             name = re.split(r"[{ ]", line, maxsplit=1)[0]
             found.setdefault(name, set()).update(re.findall(r'(\w+)="', line))
+    # tests/monitor/clustered/ checks that a member of a cluster has all of these
+    for group in (REPLICATION, REPLICAS, FOLLOWERS):
+        found.update({metric.name: {*group.labels} for metric in group.metrics})
     return found
 
 
@@ -109,7 +113,7 @@ def _promtool(*arguments: str, text: str = "", place: Path = EXAMPLE) -> tuple[i
 def test_prometheus_accepts_the_configuration_and_the_rules() -> None:
     code, output = _promtool("check", "config", "prometheus.yml")
     assert code == 0, output
-    assert "12 rules found" in output
+    assert "18 rules found" in output
 
 
 def test_prometheus_accepts_the_page() -> None:
@@ -141,6 +145,13 @@ SERIES = {
     "jetstream_consumer_num_pending": ("5x60", "5x60"),
     "jetstream_consumer_delivered_consumer_seq": ("7x60", "0+1x60"),
     "jetstream_consumer_num_redelivered": ("200x60", "0x60"),
+    "pubsub_meta_has_leader": ("0x60", "1x50 0 1x9"),
+    "pubsub_replicas_without_leader": ("2x60", "0x50 2 0x9"),
+    "pubsub_streams_degraded": ("2x60", "0x50 2x9"),
+    "pubsub_replica_term": ("2+1x60", "2x50 4x9"),
+    "pubsub_raft_log_lost": ("1x60", "0x60"),
+    "pubsub_uptime_seconds": ("0+60x60", "0+60x60"),
+    "pubsub_raft_log_bytes": ("1e9x60", "2e8x60"),
     "pubsub_metrics_left_out": ("8x60", "0x60"),
 }
 

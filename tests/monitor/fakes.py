@@ -206,7 +206,7 @@ class FakeServer:
         self.clients.append(client)
         return transport
 
-    def jetstream_problems(self) -> Sequence[StoreProblem]:
+    def jetstream_problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         return self.jetstream.problems() if self.jetstream is not None else ()
 
     def not_ready(self) -> str:

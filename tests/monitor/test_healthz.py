@@ -13,12 +13,13 @@ from pubsub.monitor.query import Query
 from pubsub.store_interfaces import StoreProblem
 from pubsub.wire.gotime import rfc3339
 from tests.auth.jwt.world import World as Operators
+from tests.finished import finished
 from tests.jetstream.world import World
 from tests.monitor.fakes import FakeServer
 
 
 def health(server: FakeServer, query: bytes = b"") -> Health:
-    return healthz(server, HealthzOptions.from_query(Query(query)))
+    return finished(healthz(server, HealthzOptions.from_query(Query(query))))
 
 
 @pytest.mark.parametrize(
@@ -129,7 +130,7 @@ def test_an_asset_that_is_not_there(server: FakeServer, query: bytes, kind: str,
 
 
 def _report(server: FakeServer, *problems: StoreProblem) -> None:
-    server.jetstream_problems = lambda: problems  # type: ignore[method-assign]
+    server.jetstream_problems = lambda assigned=True: problems  # type: ignore[method-assign]
 
 
 def test_a_stream_that_could_not_be_recovered(server: FakeServer) -> None:

@@ -19,8 +19,18 @@ from pubsub.values.digests import short_hash
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import Replica, ReplicaSite
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["advise", "advise_all", "cluster_info", "consumer_info", "stream_info"]
+__all__ = [
+    "advise",
+    "advise_all",
+    "cluster_info",
+    "consumer_info",
+    "group_name",
+    "listed_consumers",
+    "name_group",
+    "stream_info",
+]
 
 _SECOND = 1_000_000_000
 
@@ -69,12 +79,21 @@ def _by_name(peers: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(peers, key=lambda peer: peer["name"])
 
 
+def name_group(size: int, storage: str, identity: str) -> str:
+    """A name as nats-server's groups have it: ``S-R3F-fR0VLP6X``."""
+    return f"S-R{size}{storage[0].upper()}-{short_hash(identity, HASH_LENGTH).decode()}"
+
+
+def group_name(replica: Replica) -> str:
+    """The name by which clients and operators know the group of a replica."""
+    size = len(replica.servers) or len(_members(replica))
+    return name_group(size, replica.storage, str(replica.group_id))
+
+
 def cluster_info(replica: Replica) -> dict[str, Any]:
     """``ClusterInfo``, as this replica knows it."""
     site, leader, members = replica.site, replica.leader, _members(replica)
-    size, storage = len(replica.servers) or len(members), replica.storage[0].upper()
-    group = short_hash(str(replica.group_id), HASH_LENGTH).decode()
-    info: dict[str, Any] = omit_empty(name=site.cluster, raft_group=f"S-R{size}{storage}-{group}")
+    info: dict[str, Any] = omit_empty(name=site.cluster, raft_group=group_name(replica))
     if leader:
         since = render_moment(replica.leader_since)
         info.update(leader=_peer(site, leader)["name"], leader_since=since)
@@ -113,20 +132,24 @@ def _status(replica: Replica, members: dict[int, dict[str, Any]]) -> dict[str, s
 # the state of a follower
 
 
+def listed_consumers(store: IStreamStore) -> int:
+    """The number of consumers that clients can list."""
+    # decoding thousands of consumers would take too long
+    return sum(
+        not is_record(name) and b'"direct":true' not in stored
+        for name, (stored, _) in store.consumers().items()
+    )
+
+
 def stream_info(replica: Replica, domain: str = "") -> dict[str, Any] | None:
     """``StreamInfo`` from the store of a replica, which may be behind; ``None`` without one."""
     store, config = replica.store, replica.config
     if store is None or config is None:
         return None
-    # decoding thousands of consumers would take too long
-    count = sum(
-        not is_record(name) and b'"direct":true' not in stored
-        for name, (stored, _) in store.consumers().items()
-    )
     return {
         "config": config.to_json(),
         "created": render_moment(store.created),
-        "state": describe_state(store, count),
+        "state": describe_state(store, listed_consumers(store)),
         **omit_empty(domain=domain),
         "cluster": cluster_info(replica),
         "ts": render_moment(replica.site.now()),

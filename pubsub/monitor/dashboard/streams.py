@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from pubsub.monitor.copies import StreamCopy, find_copy, stream_copies
 from pubsub.monitor.dashboard.rates import RateMeter
 from pubsub.monitor.dashboard.table import Row, Table
 
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.replicas.replica import Replica
     from pubsub.monitor.query import Query
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Steps
@@ -31,17 +33,36 @@ class _StreamCounts(NamedTuple):
     lag: int
 
 
-def _streams(state: IServerState) -> Iterator[tuple[StreamKey, HostedStream]]:
-    service = state.jetstream
-    for account in list(service.accounts.values()) if service is not None else ():
-        for name, hosted in list(account.streams.items()):
-            yield (account.name, name), hosted
+def _copy(state: IServerState, key: StreamKey) -> StreamCopy | None:
+    return find_copy(state.jetstream, *key) if state.jetstream is not None else None
 
 
 def _find(state: IServerState, key: StreamKey) -> HostedStream | None:
-    service = state.jetstream
-    account = service.accounts.get(key[0]) if service is not None else None
-    return account.streams.get(key[1]) if account is not None else None
+    copy = _copy(state, key)
+    return copy.hosted if copy is not None else None
+
+
+def _replicas(replica: Replica) -> dict[str, Any]:
+    """The leader and the followers of a stream. Only the leader knows the lag of the others."""
+    from pubsub.monitor.cluster_health import replica_error
+
+    info, problem = replica.cluster_info(), replica_error(replica)
+    own = replica.server_name(replica.site.host.server)
+
+    def state(peer: dict[str, Any]) -> str:
+        if peer.get("offline"):
+            return "offline"
+        if peer["name"] == own:
+            return "behind" if problem else "current"
+        if not replica.leads:
+            return "unknown"
+        return "current" if peer["current"] and not peer.get("pending") else "behind"
+
+    followers = [
+        {"name": peer["name"], "state": state(peer), "lag": peer.get("lag", 0)}
+        for peer in info.get("replicas", ())
+    ]
+    return {"leader": info.get("leader", ""), "followers": followers, "problem": problem}
 
 
 def _lag(hosted: HostedStream) -> Steps[int]:
@@ -61,12 +82,15 @@ class StreamRates(RateMeter[StreamKey, _StreamCounts]):
 
     def __init__(self, state: IServerState, clock: IReactorTime, *, lags: bool = False) -> None:
         def read() -> Iterator[tuple[StreamKey, _StreamCounts] | None]:
-            for key, hosted in _streams(state):
-                store, lag = hosted.stream.store, 0
-                if lags:
-                    lag = yield from _lag(hosted)
-                consumers = len(hosted.consumers)
-                yield key, _StreamCounts(store.last_seq, store.size, store.messages, consumers, lag)
+            for copy in stream_copies(state.jetstream) if state.jetstream is not None else ():
+                store, hosted = copy.store, copy.hosted
+                last_seq = size = messages = 0
+                if store is not None:
+                    last_seq, size, messages = store.last_seq, store.size, store.messages
+                consumers = len(hosted.consumers) if hosted is not None else copy.consumers
+                lag = (yield from _lag(hosted)) if lags and hosted is not None else 0
+                counts = _StreamCounts(last_seq, size, messages, consumers, lag)
+                yield (copy.account, copy.name), counts
 
         super().__init__(clock, read, columns=2)
 
@@ -90,32 +114,34 @@ class StreamTable(Table[StreamKey]):
 
     def matches(self, key: StreamKey, search: str) -> bool:
         """Whether the name, the account or a subject contains the text."""
-        hosted = _find(self._state, key)
-        subjects = hosted.stream.config.subjects if hosted is not None else ()
+        copy = _copy(self._state, key)
+        subjects = copy.config.subjects if copy is not None and copy.config is not None else ()
         return any(search in text.lower() for text in (*key, *subjects))
 
     def row(self, key: StreamKey, rates: Sequence[float], counts: _StreamCounts) -> Steps[Row]:
         """Describe a stream."""
-        hosted = _find(self._state, key)
-        if hosted is None:
+        copy = _copy(self._state, key)
+        if copy is None:
             return None
-        config = hosted.stream.config
+        config, hosted = copy.config, copy.hosted
         return {
             "account": key[0],
             "name": key[1],
-            "subjects": list(config.subjects[:_SUBJECTS]),
-            "storage": config.storage,
+            "subjects": list(config.subjects[:_SUBJECTS]) if config else [],
+            "storage": config.storage if config else "",
             "rate": rates[0],
             "growth": rates[1],
-            "most": max(config.max_bytes, 0),
+            "most": max(config.max_bytes, 0) if config else 0,
             **counts._asdict(),
-            "lag": (yield from _lag(hosted)),
+            "replicas": _replicas(copy.replica) if copy.replica is not None else None,
+            # consumers run on the leader
+            "lag": (yield from _lag(hosted)) if hosted is not None else None,
         }
 
     def update(self) -> Steps[dict[str, Any]]:
         """The current page, with the space that all streams use."""
         page = yield from super().update()
-        return {**page, "storage": storage(self._state)}
+        return {**page, "storage": storage(self._state), "cluster": _cluster(self._state)}
 
 
 #: The number of subjects of a stream that are shown.
@@ -134,6 +160,17 @@ def storage(state: IServerState) -> dict[str, int] | None:
         "memory": usage.stored["memory"],
         "most_memory": max(usage.most["memory"], 0),
     }
+
+
+def _cluster(state: IServerState) -> dict[str, Any] | None:
+    """The meta group; ``None`` if JetStream is not clustered."""
+    service = state.jetstream
+    if service is None or service.cluster is None:
+        return None
+    meta = service.cluster.meta
+    servers = meta.catalog.servers
+    offline = sorted(server.name for key, server in servers.items() if not meta.is_online(key))
+    return {"leader": meta.name_of(meta.leader), "servers": len(servers), "offline": offline}
 
 
 class _ConsumerCounts(NamedTuple):
@@ -178,6 +215,14 @@ class ConsumerTable(Table[str]):
         super().__init__(RateMeter(clock, read, columns=2), query)
         self._state = state
         self._key = key
+
+    def update(self) -> Steps[dict[str, Any]]:
+        """The current page; on a follower, which runs no consumers, with the name of the leader."""
+        page = yield from super().update()
+        copy = _copy(self._state, self._key)
+        if copy is None or copy.hosted is not None or copy.replica is None:
+            return page
+        return {**page, "leader": copy.replica.site.name_of(copy.replica.leader)}
 
     def matches(self, key: str, search: str) -> bool:
         """Whether the name contains the text."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from twisted.internet.defer import Deferred
 
 from pubsub.monitor.combined import combined
-from pubsub.monitor.metrics import links, process, server, streams
+from pubsub.monitor.metrics import links, process, replicas, server, streams
 from pubsub.monitor.metrics.late import import_late
 from pubsub.monitor.metrics.pauses import PauseMeter
 from pubsub.monitor.metrics.table import SERVER, Labelled, Scrape
@@ -43,6 +43,9 @@ GROUPS: tuple[MetricGroup, ...] = (
     streams.JETSTREAM_ACCOUNTS,
     streams.STREAMS,
     streams.CONSUMERS,
+    replicas.REPLICATION,
+    replicas.REPLICAS,
+    replicas.FOLLOWERS,
     server.LEFT_OUT,
 )
 

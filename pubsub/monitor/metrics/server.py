@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import platform
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pubsub._version import VERSION
 from pubsub.monitor.healthz import OK, HealthzOptions, healthz
@@ -18,7 +18,6 @@ from pubsub.monitor.metrics.table import (
     Metric,
     MetricGroup,
     field_of,
-    one_row,
 )
 
 if TYPE_CHECKING:
@@ -36,16 +35,18 @@ def _varz(path: str, description: str) -> Metric:
     return Metric(f"gnatsd_varz_{path.replace('.', '_')}", description, field_of(path))
 
 
-def _general(scrape: Scrape) -> dict[str, Any]:
+def _general(scrape: Scrape) -> Rows:
     state = scrape.state
-    return {
+    health = yield from healthz(state, HealthzOptions())
+    values = {
         **scrape.varz,
         # milliseconds, as the exporter has them
         "start": round(state.start * 1000),
         "config_load_time": round(state.config_time * 1000),
         "uptime": state.now() - state.start,
-        "unhealthy": int(healthz(state, HealthzOptions()).code != OK),
+        "unhealthy": int(health.code != OK),
     }
+    yield Labelled((), values)
 
 
 GENERAL = MetricGroup(
@@ -87,12 +88,13 @@ GENERAL = MetricGroup(
         _varz("jetstream.stats.storage", "Bytes of the streams on disk."),
         _varz("jetstream.stats.reserved_memory", "Bytes in memory reserved by max_bytes."),
         _varz("jetstream.stats.reserved_storage", "Bytes on disk reserved by max_bytes."),
+        _varz("jetstream.stats.ha_assets", "Raft groups, with the meta group."),
         _varz("jetstream.stats.api.total", "Requests to the JetStream API."),
         _varz("jetstream.stats.api.errors", "Requests to the JetStream API that were refused."),
         Metric("gnatsd_healthz_status", "0 if /healthz answers ok, else 1.", field_of("unhealthy")),
         Metric("pubsub_uptime_seconds", "Seconds since the start.", field_of("uptime")),
     ),
-    one_row(_general),
+    _general,
 )
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from pubsub.monitor.copies import StreamCopy
 from pubsub.monitor.jsz import stream_totals
 from pubsub.monitor.metrics.table import (
     HISTOGRAM,
@@ -26,11 +27,19 @@ if TYPE_CHECKING:
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Steps
 
-__all__ = ["CONSUMERS", "JETSTREAM", "JETSTREAM_ACCOUNTS", "STREAMS", "SYNCS"]
+__all__ = [
+    "ACCOUNT_LABELS",
+    "CONSUMERS",
+    "JETSTREAM",
+    "JETSTREAM_ACCOUNTS",
+    "STREAMS",
+    "SYNCS",
+    "account_labels",
+]
 
-_ACCOUNT = (SERVER, "account", "account_name", "account_id")
-_STREAM = (*_ACCOUNT, "stream_name", "is_stream_leader")
-#: The server that has a stream leads it.
+ACCOUNT_LABELS = (SERVER, "account", "account_name", "account_id")
+_STREAM = (*ACCOUNT_LABELS, "stream_name", "is_stream_leader")
+#: Only the leader of a stream reports it, so that sums count it once.
 _LEADER = "true"
 #: The number of streams that are added up at once.
 _ADDED = 64
@@ -40,17 +49,18 @@ def _accounts(state: IServerState) -> list[JetStreamAccount]:
     return list(state.jetstream.accounts.values()) if state.jetstream is not None else []
 
 
-def _labels(state: IServerState, account: JetStreamAccount) -> tuple[str, str, str]:
-    known = state.accounts.find(account.name)
-    name = (known.name_tag if known is not None else "") or account.name
-    return name, name, account.name
+def account_labels(state: IServerState, account: str) -> tuple[str, str, str]:
+    """The values of :data:`ACCOUNT_LABELS`."""
+    known = state.accounts.find(account)
+    name = (known.name_tag if known is not None else "") or account
+    return name, name, account
 
 
 def _streams(state: IServerState) -> Iterator[tuple[tuple[str, ...], HostedStream]]:
     """All streams, with the labels of their accounts. Streams can be created and deleted in the
     meantime."""
     for account in _accounts(state):
-        labels = _labels(state, account)
+        labels = account_labels(state, account.name)
         for hosted in list(account.streams.values()):
             yield labels, hosted
 
@@ -63,7 +73,10 @@ def _jetstream(scrape: Scrape) -> Rows:
     if service is None:
         yield Labelled((), {"disabled": 1})
     else:
-        totals = yield from stream_totals(service)
+        running = (
+            StreamCopy(key[2], each.stream.name, each, None) for key, each in _streams(scrape.state)
+        )
+        totals = yield from stream_totals(running)
         yield Labelled((), {"disabled": 0, **totals, **service.usage.most})
 
 
@@ -77,10 +90,10 @@ JETSTREAM = MetricGroup(
     (SERVER,),
     (
         _server("jetstream_disabled", "1 without JetStream, else 0.", "disabled"),
-        _server("total_streams", "Streams.", "streams"),
-        _server("total_consumers", "Consumers.", "consumers"),
-        _server("total_messages", "Messages of all streams.", "messages"),
-        _server("total_message_bytes", "Bytes of all streams.", "bytes"),
+        _server("total_streams", "Streams, without those that the server follows.", "streams"),
+        _server("total_consumers", "Consumers of these streams.", "consumers"),
+        _server("total_messages", "Messages of these streams.", "messages"),
+        _server("total_message_bytes", "Bytes of these streams.", "bytes"),
         _server("max_memory", "Memory limit for streams in bytes.", "memory"),
         _server("max_storage", "Disk limit for streams in bytes.", "file"),
     ),
@@ -116,13 +129,13 @@ SYNCS = MetricGroup(
 
 def _account_rows(scrape: Scrape) -> Rows:
     for account in _accounts(scrape.state):
-        yield Labelled(_labels(scrape.state, account), account)
+        yield Labelled(account_labels(scrape.state, account.name), account)
 
 
 JETSTREAM_ACCOUNTS = MetricGroup(
     "jetstream_accounts",
     "Accounts with JetStream",
-    _ACCOUNT,
+    ACCOUNT_LABELS,
     (
         Metric(
             "jetstream_account_memory_used",

@@ -7,22 +7,26 @@ from dataclasses import replace
 from twisted.internet.task import Clock
 
 from pubsub.monitor.metrics.page import GROUPS, MetricsPage, divide
+from pubsub.monitor.metrics.replicas import FOLLOWERS, REPLICAS, REPLICATION
 from tests.finished import finished
 from tests.monitor.fakes import FakeServer
 from tests.monitor.metrics.everything import Everything, linked_server, page_of, samples
+
+#: tests/monitor/clustered/ has the others
+SINGLE = [group for group in GROUPS if group not in (REPLICATION, REPLICAS, FOLLOWERS)]
 
 
 def test_page_has_every_metric_of_the_tables() -> None:
     found = samples(page_of(linked_server()))
     histograms = {name.removesuffix("_bucket") for name in found if name.endswith("_bucket")}
-    names = {metric.name for group in GROUPS for metric in group.metrics}
+    names = {metric.name for group in SINGLE for metric in group.metrics}
     assert names <= {*found, *histograms}
 
 
 def test_each_metric_has_one_head_and_its_series_follow() -> None:
     """Prometheus refuses a page on which the series of a metric are not together."""
     heads = [line for line in page_of(linked_server()).splitlines() if line.startswith("# TYPE")]
-    assert len(heads) == len(set(heads)) == sum(len(group.metrics) for group in GROUPS)
+    assert len(heads) == len(set(heads)) == sum(len(group.metrics) for group in SINGLE)
 
 
 def test_names_and_keys_are_unique() -> None:

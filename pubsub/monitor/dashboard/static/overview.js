@@ -94,6 +94,7 @@ export class Overview {
   table(data) {
     this.busiest.update(mark(data.connections));
     this.streams.update(markStreams(data.streams));
+    this.streams.element.classList.toggle("clustered", data.streams.some((row) => row.replicas));
   }
 
   close() {

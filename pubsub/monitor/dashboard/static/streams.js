@@ -10,11 +10,38 @@ const BEHIND = 10000;
 
 const place = (row) => new URLSearchParams({ account: row.account, stream: row.name });
 
-export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND }));
+export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND || Boolean(row.replicas?.problem) }));
+
+const STATES = {
+  current: "follows, and could take over",
+  behind: "is catching up",
+  offline: "is offline",
+  unknown: "follows; only the leader knows its lag",
+};
+
+// The leader, and each follower with the entries that it lacks.
+function showReplicas(cell, { replicas }) {
+  const shown = JSON.stringify(replicas);
+  if (cell.dataset.shown === shown) return;
+  cell.dataset.shown = shown;
+  if (!replicas) {
+    cell.replaceChildren(h("span", { class: "note" }, "only here"));
+    return;
+  }
+  const { leader, followers, problem } = replicas;
+  const follower = ({ name, state, lag }) => h("span", { class: `replica ${state}`, title: `${name} ${STATES[state]}` },
+    name, state === "offline" ? " offline" : null, lag ? ` −${count(lag)}` : null);
+  cell.replaceChildren(
+    leader ? h("span", { class: "replica leader", title: `${leader} is the leader` }, `★ ${leader}`)
+      : h("span", { class: "replica offline" }, "no leader"),
+    ...followers.map(follower),
+    problem ? h("span", { class: "second", title: problem }, problem) : "");
+}
 
 export const columns = [
   { title: "Stream", class: "name", tip: (row) => row.subjects.join(", "),
     show: twoLines((row) => row.name, (row) => `${row.account} · ${row.subjects.join(", ")}`, (row) => `#consumers?${place(row)}`) },
+  { title: "Replicas", class: "replicas", show: showReplicas },
   { title: "New/s", text: (row) => perSecond(row.rate), sort: "rate", numeric: true, tip: () => "New messages per second" },
   { title: "Growth", text: (row) => `${bytes(row.growth)}/s`, sort: "growth", numeric: true, minor: true },
   { title: "Messages", text: (row) => count(row.messages), sort: "messages", numeric: true },
@@ -22,8 +49,8 @@ export const columns = [
     tip: (row) => (row.most ? `of ${bytes(row.most)}` : "no limit") },
   { title: "On", text: (row) => (row.storage === "file" ? "disk" : row.storage), minor: true },
   { title: "Consumers", text: (row) => exact(row.consumers), sort: "consumers", numeric: true, minor: true },
-  { title: "Lag", text: (row) => count(row.lag), sort: "lag", numeric: true, class: "waiting",
-    tip: () => "Messages that the slowest consumer has not received yet" },
+  { title: "Lag", text: (row) => (row.lag === null ? "–" : count(row.lag)), sort: "lag", numeric: true, class: "waiting",
+    tip: (row) => (row.lag === null ? "Only the leader knows this" : "Messages that the slowest consumer has not received yet") },
 ];
 
 const consumerColumns = [
@@ -39,13 +66,19 @@ const consumerColumns = [
 
 const used = (name, size, most) => `${name} ${bytes(size)}${most ? ` of ${bytes(most)}` : ""}`;
 
+const members = ({ leader, servers, offline }) => [
+  leader ? `Meta leader ${leader}` : "No meta leader",
+  offline.length ? `${offline.join(", ")} offline` : `${servers} servers`,
+].join(" · ");
+
 export class Streams {
   static table = "streams";
 
   constructor(change) {
     this.space = h("span", { class: "note" });
+    this.members = h("span", { class: "note" });
     this.view = new PagedTable(columns, {
-      change, order: "rate", search: "Name, account, subject", empty: "There are no streams", after: [this.space],
+      change, order: "rate", search: "Name, account, subject", empty: "There are no streams", after: [this.space, this.members],
     });
     this.element = this.view.element;
   }
@@ -56,7 +89,10 @@ export class Streams {
 
   table(data) {
     this.view.update({ ...data, rows: mark(data.rows) });
-    const { storage } = data;
+    const { storage, cluster } = data;
+    this.element.classList.toggle("clustered", Boolean(cluster));
+    setText(this.members, cluster ? members(cluster) : "");
+    this.members.classList.toggle("alarm", Boolean(cluster && (!cluster.leader || cluster.offline.length)));
     setText(this.space, storage === null ? "JetStream is off"
       : [used("Disk", storage.file, storage.most_file), storage.memory && used("Memory", storage.memory, storage.most_memory)]
         .filter(Boolean).join(" · "));
@@ -69,7 +105,7 @@ export class Consumers {
   constructor(change) {
     this.title = h("b");
     this.view = new PagedTable(consumerColumns, {
-      change, order: "lag", search: "Name", empty: "This stream has no consumers",
+      change, order: "lag", search: "Name",
       before: [h("span", { class: "path" }, h("a", { href: "#streams" }, "Streams"), " › ", this.title)],
     });
     this.element = this.view.element;
@@ -82,5 +118,7 @@ export class Consumers {
 
   table(data) {
     this.view.update({ ...data, rows: mark(data.rows) });
+    setText(this.view.table.empty, data.leader === undefined ? "This stream has no consumers"
+      : data.leader ? `The consumers run on the leader, ${data.leader}` : "The stream has no leader");
   }
 }
