@@ -19,9 +19,14 @@ from pubsub.admin.replicas import StoppedLog
 from pubsub.consensus.interfaces import Position
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.adoption import CHOSEN
-from pubsub.jetstream.catalog.snapshot import Membership, MetaFiles, Snapshot, has_been_member
+from pubsub.jetstream.catalog.snapshot import (
+    CatalogSnapshot,
+    MetaFiles,
+    MetaMembership,
+    has_been_member,
+)
 from pubsub.jetstream.catalog.state import Catalog, Conflict
-from pubsub.jetstream.catalog.writes import Entry
+from pubsub.jetstream.catalog.writes import CatalogEntry
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.store.files.disk import Disk
@@ -173,14 +178,18 @@ class StoppedServer:
         else:
             complete(catalog.fill(snapshot.numbers, snapshot.records))
             position = self._complete(catalog, snapshot)
-        later = Membership(membership.cluster, secrets.randbits(63) + 1, membership.generation + 1)
-        self._files.write_catalog(Snapshot(later, name, Position(0, 0, b""), *catalog.contents()))
+        later = MetaMembership(
+            membership.cluster, secrets.randbits(63) + 1, membership.generation + 1
+        )
+        self._files.write_catalog(
+            CatalogSnapshot(later, name, Position(0, 0, b""), *catalog.contents())
+        )
         self._log.forget(membership.group)
         servers = ", ".join(sorted(each.name for each in catalog.servers.values())) or "none"
         contents = f"{len([*catalog.streams()])} streams; servers: {servers}"
         return self._result("the catalog", position, contents)
 
-    def _complete(self, catalog: Catalog, snapshot: Snapshot) -> Position | None:
+    def _complete(self, catalog: Catalog, snapshot: CatalogSnapshot) -> Position | None:
         """Apply the rest of the log to a catalog; return its position then."""
         position = snapshot.position
         if not position.index:
@@ -188,7 +197,7 @@ class StoppedServer:
             return None
         for position, body in self._log.entries_after(snapshot.membership.group, snapshot.position):
             try:
-                entry = Entry.decode(body) if body else None
+                entry = CatalogEntry.decode(body) if body else None
             except ValueError as error:
                 raise StoreFailed(f"entry {position.index} of the catalog: {error}") from None
             if entry is not None and entry.after == catalog.writers.get(entry.writer, 0):
