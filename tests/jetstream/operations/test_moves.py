@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.consensus.kit import needs_engine
+from tests.jetstream.clustered.test_topologies import _link_by_gateways, _start
 from tests.jetstream.operations.kit import at_rest, copies, filled, running, servers, tagged
 from tests.jetstream.world import Received
 from tests.simulation.cluster import Cluster
@@ -227,3 +228,26 @@ def test_publishers_get_an_answer_to_each_message_while_the_leader_moves(
     stored = [each[0].json["seq"] for each in answers if each[0].payload]
     assert stored == [*range(4, 4 + len(stored))]
     assert leader.name not in at_rest(cluster, 3 + len(stored))
+
+
+def test_a_stream_goes_to_another_cluster_if_its_own_has_no_other_server() -> None:
+    with Cluster(4, start=False) as cluster:
+        _link_by_gateways(cluster, "EEWW")
+        _start(cluster)
+        filled(cluster, num_replicas=2)
+        assert servers(cluster) == {"n1", "n2"}
+        assert cluster.client("n3").refused(REMOVE, {"peer": "n1"}) == 10075
+        assert "error" not in cluster.client("n4", "SYS").request(MOVE, {"server": "n1"})
+        assert at_rest(cluster) == {"n3", "n4"}
+        assert cluster.client().request("STREAM.INFO.S")["cluster"]["name"] == "W"
+
+
+def test_a_stream_gets_no_replicas_if_its_server_has_too_many_replicated_ones() -> None:
+    with tagged(4, jetstream="limits { max_ha_assets: 1 }") as cluster:
+        client = cluster.client()
+        holder = client.stream("T", num_replicas=2)["cluster"]["leader"]
+        config = {
+            **filled(cluster, num_replicas=1, placement={"tags": [holder]}),
+            "placement": None,
+        }
+        assert client.refused(UPDATE, {**config, "num_replicas": 2}) == 10023
