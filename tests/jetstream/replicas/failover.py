@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pubsub.consensus import library
 from pubsub.jetstream.replicas.replica import Replica
 from tests.jetstream.world import Received
 from tests.simulation.client import Client
@@ -110,6 +111,8 @@ class Failover:
 @contextmanager
 def failover(storage: str = "file", **options: Any) -> Iterator[Failover]:
     """Start the cluster. No server may log an exception."""
+    if (missing := library.missing()) is not None:
+        pytest.skip(missing)
     with Cluster(3, **options) as cluster:
         yield Failover(cluster, storage)
         assert cluster.failures == []

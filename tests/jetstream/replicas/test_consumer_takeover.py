@@ -154,6 +154,7 @@ def test_an_inactive_consumer_ends_on_all_replicas(world: Failover) -> None:
     assert world.state()["consumer_count"] == 0
 
 
+@pytest.mark.slow
 def test_a_dead_letter_waits_until_its_stream_has_a_leader() -> None:
     with failover() as world:
         client = world.client

@@ -381,6 +381,7 @@ def test_a_leader_that_reads_a_damaged_message_lets_another_one_deliver_it(files
     assert _sizes(files) == {(3, 3)}
 
 
+@pytest.mark.slow
 def test_a_leader_with_a_full_disk_gives_way_and_catches_up_later(files: Failover) -> None:
     def is_stored() -> bool:
         return any(each.payload and "error" not in each.json for each in client.send("S.a", big))

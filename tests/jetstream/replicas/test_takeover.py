@@ -112,7 +112,7 @@ def test_a_new_leader_reads_no_old_messages(
     assert world.state()["messages"] == 1
 
 
-@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("restarts", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_messages_expire_and_leave_markers(world: Failover, restarts: bool) -> None:
     client = world.client
     world.stream(allow_msg_ttl=True, max_age=40 * SECOND, subject_delete_marker_ttl=5 * SECOND)
@@ -221,6 +221,7 @@ def test_open_batches_end_with_their_leader(world: Failover) -> None:
     assert _subjects(world) == {"S.b": 1}
 
 
+@pytest.mark.slow
 def test_an_atomic_batch_is_whole_whenever_its_leader_crashes() -> None:
     sizes = set()
     for steps in (1, 3, 40):
@@ -253,7 +254,12 @@ def test_times_do_not_go_back_with_a_slower_clock(world: Failover) -> None:
 
 @pytest.mark.parametrize("crashes", ["O", "S"])
 @pytest.mark.parametrize(
-    ("kind", "retention"), [("mirror", "limits"), ("sources", "limits"), ("sources", "workqueue")]
+    ("kind", "retention"),
+    [
+        ("mirror", "limits"),
+        pytest.param("sources", "limits", marks=pytest.mark.slow),
+        ("sources", "workqueue"),
+    ],
 )
 def test_a_copy_gets_each_message_once(
     world: Failover, kind: str, retention: str, crashes: str
