@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -45,6 +46,8 @@ class Suite(NamedTuple):
     #: excluded tests, which fail now and then
     unstable: tuple[str, ...] = ()
     is_new: bool = True
+    #: whether ``through_follower.py`` gives it a cluster
+    is_replicated: bool = False
 
 
 SUITES = (
@@ -75,6 +78,7 @@ SUITES = (
     ),
     Suite("nats-key-value", "tests", 60, {"test_keys_filtered"}),
 )
+SUITES += (SUITES[0]._replace(is_replicated=True),)
 
 
 def _run(suite: Suite, python: Path, checkout: Path, home: Path, chosen: str) -> str:
@@ -84,9 +88,9 @@ def _run(suite: Suite, python: Path, checkout: Path, home: Path, chosen: str) ->
     environment = {
         **os.environ,
         "PATH": os.pathsep.join([str(home), os.environ["PATH"]]),
-        "PYTHONPATH": os.pathsep.join([*sources, str(checkout / "nats")]),
+        "PYTHONPATH": os.pathsep.join([*sources, str(checkout / "nats"), str(home)]),
         "HOME": str(home),
-        "PYTEST_ADDOPTS": "",
+        "PYTEST_ADDOPTS": "-p through_follower" if suite.is_replicated else "",
         # enables tests that are skipped for old servers
         "NATS_SERVER_VERSION": "main",
         # otherwise, pytest shortens the messages of failures
@@ -105,7 +109,7 @@ def _failures(output: str) -> set[str]:
 
 
 @pytest.mark.time_limit(PATIENCE)
-@pytest.mark.parametrize("suite", SUITES, ids=lambda suite: suite.directory)
+@pytest.mark.parametrize("suite", SUITES, ids=lambda s: s.directory + " R3" * s.is_replicated)
 def test_suite_passes(suite: Suite, tmp_path: Path) -> None:
     native_backend()
     if not os.environ.get(VARIABLE):
@@ -117,6 +121,7 @@ def test_suite_passes(suite: Suite, tmp_path: Path) -> None:
     if not suite.is_new and taken_ports():
         pytest.skip(f"stop the programs on the ports that nats.py's tests need: {taken_ports()}")
     write_program(tmp_path, "native")
+    shutil.copy(Path(__file__).with_name("through_follower.py"), tmp_path)
     chosen = " and ".join(f"not {name}" for name in suite.unstable)
     output = _run(suite, python, checkout, tmp_path, chosen)
     passed = re.search(r"(\d+) passed", output)
