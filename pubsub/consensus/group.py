@@ -224,6 +224,15 @@ class RaftGroup:
         """Ask the machine of the replica on another server."""
         return self._host.requests.send(self, server, request)
 
+    def unapplied(self) -> Sequence[LoggedEntry]:
+        """The entries of the log after ``applied``, committed or not."""
+        start = self.applied.index - self._entries.base
+        return [*self._entries.entries][start:] if start >= 0 else []
+
+    def body(self, index: int) -> bytes:
+        """Read the body of an entry."""
+        return self._entries.body(index)
+
     def keep_log(self, replica: int) -> Position:
         """Keep the entries after ``applied`` for a replica that catches up."""
         self.compaction.keep(replica, self.applied.index)

@@ -29,6 +29,10 @@ class NoAnswer(ConsensusError):
     """Another server has not answered a request in time."""
 
 
+class NoReplica(NoAnswer):
+    """The server that was asked has no replica of the group, neither open nor in its log."""
+
+
 class LogFailed(ConsensusError):
     """The Raft log cannot be read or written."""
 
@@ -244,6 +248,15 @@ class IGroup(Interface):
     def request(server: int, request: bytes) -> Deferred[bytes]:
         """Ask the machine of the replica on another server, whatever the roles of both are. It may
         get the request twice. Fails with NoAnswer."""
+
+    def unapplied() -> Sequence[LoggedEntry]:
+        """The entries of the log after ``applied``, committed or not."""
+
+    def body(index: int) -> bytes:
+        """Read the body of one of those entries.
+
+        :raises LogFailed: it is unreadable or damaged.
+        """
 
     def keep_log(replica: int) -> Position:
         """Keep the entries after ``applied`` for a replica that catches up, for a bounded time

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.python.failure import Failure
 
 from pubsub.consensus.frames import CALL, RecordKind
-from pubsub.consensus.interfaces import NoAnswer, server_of
+from pubsub.consensus.interfaces import NoAnswer, NoReplica, server_of
 from pubsub.consensus.library import Reach
 from pubsub.consensus.limits import MAX_BODY
 
@@ -27,6 +27,8 @@ _MAX_QUEUED: Final = 64 << 20
 #: A request fails after this many times the ticks of an election, not counting those in which large
 #: records pass; and after ten times as long in any case.
 _PATIENCE: Final = 3
+#: The text of the refusal that becomes :class:`NoReplica`.
+_NO_REPLICA: Final = "the server has no such replica"
 
 
 @dataclass
@@ -89,7 +91,8 @@ class ReplicaRequests:
         elif kind == RecordKind.ANSWER:
             self._finish(peer, number, data)
         else:
-            self._finish(peer, number, NoAnswer(data[:200].decode(errors="replace")))
+            text = data[:200].decode(errors="replace")
+            self._finish(peer, number, NoReplica(text) if text == _NO_REPLICA else NoAnswer(text))
 
     def _finish(self, peer: RaftPeer, number: int, result: bytes | NoAnswer) -> None:
         queue = self._queues.get(peer)
@@ -113,7 +116,9 @@ class ReplicaRequests:
             self._host.schedule()
 
         group = self._host.groups.get(group_id)
-        if group is None or server_of(replica) != peer.server:
+        if group is None and group_id not in self._host.closed_groups():
+            reply(Failure(NoReplica(_NO_REPLICA)))
+        elif group is None or server_of(replica) != peer.server:
             reply(Failure(NoAnswer("the server has no such replica open")))
         elif peer.queued > _MAX_QUEUED:
             reply(Failure(NoAnswer("the server is busy")))
