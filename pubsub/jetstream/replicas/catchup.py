@@ -23,11 +23,11 @@ from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succ
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.jetstream.replicas import pieces
+from pubsub.consensus.interfaces import LogFailed, Position
+from pubsub.jetstream.replicas import pieces, survivors
 from pubsub.jetstream.replicas.peers import Interrupted, Peers
 from pubsub.jetstream.replicas.repair import choose_donor
-from pubsub.jetstream.replicas.source import DOUBTED, Source
-from pubsub.jetstream.replicas.survivors import Census, heir_of, take_census
+from pubsub.jetstream.replicas.source import DOUBTED, PieceSource
 from pubsub.jetstream.replicas.transfer import MustRebuild, Transfer
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import Diverged
@@ -38,7 +38,6 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-    from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
     from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
     from pubsub.steps import Slices, Steps
@@ -61,6 +60,7 @@ class Recovery:
 
     :param created: the incarnation of the stream.
     :ivar busy: whether the replica must neither lead nor apply entries.
+    :ivar has_lost: whether it has given messages up since the server has started.
     """
 
     _log = Logger()
@@ -79,9 +79,9 @@ class Recovery:
         self._replica, self._stores = replica, stores
         self._account, self._name, self._created, self._group = account, name, created, group
         self._clock, self._slices = clock, slices
-        self._source = Source(replica, created, clock, slices, self._resign)
+        self._source = PieceSource(replica, created, clock, slices, self._resign)
         self._peers = Peers(replica, self._source, created, clock)
-        self.busy = self._stopped = False
+        self.busy = self.has_lost = self._stopped = False
         #: whether the leader lacks the entries for the store
         self._is_behind = False
         #: why the store has to be replaced, and whether its files are kept then
@@ -89,11 +89,13 @@ class Recovery:
         self._transfer: Transfer | None = None
         #: the store beside the old one
         self._beside: IReplicatedStream | None = None
+        #: the free bytes without which it is not begun again
+        self._needed = 0
         self._status = ""
         self._began = self._reported = 0.0
         self._lacking_since: float | None = None
         #: the last answers of the servers, and since when they have been the same
-        self._census: Census | None = None
+        self._census: survivors.Census | None = None
         self._counted = 0.0
         #: ends the pause between two attempts; the first call of a leader shortens it
         self._timer: IDelayedCall | None = None
@@ -161,25 +163,53 @@ class Recovery:
                 )
             consumers[name][1].destroy()
 
-    def inherits(self, servers: Collection[int], *, is_stable: bool) -> Deferred[bool]:
-        """Find out whether the group has ended with the memory of its servers, and this replica
-        should begin the next one. That takes two calls; see
-        :mod:`~pubsub.jetstream.replicas.survivors`.
+    def inherits(
+        self, servers: Collection[int], *, is_stable: bool, may_lose: bool = True
+    ) -> Deferred[bool]:
+        """Find out whether the group has ended, and this replica should begin the next one. That
+        takes two calls; see :mod:`~pubsub.jetstream.replicas.survivors`.
 
         :param servers: all that may have a replica.
+        :param may_lose: whether the next group may lack committed changes.
         """
 
-        def compare(later: Census) -> bool:
+        def is_able() -> bool:
+            group = self._replica.group
+            if group is None or self._stopped:
+                return False
+            return may_lose or (not self.busy and survivors.has_all_entries(group))
+
+        def compare(later: survivors.Census) -> bool:
             earlier, self._census, now = self._census, later, self._clock.seconds()
             if earlier != later:
                 self._counted = now
-            if earlier is None or self._replica.group is None or self._stopped:
-                return False
             # a server that is out of reach may have the only messages
-            is_late = now >= self._counted + _GRACE
-            return heir_of(earlier, later, is_stable=is_stable and is_late) == self._peers.here
+            is_late = is_stable and may_lose and now >= self._counted + _GRACE
+            if not (
+                earlier and is_able() and survivors.has_ended(earlier, later, is_stable=is_late)
+            ):
+                return False
+            return not may_lose or survivors.most_advanced(later) == self._peers.here
 
-        return take_census(self._peers, servers).addCallback(compare)
+        if not is_able():
+            return succeed(False)
+        return survivors.take_census(self._peers, servers).addCallback(compare)
+
+    def apply_log(self) -> None:
+        """Apply the rest of the log of a group that the catalog has ended: this replica may not
+        have learned that those entries were committed. The group is closed in the same turn.
+
+        :raises StoreFailed: an entry is damaged.
+        """
+        group, store = self._replica.group, self._replica.store
+        if group is None or store is None or store.applied is None or self.busy:
+            return
+        try:
+            for index, term, _, _ in group.unapplied():
+                if index > store.applied.index:
+                    store.apply(Position(index, term, store.applied.members), group.body(index))
+        except (Diverged, LogFailed) as error:
+            raise StoreFailed(f"the rest of its Raft log cannot be applied: {error}") from None
 
     @property
     def problem(self) -> str:
@@ -274,6 +304,12 @@ class Recovery:
             self.rebuild(str(error), keep=error.keep)
             yield self._replacing.run(self._drop_copy)
             raise Interrupted(str(error)) from None
+        except StoreFailed:
+            if self._beside is not None and self._transfer is not None:
+                # the copy must not keep the disk full, nor fill it again and again
+                self._needed = 2 * self._transfer.size
+                yield self._replacing.run(self._drop_copy)
+            raise
         except Diverged as error:
             yield from awaited(self._replacing.run(self._forget_piece))
             raise pieces.BadPiece(f"a piece is malformed: {error}") from None
@@ -331,6 +367,8 @@ class Recovery:
     def _create(
         self, state: pieces.State, answer: pieces.Piece, is_beside: bool
     ) -> IReplicatedStream:
+        if is_beside and self._stores.free_bytes() < (needed := min(self._needed, state.size)):
+            raise Interrupted(f"its copy needs at least {needed} free bytes")
         create = self._stores.create_beside if is_beside else self._stores.create
         made = create(self._account, self._name, state.config, self._created, state.first_seq)
         store = cast("IReplicatedStream", made)
@@ -345,7 +383,7 @@ class Recovery:
 
     def _swap(self, new: IReplicatedStream, has_lost: bool) -> Deferred[None]:
         swap = partial(self._stores.swap, self._replica.store, new, self._keeps or has_lost)
-        self._beside, self._fault = None, ""
+        self._beside, self._fault, self._needed = None, "", 0
         self._keeps = self._source.has_diverged = False
         return self._replace(swap)
 
@@ -363,6 +401,7 @@ class Recovery:
             seconds=seconds,
         )
         if done.lost:
+            self.has_lost = True
             ranges = [f"{first}-{last}" for first, last in done.lost.pairs()[:_MOST_RANGES]]
             self._log.error(
                 "Stream {account} > {stream} has lost {count} messages that no replica has: {seqs}",

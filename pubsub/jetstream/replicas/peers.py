@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
 
-from pubsub.consensus.interfaces import NoAnswer, server_of
+from pubsub.consensus.interfaces import NoAnswer, NoReplica, server_of
 from pubsub.jetstream.replicas import pieces
-from pubsub.jetstream.replicas.pieces import BadPiece, Kind, Outcome, Piece, Request
+from pubsub.jetstream.replicas.pieces import BadPiece, Piece, PieceKind, PieceRequest, Supply
 from pubsub.steps import awaited
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
-    from pubsub.jetstream.replicas.source import Source
+    from pubsub.jetstream.replicas.source import PieceSource
     from pubsub.steps import Steps
 
 __all__ = ["Interrupted", "Peers"]
@@ -38,7 +38,7 @@ class Peers:
     _log = Logger()
 
     def __init__(
-        self, replica: IRecoveringReplica, own: Source, created: int, clock: IReactorTime
+        self, replica: IRecoveringReplica, own: PieceSource, created: int, clock: IReactorTime
     ) -> None:
         self._replica = replica
         self._own = own
@@ -69,14 +69,18 @@ class Peers:
         """List servers for the operator."""
         return ", ".join(sorted(map(self.name, servers)))
 
-    def send(self, server: int, kind: Kind, start: int = 0, end: int = 0) -> Deferred[Piece | None]:
+    def send(
+        self, server: int, kind: PieceKind, start: int = 0, end: int = 0
+    ) -> Deferred[Piece | None]:
         """Send a request; the result is ``None`` if no valid answer comes."""
         return self._send(
-            server, Request(kind, self._created, start, end, pieces.LARGEST), _ATTEMPTS
+            server, PieceRequest(kind, self._created, start, end, pieces.LARGEST), _ATTEMPTS
         )
 
-    def _send(self, server: int, request: Request, attempts: int) -> Deferred[Piece | None]:
+    def _send(self, server: int, request: PieceRequest, attempts: int) -> Deferred[Piece | None]:
         def failed(failure: Failure) -> Deferred[Piece | None]:
+            if failure.check(NoReplica) and request.kind == PieceKind.STANDING:
+                return succeed(Piece(Supply.FOUND, body=pieces.Standing(0, 0, 0, 0, b"").encode()))
             if failure.check(BadPiece):
                 self._log.warn("{name}: {error}", name=self.name(server), error=failure.value)
             elif not failure.check(NoAnswer):
@@ -92,7 +96,7 @@ class Peers:
             answer = maybeDeferred(group.request, server, data)
         return answer.addCallback(Piece.decode).addErrback(failed)
 
-    def fetch(self, server: int, kind: Kind, start: int = 0, end: int = 0) -> Steps[Piece]:
+    def fetch(self, server: int, kind: PieceKind, start: int = 0, end: int = 0) -> Steps[Piece]:
         """Send a request, and wait for what it asks for.
 
         :raises Interrupted: the server does not answer, or does not have that.
@@ -100,6 +104,6 @@ class Peers:
         piece = yield from awaited(self.send(server, kind, start, end))
         if piece is None:
             raise Interrupted(f"{self.name(server)} does not answer")
-        if piece.outcome != Outcome.FOUND:
+        if piece.outcome != Supply.FOUND:
             raise Interrupted(f"{self.name(server)} has no complete replica at present")
         return piece

@@ -34,10 +34,10 @@ __all__ = [
     "NO_END",
     "BadPiece",
     "Keep",
-    "Kind",
-    "Outcome",
+    "PieceKind",
+    "Supply",
     "Piece",
-    "Request",
+    "PieceRequest",
     "State",
     "Standing",
     "bitmap_between",
@@ -71,7 +71,7 @@ class BadPiece(ValueError):
     """A request or an answer is malformed."""
 
 
-class Kind(IntEnum):
+class PieceKind(IntEnum):
     """What a request is about."""
 
     STATE = 1
@@ -90,7 +90,7 @@ class Keep(IntEnum):
     ALWAYS = 2
 
 
-class Outcome(IntEnum):
+class Supply(IntEnum):
     """What the source says about the start of a request."""
 
     FOUND = 0
@@ -100,10 +100,10 @@ class Outcome(IntEnum):
     UNAVAILABLE = 2
 
 
-class Request(NamedTuple):
+class PieceRequest(NamedTuple):
     """A request to another replica."""
 
-    kind: Kind
+    kind: PieceKind
     created: int
     start: int = 0
     end: int = 0
@@ -114,14 +114,14 @@ class Request(NamedTuple):
         return _request.pack(_VERSION, *self)
 
     @classmethod
-    def decode(cls, data: bytes) -> Request:
+    def decode(cls, data: bytes) -> PieceRequest:
         """Decode a request.
 
         :raises BadPiece: it is malformed, or has another version.
         """
         try:
             version, kind, created, start, end, size = _request.unpack(data)
-            request = cls(Kind(kind), created, start, end, min(size, LARGEST))
+            request = cls(PieceKind(kind), created, start, end, min(size, LARGEST))
         except (struct.error, ValueError) as error:
             raise BadPiece(f"a request is malformed: {error}") from None
         if version != _VERSION:
@@ -140,7 +140,7 @@ class Piece(NamedTuple):
     :ivar last_index: the end of the source's Raft log.
     """
 
-    outcome: Outcome
+    outcome: Supply
     is_doubtful: bool = False
     until: int = 0
     first_seq: int = 0
@@ -161,7 +161,7 @@ class Piece(NamedTuple):
         """
         try:
             outcome, *fields = _piece.unpack_from(data)
-            return cls._make((Outcome(outcome), *fields, data[_piece.size :]))
+            return cls._make((Supply(outcome), *fields, data[_piece.size :]))
         except (struct.error, ValueError) as error:
             raise BadPiece(f"an answer is malformed: {error}") from None
 
@@ -213,6 +213,7 @@ class State(NamedTuple):
 class Standing(NamedTuple):
     """What a replica could add to a quorum, or to a new group.
 
+    :ivar replica: its id; 0 for a server that has none.
     :ivar leader: the one that it knows, or 0.
     :ivar applied: the index of the newest state that it has, committed or not; 0 if there is none.
     :ivar members: those at its position; ``b""`` if it has none.

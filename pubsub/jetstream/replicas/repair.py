@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.internet.defer import gatherResults
 
 from pubsub.jetstream.replicas.peers import Interrupted
-from pubsub.jetstream.replicas.pieces import Keep, Kind, Outcome, Piece, State
+from pubsub.jetstream.replicas.pieces import Keep, Piece, PieceKind, State, Supply
 from pubsub.steps import awaited
 
 if TYPE_CHECKING:
@@ -42,23 +42,25 @@ def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Ste
     base, last_index = log_range
     if peers.leader not in (0, peers.here):
         leader = peers.leader
-        answer = yield from awaited(peers.send(leader, Kind.STATE, last_seq, _KEEP))
+        answer = yield from awaited(peers.send(leader, PieceKind.STATE, last_seq, _KEEP))
         if answer is None:
             raise Interrupted(f"{peers.name(leader)} does not answer")
-        is_sound = answer.outcome == Outcome.FOUND and not answer.is_doubtful
+        is_sound = answer.outcome == Supply.FOUND and not answer.is_doubtful
         if is_sound and State.decode(answer.body).position.index >= base:
             return Donor(leader, answer)
     if not last_index:
         raise Interrupted("no leader has added it to the group")
     servers = peers.servers
-    found = yield from awaited(gatherResults([peers.send(each, Kind.STATE) for each in servers]))
+    found = yield from awaited(
+        gatherResults([peers.send(each, PieceKind.STATE) for each in servers])
+    )
     answers = {server: piece for server, piece in zip(servers, found, strict=True) if piece}
-    states = {s: State.decode(p.body) for s, p in answers.items() if p.outcome == Outcome.FOUND}
+    states = {s: State.decode(p.body) for s, p in answers.items() if p.outcome == Supply.FOUND}
     usable = [server for server, state in states.items() if state.position.index >= base]
     sound = [s for s in usable if s != peers.here and not answers[s].is_doubtful]
     if sound:
         server = max(sound, key=lambda each: states[each].position.index)
-        return Donor(server, (yield from peers.fetch(server, Kind.STATE, last_seq, _KEEP)))
+        return Donor(server, (yield from peers.fetch(server, PieceKind.STATE, last_seq, _KEEP)))
     if 2 * len(answers) <= len(servers) or not usable:
         silent = peers.names(set(servers) - answers.keys())
         if silent:
@@ -73,7 +75,7 @@ def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Ste
         usable,
         key=lambda s: (not states[s].doubts_consumers, states[s].position.index, s == peers.here),
     )
-    answer = yield from peers.fetch(server, Kind.STATE, last_seq, _KEEP)
+    answer = yield from peers.fetch(server, PieceKind.STATE, last_seq, _KEEP)
     return Donor(server, answer, tuple(each for each in states if each != server))
 
 

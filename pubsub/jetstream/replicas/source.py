@@ -15,7 +15,15 @@ from twisted.internet.defer import fail, maybeDeferred
 from pubsub.consensus.interfaces import NoAnswer, server_of
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.replicas import pieces
-from pubsub.jetstream.replicas.pieces import NO_END, Keep, Kind, Outcome, Piece, Request, State
+from pubsub.jetstream.replicas.pieces import (
+    NO_END,
+    Keep,
+    Piece,
+    PieceKind,
+    PieceRequest,
+    State,
+    Supply,
+)
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.stream import FileStream
@@ -31,7 +39,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.steps import Slices, Steps
 
-__all__ = ["DOUBTED", "Source"]
+__all__ = ["DOUBTED", "PieceSource"]
 
 #: The beginning of the name of a record which says that a consumer's progress is damaged.
 DOUBTED = "server.doubted."
@@ -84,8 +92,8 @@ def _refusal(store: IReplicatedStream, seq: int) -> Piece:
     """Explain why the first message at or after a sequence cannot be read."""
     first, last = next((pair for pair in _lost(store) if pair[1] >= seq), (0, 0))
     if not first or seq <= store.next_seq(None, seq) < first:
-        return Piece(Outcome.UNAVAILABLE)
-    return Piece(Outcome.FOUND, end=first) if first > seq else Piece(Outcome.LACKING, end=last + 1)
+        return Piece(Supply.UNAVAILABLE)
+    return Piece(Supply.FOUND, end=first) if first > seq else Piece(Supply.LACKING, end=last + 1)
 
 
 def _standing(group: IGroup, store: IReplicatedStream | None) -> pieces.Standing:
@@ -97,7 +105,7 @@ def _standing(group: IGroup, store: IReplicatedStream | None) -> pieces.Standing
     return pieces.Standing(group.replica, group.leader, index, newest.last_seq, members)
 
 
-class Source:
+class PieceSource:
     """The side of one replica that others copy from.
 
     :param stuck: called when a leader cannot answer because its group commits nothing. The group
@@ -134,28 +142,32 @@ class Source:
 
     def _answer(self, requester: int, data: bytes) -> Steps[bytes]:
         try:
-            return (yield from self._piece(requester, Request.decode(data))).encode()
+            return (yield from self._piece(requester, PieceRequest.decode(data))).encode()
         except pieces.BadPiece as error:
             raise NoAnswer(str(error)) from None
         finally:
             self._requests -= 1
 
-    def _piece(self, requester: int, request: Request) -> Steps[Piece]:
+    def _piece(self, requester: int, request: PieceRequest) -> Steps[Piece]:
         store, group = self._replica.store, self._replica.group
         is_busy = self._stopped or self.is_absent or self._replica.reopening
         if request.created != self._created or group is None or is_busy:
             raise NoAnswer("the replica is another one, or busy")
-        if request.kind == Kind.STANDING:
+        if request.kind == PieceKind.STANDING:
             body = _standing(group, store).encode()
-            return Piece(Outcome.FOUND, last_index=group.log_range[1], body=body)
+            return Piece(Supply.FOUND, last_index=group.log_range[1], body=body)
         is_own = store is not None and store.group == group.id
-        if store is None or not is_own or (request.kind != Kind.MESSAGES and not store.applied):
-            return Piece(Outcome.LACKING, end=NO_END, last_index=group.log_range[1])
-        if request.kind == Kind.STATE:
-            piece = Piece(Outcome.FOUND, body=self._state(store, requester, request).encode())
-        elif request.kind == Kind.MESSAGES:
+        if (
+            store is None
+            or not is_own
+            or (request.kind != PieceKind.MESSAGES and not store.applied)
+        ):
+            return Piece(Supply.LACKING, end=NO_END, last_index=group.log_range[1])
+        if request.kind == PieceKind.STATE:
+            piece = Piece(Supply.FOUND, body=self._state(store, requester, request).encode())
+        elif request.kind == PieceKind.MESSAGES:
             piece = yield from self._messages(store, request)
-        elif request.kind == Kind.PRESENT:
+        elif request.kind == PieceKind.PRESENT:
             piece = yield from self._present(store, request)
         else:
             piece = yield from self._consumers(store, server_of(requester), request)
@@ -198,7 +210,7 @@ class Source:
         elif self._waiting:
             self._watchdog = self._clock.callLater(_STUCK, self._watch, index)
 
-    def _state(self, store: IReplicatedStream, requester: int, request: Request) -> State:
+    def _state(self, store: IReplicatedStream, requester: int, request: PieceRequest) -> State:
         group, consumers = self._replica.group, store.consumers()
         left = (store.last_seq - request.start) * store.size // max(store.messages, 1)
         is_near = request.end == Keep.NEAR_THE_END and min(left, store.size) <= _NEAR
@@ -218,10 +230,10 @@ class Source:
             store.config,
         )
 
-    def _messages(self, store: IReplicatedStream, request: Request) -> Steps[Piece]:
+    def _messages(self, store: IReplicatedStream, request: PieceRequest) -> Steps[Piece]:
         seq, parts, room = request.start, [], request.size
         if seq > store.last_seq:
-            return Piece(Outcome.LACKING, end=NO_END)
+            return Piece(Supply.LACKING, end=NO_END)
         for _ in range(_MOST_READS):
             try:
                 part, end = store.read_messages(seq, room, request.end)
@@ -240,7 +252,7 @@ class Source:
         if seq >= request.end:
             # the requester need not ask about the holes that follow
             seq = min(_next_seq(store, seq), store.last_seq + 1)
-        outcome = Outcome.FOUND if seq > request.start else Outcome.UNAVAILABLE
+        outcome = Supply.FOUND if seq > request.start else Supply.UNAVAILABLE
         return Piece(outcome, end=seq, body=b"".join(parts))
 
     def _fetch(self, store: IReplicatedStream, seq: int) -> Steps[None]:
@@ -250,7 +262,7 @@ class Source:
         if failure is not None:
             raise failure
 
-    def _present(self, store: IReplicatedStream, request: Request) -> Steps[Piece]:
+    def _present(self, store: IReplicatedStream, request: PieceRequest) -> Steps[Piece]:
         """List the sequences that have a message, or may have one."""
         number, found = request.start // blocks.BLOCK, list[bytes]()
         # a later message is not missing, although a block that was listed before it lacks it
@@ -264,19 +276,21 @@ class Source:
             number = number + 1 if bitmap else _next_seq(store, seq) // blocks.BLOCK
             yield
             self._check(store)
-        return Piece(Outcome.FOUND, end=min(seq, end), body=b"".join(found))
+        return Piece(Supply.FOUND, end=min(seq, end), body=b"".join(found))
 
-    def _consumers(self, store: IReplicatedStream, server: int, request: Request) -> Steps[Piece]:
+    def _consumers(
+        self, store: IReplicatedStream, server: int, request: PieceRequest
+    ) -> Steps[Piece]:
         token, number = request.start, request.end
         session = self._sessions.get(server)
         if session is None or session.token != token:
             if number or len(self._sessions) >= _MOST_REQUESTS:
-                return Piece(Outcome.UNAVAILABLE)
+                return Piece(Supply.UNAVAILABLE)
             self._forget(server)
             timer = self._clock.callLater(_SESSION, self._forget, server)
             session = self._sessions[server] = _Session(token, store, timer)
         if session.store is not store or number - session.number not in (0, 1):
-            return Piece(Outcome.UNAVAILABLE)
+            return Piece(Supply.UNAVAILABLE)
         session.timer.reset(_SESSION)
         if number > session.number:
             session.number, session.body = number, bytearray()
@@ -288,7 +302,7 @@ class Source:
             self._check(store)
             if session.number != number:
                 raise NoAnswer("the request was repeated")
-        return Piece(Outcome.FOUND, end=session.has_more, body=bytes(session.body))
+        return Piece(Supply.FOUND, end=session.has_more, body=bytes(session.body))
 
     def _forget(self, server: int) -> None:
         session = self._sessions.pop(server, None)

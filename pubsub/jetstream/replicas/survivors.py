@@ -1,12 +1,16 @@
-"""Decides that the group of a stream in memory has ended, and which server begins the next one.
+"""Decides that a group has ended, and which server begins the next one.
 
-A replica in memory ends with its process. So a group that has lost most of them never has a quorum
-again, but one whose servers are only out of reach may. The servers are asked twice, and only equal
-answers count: then there was a moment at which all of them were true. The group has ended if
+A replica ends with its Raft log, which a stream in memory loses with each process. A group that has
+lost most of its replicas never has a quorum again, but one whose servers are only out of reach may.
+The servers are asked twice, and only equal answers count: then there was a moment at which all of
+them were true. The group has ended if
 
 - all its servers answer, and no replica has a quorum of its own members among the living ones; or
 - most of its servers answer that their replicas have never had an entry. Such a replica is no
   voter, and only a quorum could make it one.
+
+A stream in memory goes on with the most advanced replica. One in files must lose nothing, so it
+only goes on with a replica that was part of each quorum; otherwise the operator chooses.
 """
 
 from __future__ import annotations
@@ -18,13 +22,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.internet.defer import Deferred, gatherResults
 
 from pubsub.consensus.members import decode_members
-from pubsub.jetstream.replicas.pieces import Kind, Standing
+from pubsub.jetstream.replicas.pieces import PieceKind, Standing
 
 if TYPE_CHECKING:
+    from pubsub.consensus.interfaces import IGroup
     from pubsub.jetstream.replicas.peers import Peers
     from pubsub.jetstream.replicas.pieces import Piece
 
-__all__ = ["Census", "heir_of", "take_census"]
+__all__ = ["Census", "has_all_entries", "has_ended", "most_advanced", "take_census"]
 
 
 class Census(NamedTuple):
@@ -57,27 +62,40 @@ def take_census(peers: Peers, servers: Collection[int]) -> Deferred[Census]:
                 unused |= set() if piece and piece.last_index else {server}
         return Census(frozenset(servers), standings, frozenset(unused))
 
-    return gatherResults([peers.send(each, Kind.STANDING) for each in servers]).addCallback(count)
+    return gatherResults([peers.send(each, PieceKind.STANDING) for each in servers]).addCallback(
+        count
+    )
 
 
-def heir_of(earlier: Census, later: Census, *, is_stable: bool) -> int:
-    """The server with the most advanced replica if the group has ended; otherwise 0.
+def has_ended(earlier: Census, later: Census, *, is_stable: bool) -> bool:
+    """Whether the group can never have a quorum again.
 
     :param later: begun after ``earlier`` was complete.
     :param is_stable: whether each of the servers has had one voter; false while the group is
         founded, scaled or moved, when fewer of them can be a quorum.
     """
-    standings = later.standings
-    if earlier != later or any(each.leader for each in standings.values()):
-        return 0
-    if later.is_complete:
-        living = {each.replica for each in standings.values()}
-        has_ended = not any(
-            each.members and decode_members(each.members).can_elect(each.replica, living)
-            for each in standings.values()
-        )
-    else:
-        has_ended = is_stable and 2 * len(later.unused) > len(later.servers)
-    if not has_ended:
-        return 0
-    return max(standings, key=lambda s: (standings[s].applied, standings[s].last_seq, s))
+    standings = later.standings.values()
+    if earlier != later or any(each.leader for each in standings):
+        return False
+    if not later.is_complete:
+        return is_stable and 2 * len(later.unused) > len(later.servers)
+    living = {each.replica for each in standings}
+    return not any(
+        decode_members(each.members).can_elect(each.replica, living) for each in standings
+    )
+
+
+def most_advanced(census: Census) -> int:
+    """The server whose replica has the newest state."""
+    found = census.standings
+    return max(
+        found, key=lambda s: (found[s].applied, found[s].last_seq, bool(found[s].replica), s)
+    )
+
+
+def has_all_entries(group: IGroup) -> bool:
+    """Whether nothing can have been committed without this replica."""
+    members = group.members
+    halves = [half for half in (members.voters, members.outgoing) if half]
+    is_needed = any(len(half) <= 2 and group.replica in half for half in halves)
+    return is_needed and not any(entry.kind for entry in group.unapplied())

@@ -25,13 +25,14 @@ from twisted.python.failure import Failure
 
 from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.peers import Interrupted
-from pubsub.jetstream.replicas.pieces import BadPiece, Keep, Kind, Outcome, Piece, State, record
+from pubsub.jetstream.replicas.pieces import BadPiece, Keep, Piece, PieceKind, State, Supply, record
 from pubsub.jetstream.replicas.source import DOUBTED
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.jetstream.store.files.stream import LOST
 from pubsub.steps import awaited
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -44,7 +45,7 @@ __all__ = ["MustRebuild", "Transfer"]
 
 #: The most ranges in the record of lost messages: a record has up to 128 kB.
 _MOST_LOST = 8000
-#: The number of pieces that are requested at the same time.
+#: The most pieces that are requested at the same time.
 _IN_FLIGHT = 8
 #: The messages that a piece should have at most: with new subjects, each takes a microsecond.
 _MOST_MESSAGES = 2048
@@ -126,7 +127,7 @@ class Transfer:
             # a stream that grows as fast as it is copied has no end to come near to
             is_last = 4 * left > 3 * before or round_ == _MOST_ROUNDS - 1
             keep = Keep.ALWAYS if is_last else Keep.NEAR_THE_END
-            answer = yield from self._peers.fetch(donor, Kind.STATE, store.last_seq, keep)
+            answer = yield from self._peers.fetch(donor, PieceKind.STATE, store.last_seq, keep)
         else:
             raise BadPiece("the donor does not keep its log")
         yield from self._consumers(donor, state, replace=True)
@@ -148,7 +149,7 @@ class Transfer:
         """End a step that has written something, and wait if the disk is behind."""
         self.size += size
         if self.store.write_error:
-            raise Interrupted(self.store.write_error)
+            raise StoreFailed(self.store.write_error)
         if self.size - self._synced >= _BETWEEN_SYNCS:
             earlier, self._syncing = self._syncing, None
             result = None if earlier is None else (yield from awaited(earlier))
@@ -172,7 +173,7 @@ class Transfer:
             yield from self._raise_floor(state.first_seq, 0)
             seq = max(seq, state.first_seq)
         while seq < end:
-            piece = yield from self._peers.fetch(server, Kind.PRESENT, seq, end)
+            piece = yield from self._peers.fetch(server, PieceKind.PRESENT, seq, end)
             if not seq < piece.end <= end:
                 raise BadPiece("a list of messages has the wrong range")
             theirs = pieces.decode_blocks(piece.body)
@@ -253,27 +254,29 @@ class Transfer:
         """Copy messages as far as one source has them; return its last answer."""
         store, end = self.store, state.last_seq + 1
         window: deque[tuple[int, int, Deferred[Piece | None]]] = deque()
-        # one request shows whether the source is of any use
         requested, most, piece = 0, 1, None
         while (seq := store.last_seq + 1) < end:
             while window and window[0][0] < seq:
                 window.popleft()
             if window and window[0][0] > seq:
                 stop = min(seq + self._span, window[0][0])
-                window.appendleft((seq, stop, self._peers.send(source, Kind.MESSAGES, seq, stop)))
+                window.appendleft(
+                    (seq, stop, self._peers.send(source, PieceKind.MESSAGES, seq, stop))
+                )
             requested = window[-1][1] if window else seq
             while len(window) < most and requested < end:
                 start, requested = requested, min(requested + self._span, end)
-                answer = self._peers.send(source, Kind.MESSAGES, start, requested)
+                answer = self._peers.send(source, PieceKind.MESSAGES, start, requested)
                 window.append((start, requested, answer))
             _, stop, answer = window.popleft()
+            # Pieces must not pile up here when thousands of streams are copied at the same time.
+            most = max(most - 1, 1) if answer.called else min(2 * most, _IN_FLIGHT)
             piece = yield from awaited(answer)
-            if piece is None or piece.outcome != Outcome.FOUND:
+            if piece is None or piece.outcome != Supply.FOUND:
                 break
             before = store.messages
             self._store(piece, seq, min(end, _next_start(window, piece.end)))
             self._adapt(piece, seq, stop, store.messages - before)
-            most = _IN_FLIGHT
             self._progress(source, state)
             yield from self._pace(len(piece.body))
             if piece.erased_at <= self._erased_at:
@@ -305,7 +308,7 @@ class Transfer:
     def _give_up(self, failed: dict[int, Piece | None], end: int) -> None:
         """Skip messages if all replicas say that they lack them."""
         seq = self.store.last_seq + 1
-        lacking = [p for p in failed.values() if p is not None and p.outcome == Outcome.LACKING]
+        lacking = [p for p in failed.values() if p is not None and p.outcome == Supply.LACKING]
         if len(lacking) < len(failed):
             names = self._peers.names(s for s, piece in failed.items() if piece not in lacking)
             raise Interrupted(f"message {seq} is damaged, and only {names} may still have it")
@@ -330,13 +333,15 @@ class Transfer:
         store, token = self.store, next(self._peers.tokens)
         old = set(store.consumers())
         number, has_more = 0, state.has_consumers
-        answer = self._peers.send(server, Kind.CONSUMERS, token, 0) if has_more else None
+        answer = self._peers.send(server, PieceKind.CONSUMERS, token, 0) if has_more else None
         while answer is not None:
             piece = yield from awaited(answer)
-            if piece is None or piece.outcome != Outcome.FOUND:
+            if piece is None or piece.outcome != Supply.FOUND:
                 raise Interrupted(f"{self._peers.name(server)} has not sent all consumers")
             number += 1
-            answer = self._peers.send(server, Kind.CONSUMERS, token, number) if piece.end else None
+            answer = (
+                self._peers.send(server, PieceKind.CONSUMERS, token, number) if piece.end else None
+            )
             for _, name, data in pieces.consumer_records(piece.body):
                 if name in old and replace:
                     old.remove(name)
@@ -350,7 +355,7 @@ class Transfer:
 
     def _complete(self, server: int, donor: State) -> Steps[None]:
         """Add what damage may have cost the donor: removals, and whole consumers."""
-        answer = yield from self._peers.fetch(server, Kind.STATE, 0, Keep.NEVER)
+        answer = yield from self._peers.fetch(server, PieceKind.STATE, 0, Keep.NEVER)
         state = State.decode(answer.body)
         self.store.apply_piece(record(records.SKIPPED, self.store.last_seq), answer.until)
         yield from self._trim(server, state, is_exact=False)

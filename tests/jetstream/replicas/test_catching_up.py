@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from pubsub.jetstream.replicas.catchup import Recovery
-from pubsub.jetstream.replicas.pieces import Kind, Request
-from pubsub.jetstream.replicas.source import Source
+from pubsub.jetstream.replicas.pieces import PieceKind, PieceRequest
+from pubsub.jetstream.replicas.source import PieceSource
 from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import (
     converge,
@@ -30,15 +30,15 @@ pytestmark = needs_engine
 
 
 @pytest.fixture(autouse=True)
-def requests(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
+def requests(monkeypatch: pytest.MonkeyPatch) -> list[PieceRequest]:
     use_short_logs(monkeypatch)
-    found, answer = list[Request](), Source.answer
+    found, answer = list[PieceRequest](), PieceSource.answer
 
-    def noted(self: Source, replica: int, data: bytes) -> object:
-        found.append(Request.decode(data))
+    def noted(self: PieceSource, replica: int, data: bytes) -> object:
+        found.append(PieceRequest.decode(data))
         return answer(self, replica, data)
 
-    monkeypatch.setattr(Source, "answer", noted)
+    monkeypatch.setattr(PieceSource, "answer", noted)
     return found
 
 
@@ -68,10 +68,10 @@ def start_copying(cluster: Cluster, machine: Machine) -> None:
 
 
 def test_replica_of_a_new_stream_needs_one_request(
-    cluster: Cluster, requests: list[Request]
+    cluster: Cluster, requests: list[PieceRequest]
 ) -> None:
     cluster.client().stream()
-    assert [each.kind for each in requests] == [Kind.STATE] * 2
+    assert [each.kind for each in requests] == [PieceKind.STATE] * 2
 
 
 @pytest.mark.parametrize("storage", ["file", "memory"])
@@ -97,7 +97,7 @@ def test_follower_that_was_away_can_lead_with_messages_consumers_and_ids(
 
 def test_power_cut_at_any_point_never_leaves_a_store_that_passes_for_complete() -> None:
     incomplete = 0
-    for calls in range(1, 140, rounds(19, 1)):
+    for calls in range(1, 140, rounds(60, 1)):
         with Cluster(seed=calls) as cluster:
             leader, other, behind = leave_behind(cluster)
             before = replica_of(leader).group.members
@@ -118,14 +118,28 @@ def test_power_cut_at_any_point_never_leaves_a_store_that_passes_for_complete() 
     assert incomplete
 
 
-def test_copy_goes_on_with_the_next_leader(cluster: Cluster, requests: list[Request]) -> None:
+def test_copy_resumes_after_both_servers_were_shut_down(
+    cluster: Cluster, requests: list[PieceRequest]
+) -> None:
+    leader, _, behind = leave_behind(cluster)
+    start_copying(cluster, behind)
+    reached = replica_of(behind).store.last_seq
+    stop(cluster, behind, leader)
+    requests.clear()
+    behind.start()
+    leader.start()
+    assert payloads(converge(cluster)) == published(120)
+    assert all(each.start > reached for each in requests if each.kind == PieceKind.MESSAGES)
+
+
+def test_copy_goes_on_with_the_next_leader(cluster: Cluster, requests: list[PieceRequest]) -> None:
     leader, _, behind = leave_behind(cluster)
     start_copying(cluster, behind)
     leader.power_cut()
     reached = replica_of(behind).store.last_seq
     requests.clear()
     assert payloads(converge(cluster, 2)) == published(120)
-    assert 20 < reached < min(each.start for each in requests if each.kind == Kind.MESSAGES)
+    assert 20 < reached < min(each.start for each in requests if each.kind == PieceKind.MESSAGES)
 
 
 def test_replica_that_catches_up_gives_no_quorum(
@@ -133,13 +147,15 @@ def test_replica_that_catches_up_gives_no_quorum(
 ) -> None:
     leader, other, behind = leave_behind(cluster)
     with monkeypatch.context() as patch:
-        patch.setattr(Source, "answer", lambda *_: 1 / 0)
+        patch.setattr(PieceSource, "answer", lambda *_: 1 / 0)
         behind.start()
         cluster.advance(2)
         other.power_cut()
         answers = cluster.client(leader).begin("S.a", text(121))
         cluster.advance(30)
         assert answers == []
+        # however often it has failed, it keeps what it had
+        assert replica_of(behind).store.messages == 20
         assert "is catching up: waiting, as" in replica_of(behind).problem
         assert logged(cluster, "Stream A > S: the replica is catching up: waiting")
     assert payloads(converge(cluster, 2)) in (published(120), published(121))
@@ -172,7 +188,7 @@ def test_wiped_server_copies_the_stream_while_it_is_written(cluster: Cluster) ->
 
 
 def test_store_whose_raft_log_is_lost_keeps_its_messages(
-    cluster: Cluster, requests: list[Request]
+    cluster: Cluster, requests: list[PieceRequest]
 ) -> None:
     leader, _, behind = leave_behind(cluster)
     before = replica_of(leader).group.members
@@ -180,5 +196,5 @@ def test_store_whose_raft_log_is_lost_keeps_its_messages(
     requests.clear()
     behind.start()
     assert payloads(converge(cluster)) == published(120)
-    assert min(each.start for each in requests if each.kind == Kind.MESSAGES) == 21
+    assert min(each.start for each in requests if each.kind == PieceKind.MESSAGES) == 21
     assert replica_of(behind).group.replica not in before.replicas

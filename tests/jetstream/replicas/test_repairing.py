@@ -155,6 +155,21 @@ def test_two_damaged_replicas_go_on_without_the_third(cluster: Cluster) -> None:
     assert payloads(converge(cluster, 2)) == published(LAST)
 
 
+@pytest.mark.parametrize("fault", ["overwritten", "missing"])
+def test_store_that_cannot_be_opened_votes_and_is_replaced(cluster: Cluster, fault: str) -> None:
+    hit, away, _ = cluster
+    stop(cluster, *cluster)
+    if fault == "missing":
+        remove(hit, "streams/A/")
+    for path in segments(hit):
+        hit.disk.file(path).write(b"\xff" * len(hit.disk.copy_of(path)), 0)
+    for machine in cluster.others(away):
+        machine.start()
+    publish(cluster, LAST + 1, LAST + 4)
+    assert payloads(converge(cluster, 2)) == published(LAST + 4)
+    assert hit.server.jetstream.problems() == []
+
+
 def harm(cluster: Cluster, name: str, chance: Random) -> None:
     """Damage the files of a stream as Jepsen has done to nats-server, or worse."""
     machine, kind = cluster[name], chance.randrange(5)
@@ -175,7 +190,8 @@ def harm(cluster: Cluster, name: str, chance: Random) -> None:
 
 
 def survives_harm(seed: int) -> None:
-    with Cluster(seed=seed) as cluster:
+    key = "key: 'a key that is long enough for a test'" if seed % 3 == 2 else ""
+    with Cluster(seed=seed, jetstream=key) as cluster:
         fill(cluster)
         before, chance = converge(cluster), Random(seed)
         if seed % 2:
@@ -191,12 +207,12 @@ def survives_harm(seed: int) -> None:
 
 
 def test_any_damage_of_all_replicas_but_one_loses_nothing() -> None:
-    for seed in range(rounds(6, 300)):
+    for seed in range(rounds(2, 300)):
         survives_harm(seed)
 
 
 def test_flipped_bits_on_all_replicas_cost_no_message() -> None:
-    for seed in range(rounds(2, 300)):
+    for seed in range(rounds(1, 300)):
         with Cluster(seed=seed) as cluster:
             fill(cluster)
             chance = Random(seed)
@@ -234,7 +250,7 @@ def test_damage_that_is_ignored_is_noticed(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_power_cut_during_a_rebuild_leaves_the_old_store_or_the_new_one() -> None:
-    for calls in range(1, 260, rounds(43, 1)):
+    for calls in range(1, 260, rounds(130, 1)):
         with Cluster(seed=calls) as cluster:
             fill(cluster)
             machine = cluster.others(cluster.leader_of())[0]

@@ -1,14 +1,15 @@
-"""A stream in memory gets a new group when the old one can never have a quorum again."""
+"""A stream gets a new group when the old one can never have a quorum again."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
 import pytest
 
 from pubsub.consensus.members import Members
 from pubsub.jetstream.replicas.pieces import Standing
-from pubsub.jetstream.replicas.survivors import Census, heir_of
+from pubsub.jetstream.replicas.survivors import Census, has_ended, most_advanced
 from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import (
     converge,
@@ -57,12 +58,12 @@ def at(replica: int, index: int, members: bytes = OLD, leader: int = 0) -> Stand
 def test_group_has_ended_only_if_it_cannot_have_a_quorum(
     found: Census, is_stable: bool, heir: int
 ) -> None:
-    assert heir_of(found, found, is_stable=is_stable) == heir
+    assert (most_advanced(found) if has_ended(found, found, is_stable=is_stable) else 0) == heir
 
 
 def test_answers_that_were_never_true_together_do_not_count() -> None:
     earlier, later = census(empty(A), empty(NEW_B)), census(empty(NEW_A), empty(NEW_B))
-    assert heir_of(earlier, later, is_stable=True) == 0
+    assert not has_ended(earlier, later, is_stable=True)
 
 
 @pytest.fixture
@@ -133,3 +134,19 @@ def test_stream_goes_on_without_a_survivor_that_stays_away(cluster: Cluster) -> 
     publish(cluster, 1, 2)
     cluster["n3"].pause(False)
     assert payloads(converge(cluster)) == published(2)
+
+
+@needs_engine
+def test_stream_that_was_being_moved_begins_again() -> None:
+    """A server that has lost its replica, and is not wanted, opens none that could answer."""
+    with Cluster(4) as cluster:
+        cluster.client().stream(storage="memory")
+        (new,) = (machine for machine in cluster if not replica_of(machine))
+        old = cluster.others(cluster.leader_of(), new)[0]
+        request = json.dumps({"server": old.name}).encode()
+        cluster.client(old, "SYS").begin("$JS.API.ACCOUNT.STREAM.MOVE.A.S", request)
+        cluster.until(lambda: replica_of(new))
+        for machine in cluster:
+            machine.restart()
+        publish(cluster, 1, 2)
+        assert payloads(converge(cluster)) == published(2)

@@ -9,15 +9,16 @@ from collections import Counter
 from collections.abc import Callable
 from random import Random
 from typing import Any
+from unittest import mock
 
 import pytest
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 
 from pubsub.consensus.interfaces import Follower, NoAnswer, Position, server_of
-from pubsub.jetstream.replicas import pieces, source, transfer
+from pubsub.jetstream.replicas import pieces, scrub, source, transfer
 from pubsub.jetstream.replicas.catchup import Recovery
-from pubsub.jetstream.replicas.pieces import BadPiece, Kind, Piece, Request, State
+from pubsub.jetstream.replicas.pieces import BadPiece, Piece, PieceKind, PieceRequest, State
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import Diverged
 from pubsub.steps import Slices
@@ -27,6 +28,7 @@ from tests.jetstream.store.stores import (
     CREATED,
     ArchivedFiles,
     CompressedFiles,
+    DistantArchiveInMemory,
     DistantFiles,
     EncryptedFiles,
     Files,
@@ -114,7 +116,7 @@ class Site:
 
     def request(self, server: int, data: bytes) -> Deferred[bytes]:
         world, answer = self.world, Deferred[bytes]()
-        world.requests.append(Request.decode(data))
+        world.requests.append(PieceRequest.decode(data))
         if world.chance.random() < world.loss:
             return fail(NoAnswer())
 
@@ -138,7 +140,7 @@ class Copying(History):
     def __init__(self, kind: type, seed: int = 0) -> None:
         super().__init__(kind, seed)
         self.clock = Turns()
-        self.requests: list[Request] = []
+        self.requests: list[PieceRequest] = []
         self.problems: list[str] = []
         self.change_answer: Callable[[bytes], bytes] = lambda answer: answer
         self.sites = {n: Site(self, n, m.home, m) for n, m in enumerate(self.members, 1)}
@@ -210,7 +212,7 @@ class Copying(History):
             self.time += 1
             self.stream.append(self.time, b"s.%d" % (self.time % 7), b"", bytes(size))
 
-    def copy_all(self) -> Counter[Kind]:
+    def copy_all(self) -> Counter[PieceKind]:
         """Commit, and let the joiner catch up; count its requests."""
         self.requests.clear()
         self.begin_commit()
@@ -258,7 +260,7 @@ def test_copy_of_uncommitted_changes_is_noticed(monkeypatch: pytest.MonkeyPatch)
 
 @pytest.mark.parametrize("kind", [Files, Memory])
 def test_empty_stream_takes_one_request(kind: type) -> None:
-    assert Copying(kind).copy_all() == {Kind.STATE: 1}
+    assert Copying(kind).copy_all() == {PieceKind.STATE: 1}
 
 
 def test_replica_keeps_the_messages_that_it_has() -> None:
@@ -268,7 +270,7 @@ def test_replica_keeps_the_messages_that_it_has() -> None:
     world.fill(10)
     world.stream.remove(77)
     world.copy_all()
-    assert [each.start for each in world.requests if each.kind == Kind.MESSAGES] == [501]
+    assert [each.start for each in world.requests if each.kind == PieceKind.MESSAGES] == [501]
 
 
 def test_holes_cost_no_requests() -> None:
@@ -276,9 +278,9 @@ def test_holes_cost_no_requests() -> None:
     for _ in range(5):
         world.fill(3)
         world.stream.skip(10**12)
-    assert world.copy_all()[Kind.MESSAGES] < 50
+    assert world.copy_all()[PieceKind.MESSAGES] < 50
     world.stream.remove(world.stream.first_seq + 1)
-    assert world.copy_all() == {Kind.STATE: 1, Kind.PRESENT: 1}
+    assert world.copy_all() == {PieceKind.STATE: 1, PieceKind.PRESENT: 1}
 
 
 def test_message_larger_than_a_piece_is_copied() -> None:
@@ -299,7 +301,7 @@ def test_many_consumers_with_many_pending_messages_are_copied_in_pieces(kind: ty
         kept.delivered(seq, 2 * seq, seq, 1 + seq % 2)
     sizes: list[int] = []
     world.change_answer = lambda answer: sizes.append(len(answer)) or answer  # type: ignore[func-returns-value]
-    assert world.copy_all()[Kind.CONSUMERS] >= 4
+    assert world.copy_all()[PieceKind.CONSUMERS] >= 4
     assert max(sizes) < pieces.LARGEST + 70_000
 
 
@@ -360,6 +362,43 @@ def test_stop_ends_a_rebuild_and_deletes_its_copy() -> None:
     assert state_of(world.joiner.store) == state_of(world.stream)
 
 
+def test_rebuild_does_not_keep_a_disk_full() -> None:
+    world = Copying(Files)
+    world.fill(1200, 1000)
+    world.copy_all()
+    disk = world.joiner.home.disk
+    world.rebuild()
+    while "%" not in world.joiner.recovery.problem:
+        world.turns()
+    disk.free = 0
+    for _ in range(200):
+        world.turns()
+    assert "free bytes" in world.joiner.recovery.problem
+    assert disk.list("/store/building") == []
+    disk.free = 2**40
+    world.finish()
+
+
+@pytest.mark.usefixtures("small")
+def test_scrub_finds_damage_but_leaves_a_distant_archive_alone() -> None:
+    world = Copying(DistantFiles)
+    for _ in range(30):
+        world.fill(10, 100)
+        world.commit()
+        world.leader.home.clock.advance(1)
+    home, stream = world.leader.home, world.stream
+    assert len(home.disk.list("/archive")) > 3
+    stream.append(world.time, b"s.a", b"", b"the last one")
+    world.commit()
+    data = home.disk.file(stream.log.active.path).data
+    data[data.index(b"the last one")] ^= 1
+    reader = scrub.Scrub(home.clock, lambda: [world.sites[1]])
+    with mock.patch.object(DistantArchiveInMemory, "read", side_effect=AssertionError) as read:
+        home.clock.pump([scrub.FIRST] + [0.1] * 100)
+    reader.stop()
+    assert ([*stream.losses.lost], read.call_count) == ([301], 0)
+
+
 @pytest.mark.usefixtures("small")
 @pytest.mark.parametrize("kind", [Files, Memory])
 def test_malformed_records_change_nothing_for_good(kind: type) -> None:
@@ -383,7 +422,7 @@ def test_malformed_records_change_nothing_for_good(kind: type) -> None:
 def test_decoders_refuse_random_bytes_or_return_something_bounded() -> None:
     chance, refused = Random(0), 0
     decoders = (
-        Request.decode,
+        PieceRequest.decode,
         Piece.decode,
         State.decode,
         pieces.decode_blocks,
@@ -407,7 +446,11 @@ def test_run_of_billions_of_pending_messages_is_refused() -> None:
 
 @pytest.mark.parametrize(
     "request_",
-    [b"", b"\2" + Request(Kind.STATE, CREATED).encode()[1:], Request(Kind.STATE, 5).encode()],
+    [
+        b"",
+        b"\2" + PieceRequest(PieceKind.STATE, CREATED).encode()[1:],
+        PieceRequest(PieceKind.STATE, 5).encode(),
+    ],
 )
 def test_request_of_another_version_or_incarnation_is_refused(request_: bytes) -> None:
     world = Copying(Memory)
@@ -420,7 +463,7 @@ def test_request_cannot_make_a_piece_large() -> None:
     world = Copying(Memory)
     world.fill(1200, 1000)
     world.copy_all()
-    request = Request(Kind.MESSAGES, CREATED, 1, 2**63, 2**63).encode()
+    request = PieceRequest(PieceKind.MESSAGES, CREATED, 1, 2**63, 2**63).encode()
     results = results_of(world.sites[server_of(world.joiner.leader)].recovery.answer(9, request))
     while not results:
         world.turns()
