@@ -26,6 +26,7 @@ from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.api.forwarding import Passage
     from pubsub.jetstream.interfaces import IStreamHomes
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore
@@ -124,11 +125,10 @@ class StreamAdmission:
             raise
 
     def create_in_cluster(
-        self, requested: StreamConfig, cluster: str | None, *, pedantic: bool
+        self, requested: StreamConfig, passage: Passage, *, pedantic: bool
     ) -> Steps[Deferred[HostedStream]]:
         """Check a stream that the catalog does not have, and begin to create it.
 
-        :param cluster: that of the client; ``None`` if another server has chosen this one.
         :raises ApiError: the stream cannot be created, or not by this server.
         """
         account = self._account
@@ -141,8 +141,8 @@ class StreamAdmission:
             raise ApiError(errors.STREAM_NAME_EXIST)
         # the leader of an identical stream answers
         account.catalog.is_responsible(config.name)
-        servers = self._place(account.homes, config, cluster)
-        created = account.homes.create(account, config, servers)
+        servers = self._place(account.homes, config, passage.cluster)
+        created = account.homes.create(account, config, servers, passage.failed)
         return created.addCallback(lambda _: self.added(config.name))
 
     def _place(
@@ -172,7 +172,7 @@ class StreamAdmission:
     ) -> Steps[StreamConfig]:
         """Return the complete configuration of a stream that is restored from an archive.
 
-        :param cluster: as for :meth:`create_in_cluster`.
+        :param cluster: that of the client; ``None`` if this server is to have the stream.
         :raises ApiError: the stream cannot be restored.
         """
         account = self._account

@@ -149,8 +149,8 @@ class IStreamCatalog(Interface):
     def infos(names: Sequence[str]) -> Steps[StreamInfos]:
         """Describe streams."""
 
-    def alternates(config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
-        """Return the origin of a stream and its mirrors with their clusters, if it has any.
+    def alternates(stream: str, cluster: str | None) -> Sequence[dict[str, str]]:
+        """Return a stream and its mirrors with their clusters, if it has any.
 
         :param cluster: that of the client, whose streams come first.
         """
@@ -184,9 +184,13 @@ class IStreamHomes(Interface):
         """Check early that no other stream has the subjects of a new one."""
 
     def create(
-        account: JetStreamAccount, config: StreamConfig, servers: Sequence[int]
+        account: JetStreamAccount, config: StreamConfig, servers: Sequence[int], failed: list[int]
     ) -> Deferred[None]:
-        """Create a stream, whose configuration is complete and valid."""
+        """Create a stream, whose configuration is complete and valid.
+
+        :param failed: the servers that could not store it. If this one cannot, it is added, and the
+            request has to go to another one.
+        """
 
     def restore(
         account: JetStreamAccount, config: StreamConfig, store: IStreamStore

@@ -104,7 +104,9 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
         if isinstance(result, ApiError):
             return {**kind, "error": result.to_json()}
         info = describe_stream(account.find(name))
+        # as in nats-server
         info.pop("domain", None)
+        info.pop("cluster", None)
         return {**kind, **info}
 
     restored = yield from account.admission.check_restored(with_level(config), request.cluster)

@@ -14,7 +14,7 @@ from __future__ import annotations
 import json
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
@@ -52,6 +52,8 @@ class Passage:
     is_imported: bool = False
     #: how often it was passed on, or has come back from its handler
     hops: int = 0
+    #: the servers that could not store a new stream
+    failed: list[int] = field(default_factory=list)
     #: whether this server's catalog has been current since it has the request
     is_refreshed: bool = False
     is_refreshing: bool = False
@@ -105,6 +107,7 @@ class Forwarding:
             passage.is_imported,
             passage.hops + 1,
             [*map(len, parts)],
+            passage.failed,
         ]
         payload = b"".join([json.dumps(head).encode(), b"\n", *message])
         return bool(self._client.publish(b"%b.%d" % (self._prefix, server), payload))
@@ -113,13 +116,12 @@ class Forwarding:
         head, _, rest = carrier.payload.partition(b"\n")
         now = self._clock.seconds()
         try:
-            account, client, cluster, left, is_imported, hops, (one, two, three), *_ = json.loads(
-                head
-            )
+            account, client, cluster, left, is_imported, hops, sizes, failed, *_ = json.loads(head)
+            one, two, three = sizes
             two, three = one + two, one + two + three
             message = InternalMessage(rest[:one], rest[one:two], rest[two:three], rest[three:])
             passage = Passage(str(account), message, {**client}, cluster, now + left, is_imported)
-            passage.hops = int(hops)
+            passage.hops, passage.failed = int(hops), [*map(int, failed)]
         except (ValueError, TypeError, RecursionError):
             self._log.warn("Another server has passed on a request that is unreadable")
             return

@@ -134,14 +134,12 @@ def _create(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
-    account = request.account
-    if account.homes is None or config.name in account.streams:
+    account, passage = request.account, request.passage
+    if passage is None or config.name in account.streams:
         request.hosted = yield from account.admission.create(config, pedantic=pedantic)
         return _created(request.hosted, request)
     # other requests do not wait for the other servers
-    created = yield from account.admission.create_in_cluster(
-        config, request.cluster, pedantic=pedantic
-    )
+    created = yield from account.admission.create_in_cluster(config, passage, pedantic=pedantic)
     return created.addCallback(_created, request)
 
 
@@ -214,7 +212,7 @@ def _full_info(
     shown = describe_stream(hosted, **details)
     cluster = shown.pop("cluster", {"leader": request.account.server_name})
     state = shown.pop("state")
-    alternates = request.account.catalog.alternates(hosted.stream.config, request.cluster)
+    alternates = request.account.catalog.alternates(hosted.stream.name, request.cluster)
     return {
         **fields,
         **shown,

@@ -87,7 +87,7 @@ class OwnCatalog:
         infos = yield from own_infos(self._account, names)
         return list(infos.values()), [name for name in names if name in self._account.unserved]
 
-    def alternates(self, config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
+    def alternates(self, stream: str, cluster: str | None) -> Sequence[dict[str, str]]:
         """Return none: there is one server."""
         return ()
 

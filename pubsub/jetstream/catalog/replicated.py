@@ -35,6 +35,7 @@ __all__ = ["Misdirected", "ReplicatedCatalog"]
 
 #: Each conflict is a change of the same stream or of its servers; these do not come endlessly.
 _ATTEMPTS = 16
+_MIRROR = b'"mirror":'
 
 
 class Misdirected(ApiError):
@@ -58,11 +59,9 @@ class ReplicatedCatalog(SharedCatalog):
     def __init__(self, account: JetStreamAccount, meta: MetaGroup, members: Members) -> None:
         super().__init__(account, members)
         self._meta = meta
-        #: the names of mirrors by that of their origin, and the version of the catalog with them
-        self._mirrors: dict[str, list[str]] = {}
+        #: the records of mirrors, and the version of the catalog that has them
+        self._mirrors: Sequence[StreamRecord] = ()
         self._version = -1
-        #: the origin of each mirror, and the version of its record
-        self._origins: dict[str, tuple[int, str]] = {}
 
     def _listed(self) -> tuple[Collection[str], SubjectClaims]:
         streams = self._meta.catalog.account(self._account.name)
@@ -91,34 +90,22 @@ class ReplicatedCatalog(SharedCatalog):
         except (InvalidField, InvalidJson):
             return None
 
-    def alternates(self, config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
-        """Return the origin of a stream and its mirrors with their clusters, if it has any."""
-        origin, servers = _origin_of(config) or config.name, self._meta.catalog.servers
-        records = [*filter(None, map(self._record, [origin, *self._mirrors_of(origin)]))]
-        found = [
-            {
-                "name": record.name,
-                **omit_empty(domain=self._account.domain),
-                "cluster": home.cluster,
-            }
-            for record in records
-            if (home := servers.get(record.wanted[0])) is not None
-        ]
-        return sorted(found, key=lambda each: each["cluster"] != cluster) if len(found) > 1 else ()
-
-    def _mirrors_of(self, origin: str) -> Sequence[str]:
-        catalog = self._meta.catalog
+    def alternates(self, stream: str, cluster: str | None) -> Sequence[dict[str, str]]:
+        """Return a stream and its mirrors with their clusters, if it has any."""
+        catalog, domain = self._meta.catalog, omit_empty(domain=self._account.domain)
+        # decoding all configurations would take too long; this server has encoded them
         if self._version != catalog.version:
-            known, self._origins = self._origins, {}
-            self._version, self._mirrors = catalog.version, {}
-            for name, record in catalog.account(self._account.name).records.items():
-                if b'"mirror":' not in record.config:
-                    continue
-                if known.get(name, (0, ""))[0] != record.version:
-                    known[name] = record.version, _origin_of(self.find(name))
-                self._origins[name] = known[name]
-                self._mirrors.setdefault(known[name][1], []).append(name)
-        return self._mirrors.get(origin, ())
+            records = catalog.account(self._account.name).records.values()
+            self._mirrors = [record for record in records if _MIRROR in record.config]
+            self._version = catalog.version
+        origin = _MIRROR + go_json({"name": stream})[:-1]
+        mirrors = [record for record in self._mirrors if origin in record.config]
+        found = [
+            {"name": record.name, **domain, "cluster": home.cluster}
+            for record in (self._record(stream), *mirrors)
+            if record is not None and (home := catalog.servers.get(record.wanted[0])) is not None
+        ]
+        return sorted(found, key=lambda each: each["cluster"] != cluster) if mirrors else ()
 
     def reasons(self, names: Sequence[str]) -> dict[str, str]:
         """Return why streams are offline, as far as the catalog or this server knows."""
@@ -187,9 +174,3 @@ class ReplicatedCatalog(SharedCatalog):
         if placed != record and not IReplicatedStream.providedBy(stream.store):
             raise ApiError(errors.STREAM_INVALID_CONFIG, moves.UNMOVABLE)
         return placed
-
-
-def _origin_of(config: StreamConfig | None) -> str:
-    """The stream of the same account and domain that one mirrors; ``""`` if there is none."""
-    mirror = config.mirror if config is not None else None
-    return mirror.name if mirror is not None and mirror.external is None else ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, ensureDeferred
@@ -248,8 +249,7 @@ class Assignments:
         if cluster is None:
             return self.meta.place(config, keep=[me])
         servers = self.meta.place(config, cluster)
-        # at random, so that a burst of new streams does not have one leader
-        first = secrets.choice([*filter(self.meta.is_online, servers)] or servers[:1])
+        first = self._first(servers) or servers[0]
         if first != me:
             raise Misdirected(first)
         return me, *(server for server in servers if server != me)
@@ -259,6 +259,13 @@ class Assignments:
         share = Share(config.num_replicas, config.storage, max(config.max_bytes, 0))
         shares = self.meta.catalog.account(account.name).shares
         shares.check(Quota.of(account.limits, config), None, share)
+
+    def _first(self, servers: Sequence[int]) -> int:
+        """Choose the server that creates a stream; 0 if none can. That is at random, so that a
+        burst of new streams does not have one leader."""
+        reports = self.meta.reports
+        staying = [key for key in servers if key in reports and not reports[key].is_leaving]
+        return secrets.choice(staying or [0])
 
     def check_subjects(self, account: str, config: StreamConfig) -> Steps[None]:
         """Check that no other stream has the subjects of a new one."""
@@ -271,7 +278,11 @@ class Assignments:
         return StreamRecord(account.name, config.name, created, encoded, 0, tuple(servers), here)
 
     def create(
-        self, account: JetStreamAccount, config: StreamConfig, servers: Sequence[int]
+        self,
+        account: JetStreamAccount,
+        config: StreamConfig,
+        servers: Sequence[int],
+        failed: list[int],
     ) -> Deferred[None]:
         """Create a stream."""
 
@@ -280,7 +291,20 @@ class Assignments:
             home = self._home(account.name, config.name)
             return Creation(self, home, record, Quota.of(account.limits, config)).create()
 
-        return self._creating.run(begin)
+        def try_another(failure: Failure) -> Failure:
+            if (
+                isinstance(failure.value, ApiError)
+                and failure.value.problem == errors.STREAM_CREATE
+            ):
+                failed.append(self.meta.server)
+                others = servers
+                with suppress(ApiError):
+                    others = self.meta.place(config, avoid=failed)
+                if first := self._first([key for key in others if key not in failed]):
+                    raise Misdirected(first)
+            return failure
+
+        return self._creating.run(begin).addErrback(try_another)
 
     def restore(
         self, account: JetStreamAccount, config: StreamConfig, store: IStreamStore

@@ -67,7 +67,7 @@ class ShardedCatalog(SharedCatalog):
         """Return the configuration of a stream on any server."""
         return self._known.configs.get(stream)
 
-    def alternates(self, config: StreamConfig, cluster: str | None) -> Sequence[dict[str, str]]:
+    def alternates(self, stream: str, cluster: str | None) -> Sequence[dict[str, str]]:
         """Return none: the servers of a database are equally near."""
         return ()
 

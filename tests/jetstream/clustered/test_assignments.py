@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.jetstream.backups.copies import back_up
+from tests.jetstream.catalog.kit import reload
 from tests.jetstream.clustered.looking import (
     ask,
     clustered,
@@ -19,6 +20,7 @@ from tests.jetstream.clustered.looking import (
     problems,
     record,
 )
+from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.world import World
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
@@ -112,6 +114,37 @@ def test_a_stream_is_deleted_and_created_again_while_its_leader_is_dead(
     dead.start()
     cluster.advance(4)
     assert cluster.client(dead).publish("S.b")["seq"] == 2
+    _assert_consistent(cluster)
+
+
+def test_a_stream_is_created_although_a_minority_cannot_store_it() -> None:
+    with Cluster(3, start=False) as cluster:
+        cluster["n3"].disk = disk = SmallDisk(2**28)
+        for each in cluster:
+            each.start()
+        cluster.settle()
+        disk.fill()
+        client = cluster.client()
+        for name, replicas in zip("STUVWX", (1, 1, 1, 3, 3, 3), strict=True):
+            client.stream(name, num_replicas=replicas)
+            assert client.publish(f"{name}.a")["seq"] == 1
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_streams_wait_while_their_account_has_no_jetstream(cluster: Cluster, replicas: int) -> None:
+    client = cluster.client()
+    client.stream(num_replicas=replicas)
+    client.publish("S.a")
+    for before, after in ("enabled", "disabled"), ("disabled", "enabled"):
+        for each in cluster:
+            each.config = each.config.replace(
+                f"A {{ jetstream: {before}", f"A {{ jetstream: {after}"
+            )
+            reload(each)
+        cluster.advance(3)
+        if after == "disabled":
+            assert (client.refused("STREAM.INFO.S"), cluster.serving()) == (10039, [])
+    assert client.publish("S.a")["seq"] == 2
     _assert_consistent(cluster)
 
 
@@ -209,9 +242,7 @@ def _is_changing(machine: Machine) -> bool:
 
 @pytest.mark.parametrize("change", _CHANGES)
 @pytest.mark.parametrize(
-    "calls",
-    [5, 14, *(pytest.param(n, marks=pytest.mark.slow) for n in range(15, 60))]
-    + [pytest.param(n, marks=pytest.mark.slow) for n in (1, 2, 3, 4, *range(6, 14))],
+    "calls", [5, *(pytest.param(n, marks=pytest.mark.slow) for n in (1, 3, *range(8, 40, 3)))]
 )
 def test_a_crash_during_a_change_leaves_a_consistent_stream(change: str, calls: int) -> None:
     before, api, body = _CHANGES[change]

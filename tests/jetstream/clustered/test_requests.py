@@ -68,7 +68,9 @@ def test_concurrent_creations_make_one_stream(cluster: Cluster) -> None:
     assert clients[0].request("STREAM.NAMES")["total"] == 3
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(n, marks=pytest.mark.slow) for n in range(1, 8))]
+)
 def test_requests_have_one_answer_while_a_stream_comes_and_goes(seed: int) -> None:
     chance = Random(seed)
     consumer = {"stream_name": "S", "config": {"durable_name": "c"}}
@@ -142,6 +144,17 @@ def test_all_servers_reach_what_is_created(cluster: Cluster, waits: bool) -> Non
         cluster.advance(0.5)
 
 
+@pytest.mark.slow
+def test_a_burst_of_creations_is_answered_however_long_it_takes(cluster: Cluster) -> None:
+    cluster.network.latency = 0.1
+    sent = [ask(cluster.client(), f"STREAM.CREATE.S{n}", config(f"S{n}")) for n in range(40)]
+    began = cluster.scheduler.now
+    cluster.until(lambda: all(sent), 60)
+    assert cluster.scheduler.now - began > 5
+    assert {*map(code, sent)} == {0}
+    assert {answers[0].json["cluster"]["leader"] for answers in sent} == {"n1", "n2", "n3"}
+
+
 def test_audits_name_the_client_of_another_server(cluster: Cluster) -> None:
     cluster.client().stream()
     entry = cluster.others(cluster.leader_of())[0]
@@ -158,7 +171,7 @@ def test_a_stream_and_its_consumer_survive_their_leaders(cluster: Cluster) -> No
     first = cluster.leader_of()
     first.crash()
     client = cluster.client(cluster.others(first)[0])
-    assert client.connection
+    cluster.advance(0.005)
     # it is held until there is a leader
     assert messages(client) == 1
     assert client.publish("S.a")["seq"] == 2
@@ -241,10 +254,9 @@ def test_mirrors_and_sources_read_streams_of_other_servers(cluster: Cluster) -> 
     client.publish("S.a")
     cluster.advance(1)
     assert (messages(client, "M"), messages(client, "T")) == (1, 1)
-    for name in "SM":
-        alternates = client.request(f"STREAM.INFO.{name}")["alternates"]
-        assert alternates == [{"name": "S", "cluster": "C"}, {"name": "M", "cluster": "C"}]
-    assert "alternates" not in client.request("STREAM.INFO.T")
+    alternates = client.request("STREAM.INFO.S")["alternates"]
+    assert alternates == [{"name": "S", "cluster": "C"}, {"name": "M", "cluster": "C"}]
+    assert "alternates" not in client.request("STREAM.INFO.M")
     cluster.leader_of("T").restart()
     cluster.settle()
     cluster.leader_of("T")
@@ -259,7 +271,11 @@ def test_an_unreadable_request_of_another_server_is_dropped(cluster: Cluster) ->
     with one.process.entered():
         access: Any = one.server.jetstream
         client = access._server.internal_client("SYS")
-        for head in [], ["A", 1, "C", 1, False, 0, [1, 0, 0]], ["A", {}, "C", "x", 0, 0, [1, 1, 1]]:
+        for head in (
+            [],
+            ["A", 1, "C", 1, False, 0, [1, 0, 0], []],
+            ["A", {}, "C", "x", 0, 0, [1, 1, 1], []],
+        ):
             client.publish(subject, json.dumps(head).encode() + b"\n")
     assert sum("unreadable" in line for line in cluster.log) == 3
     assert cluster.client(one).request("INFO")["streams"] == 0
