@@ -30,7 +30,7 @@ from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.direct import GetRequest
 from pubsub.jetstream.streams.fetching import fetched
 from pubsub.jetstream.streams.search import count_subjects, deleted, last_message, next_message
-from pubsub.steps import Collected, discard
+from pubsub.steps import Collected, awaited, discard
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -156,9 +156,19 @@ def _update(request: ApiRequest) -> Steps[Any]:
     account, name = request.account, request.names[0]
     hosted = request.hosted = yield from account.admission.update(name, config, pedantic=pedantic)
     request.has_subscribed = True
+    answer = describe_stream(hosted)
     if account.homes is None:
-        return describe_stream(hosted)
-    return account.homes.scaled(account.name, name).addCallback(lambda _: describe_stream(hosted))
+        return answer
+    # the answer must not depend on the stream any more: that may move while its replicas join
+    yield from awaited(hosted.stream.context.commits.outcome(request.commits_before))
+    request.hosted = None
+
+    def with_replicas(_: object) -> dict[str, Any]:
+        if account.streams.get(name) is hosted:
+            answer.update(hosted.stream.context.cluster_field())
+        return answer
+
+    return account.homes.scaled(account.name, name).addCallback(with_replicas)
 
 
 def _delete(request: ApiRequest) -> Steps[Deferred[dict[str, Any]]]:
