@@ -18,7 +18,6 @@ from pubsub.admin.places import check_owner
 from pubsub.admin.replicas import StoppedLog
 from pubsub.consensus.interfaces import Position
 from pubsub.errors import ConfigError
-from pubsub.jetstream.catalog.adoption import CHOSEN
 from pubsub.jetstream.catalog.snapshot import (
     CatalogSnapshot,
     MetaFiles,
@@ -29,6 +28,7 @@ from pubsub.jetstream.catalog.state import Catalog, Conflict
 from pubsub.jetstream.catalog.writes import CatalogEntry
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import is_record
+from pubsub.jetstream.replicas.adoption import CHOSEN
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
 from pubsub.jetstream.store.files.store import FileStore

@@ -2,7 +2,7 @@
 
     request ──▶ Dispatcher ──▶ RequestRouter ──▶ the server that answers
                                      │
-                  MetaGroup ◀── ReplicatedCatalog ──▶ Members ──▶ lists and sums of the others
+                  MetaGroup ◀── ReplicatedCatalog ──▶ CatalogMembers ──▶ the others
                       │
                       └───────▶ Assignments ──▶ Home ──▶ a single stream, or a Replica
 
@@ -12,14 +12,14 @@ A server that is in no cluster does not load this module.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, gatherResults, succeed
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories
 from pubsub.jetstream.api.routing import RequestRouter, has_entered
-from pubsub.jetstream.catalog.members import Members
+from pubsub.jetstream.catalog.members import CatalogMembers
 from pubsub.jetstream.catalog.replicated import ReplicatedCatalog
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.replicas.assignments import Assignments
@@ -38,20 +38,10 @@ if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Slices
 
-__all__ = ["ClusteredJetStream", "Flush"]
+__all__ = ["ClusteredJetStream"]
 
 #: Seconds between two measurements of the accounts with limits; nats-server is as late.
 _MEASURING = 1.0
-
-
-class Flush(Protocol):
-    """Tells when other servers know the subscriptions that this one has made, or are too slow."""
-
-    def routes(self, account: str) -> Deferred[Any]:
-        """Wait for the servers of this cluster."""
-
-    def gateways(self) -> Deferred[Any]:
-        """Wait for the servers of other clusters that have a gateway to this one."""
 
 
 class ClusteredJetStream:
@@ -79,7 +69,7 @@ class ClusteredJetStream:
         system, domain = server.system_account, service.domain
         prefix = f"$NRG.API.{domain or '_'}".encode()
         self._client = server.internal_client(system)
-        self.members = Members(
+        self.members = CatalogMembers(
             server.internal_client(system),
             server.clock,
             slices,
@@ -167,7 +157,7 @@ class ClusteredJetStream:
 
         return self.meta.refresh().addCallback(delete_all)
 
-    # for Members
+    # for CatalogMembers
 
     @property
     def database(self) -> str:

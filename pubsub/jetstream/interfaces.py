@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from zope.interface import Attribute, Interface
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
     from typing import Any, TypeAlias
 
     from twisted.internet.defer import Deferred
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     StreamInfos: TypeAlias = "tuple[Sequence[dict[str, Any]], Sequence[str]]"
 
 __all__ = [
+    "CatalogParts",
+    "LinkFlush",
     "IAdvisories",
     "IReplication",
     "IStreamAccount",
@@ -39,6 +41,30 @@ class InterestObserver(Hashable, Protocol):
 
     def interest_changed(self, change: int) -> None:
         """The subject has more subscriptions, or fewer if ``change`` is negative."""
+
+
+class CatalogParts(Protocol):
+    """How the streams are divided among servers: into shards, or by the keys of the servers."""
+
+    @property
+    def database(self) -> str:
+        """Identifies the catalog."""
+
+    def own_parts(self) -> Collection[int]:
+        """The numbers of the parts that this server has."""
+
+    def other_parts(self) -> Collection[int]:
+        """Those whose servers are expected to answer."""
+
+
+class LinkFlush(Protocol):
+    """Tells when other servers know the subscriptions that this one has made, or are too slow."""
+
+    def routes(self, account: str) -> Deferred[Any]:
+        """Wait for the servers of this cluster."""
+
+    def gateways(self) -> Deferred[Any]:
+        """Wait for the servers of other clusters that have a gateway to this one."""
 
 
 class IAdvisories(Interface):

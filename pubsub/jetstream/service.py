@@ -18,7 +18,7 @@ from pubsub.jetstream.account import JetStreamAccount
 from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
-from pubsub.jetstream.catalog.members import Members
+from pubsub.jetstream.catalog.members import CatalogMembers
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.owners import StreamOwners
 from pubsub.jetstream.shards.account import ShardedCatalog
@@ -38,7 +38,8 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILink, InternalMessage, IServerAccess, IStreamHook
     from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.clustered import ClusteredJetStream, Flush
+    from pubsub.jetstream.clustered import ClusteredJetStream
+    from pubsub.jetstream.interfaces import LinkFlush
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.store_interfaces import IStore
@@ -95,7 +96,7 @@ class JetStream:
         self.directory = ""
         self.is_addressed: Callable[[object], bool] = lambda requester: True
         self.database = ""
-        self.flush: Flush | None = None
+        self.flush: LinkFlush | None = None
         self._is_silent = False
         self.api_level = API_LEVEL
         self._refusals: dict[str, Refusals] = {}
@@ -114,9 +115,9 @@ class JetStream:
         self._faults = RateLimitedLog(server.clock.seconds, "streams")
         self._is_open = False
         self._shards = shards
-        self._members: Members | None = None
+        self._members: CatalogMembers | None = None
         if shards is not None:
-            self._members = Members(
+            self._members = CatalogMembers(
                 server.internal_client(server.system_account),
                 server.clock,
                 self._slices,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
@@ -21,29 +21,16 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.interfaces import CatalogParts
     from pubsub.jetstream.usage import AccountUsage
     from pubsub.steps import Slices, Steps
 
-__all__ = ["Members", "Parts"]
+__all__ = ["CatalogMembers"]
 
 #: Seconds to wait for the answers of the other servers.
 PATIENCE = 2.0
 #: Seconds between two requests for the space that accounts with limits use on other servers.
 INTERVAL = 2.0
-
-
-class Parts(Protocol):
-    """How the streams are divided among servers: into shards, or by the keys of the servers."""
-
-    @property
-    def database(self) -> str:
-        """Identifies the catalog."""
-
-    def own_parts(self) -> Collection[int]:
-        """The numbers of the parts that this server has."""
-
-    def other_parts(self) -> Collection[int]:
-        """Those whose servers are expected to answer."""
 
 
 class _Gathering:
@@ -77,7 +64,7 @@ class _Gathering:
             self.done.callback(None)
 
 
-class Members:
+class CatalogMembers:
     """Sends requests to the other servers, and answers theirs.
 
     The first line of an answer contains the numbers of the server's parts. Each further line is a
@@ -95,7 +82,7 @@ class Members:
         client: IInternalClient,
         clock: IReactorTime,
         slices: Slices,
-        parts: Parts,
+        parts: CatalogParts,
         accounts: Mapping[str, JetStreamAccount],
         subject: bytes,
         tick: Callable[[], object] = lambda: None,

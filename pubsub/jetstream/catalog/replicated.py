@@ -23,7 +23,7 @@ from pubsub.steps import awaited
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.catalog.members import Members
+    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.claims import SubjectClaims
@@ -56,7 +56,7 @@ class ReplicatedCatalog(SharedCatalog):
     Streams are created and deleted by :class:`~pubsub.jetstream.interfaces.IStreamHomes`.
     """
 
-    def __init__(self, account: JetStreamAccount, meta: MetaGroup, members: Members) -> None:
+    def __init__(self, account: JetStreamAccount, meta: MetaGroup, members: CatalogMembers) -> None:
         super().__init__(account, members)
         self._meta = meta
         #: the records of mirrors, and the version of the catalog that has them

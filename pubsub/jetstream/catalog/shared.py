@@ -11,7 +11,7 @@ from pubsub.jetstream.catalog.own import account_totals, own_infos
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.catalog.members import Members
+    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.claims import SubjectClaims
     from pubsub.jetstream.interfaces import StreamInfos
     from pubsub.steps import Steps
@@ -22,7 +22,7 @@ __all__ = ["SharedCatalog"]
 class SharedCatalog(ABC):
     """Lists and sums the streams of an account that are on several servers."""
 
-    def __init__(self, account: JetStreamAccount, members: Members) -> None:
+    def __init__(self, account: JetStreamAccount, members: CatalogMembers) -> None:
         self._account = account
         self._members = members
 

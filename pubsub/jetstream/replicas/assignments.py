@@ -13,7 +13,6 @@ from zope.interface import implementer
 
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog.adoption import Adoption
 from pubsub.jetstream.catalog.quota import Quota, Share
 from pubsub.jetstream.catalog.records import Delete, StreamRecord
 from pubsub.jetstream.catalog.replicated import Misdirected
@@ -21,7 +20,8 @@ from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamHomes
-from pubsub.jetstream.replicas.creation import FOUNDING, Creation
+from pubsub.jetstream.replicas.adoption import Adoption
+from pubsub.jetstream.replicas.creation import FOUNDING, StreamCreation
 from pubsub.jetstream.replicas.home import Home
 from pubsub.jetstream.replicas.scrub import Scrub
 from pubsub.store_interfaces import StoreFailed, StoreProblem
@@ -289,7 +289,7 @@ class Assignments:
         def begin() -> Deferred[None]:
             record = self._new_record(account, config, self.now(), servers)
             home = self._home(account.name, config.name)
-            return Creation(self, home, record, Quota.of(account.limits, config)).create()
+            return StreamCreation(self, home, record, Quota.of(account.limits, config)).create()
 
         def try_another(failure: Failure) -> Failure:
             if (
@@ -319,7 +319,9 @@ class Assignments:
             record = self._new_record(account, config, store.created, self.place(config, None))
             home = self._home(account.name, config.name)
             quota = Quota.of(account.limits, config)
-            await Creation(self, home, record._replace(config=store.config), quota).restore(store)
+            await StreamCreation(self, home, record._replace(config=store.config), quota).restore(
+                store
+            )
         except ApiError as error:
             if isinstance(error, Unavailable) and error.is_uncertain:
                 raise

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["FOUNDING", "Creation"]
+__all__ = ["FOUNDING", "StreamCreation"]
 
 #: Seconds in which most replicas of a new stream have to join its group.
 FOUNDING = 20.0
@@ -42,7 +42,7 @@ FOUNDING = 20.0
 _SLOW = 2.0
 
 
-class Creation:
+class StreamCreation:
     """One new stream. When a Deferred fires, it runs, unless its account is gone.
 
     The Deferreds fail with :class:`~pubsub.jetstream.catalog.replicated.Misdirected` if another

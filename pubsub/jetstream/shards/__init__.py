@@ -6,5 +6,5 @@ requests about all streams of an account::
 
     request ──▶ Dispatcher ──▶ ShardedCatalog ──▶ Shards ──▶ IShard (catalog in the database)
                                      │
-                                     └─────────▶ Members ──▶ the other servers
+                                     └─────────▶ CatalogMembers ──▶ the other servers
 """

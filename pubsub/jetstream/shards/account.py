@@ -18,7 +18,7 @@ from pubsub.store_interfaces import CatalogRecord, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.catalog.members import Members
+    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.claims import SubjectClaims
     from pubsub.jetstream.shards.catalog import KnownStreams, Shards
     from pubsub.jetstream.streams.config import StreamConfig
@@ -35,7 +35,7 @@ class _AddedAgain(Exception):
 class ShardedCatalog(SharedCatalog):
     """All streams of an account, of which this server has those in its shards."""
 
-    def __init__(self, account: JetStreamAccount, shards: Shards, members: Members) -> None:
+    def __init__(self, account: JetStreamAccount, shards: Shards, members: CatalogMembers) -> None:
         super().__init__(account, members)
         self._shards = shards
         #: the latest :meth:`remove` of streams that are still in the catalog

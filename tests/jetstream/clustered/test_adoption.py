@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pubsub.jetstream.catalog.adoption import CHOSEN
+from pubsub.jetstream.replicas.adoption import CHOSEN
 from tests.jetstream.clustered.looking import (
     clustered,
     config,
@@ -69,6 +69,7 @@ def test_a_unique_name_is_adopted_in_place_and_can_be_scaled(cluster: Cluster) -
 
 
 def test_a_running_server_keeps_its_streams_when_others_appear(cluster: Cluster) -> None:
+    cluster["n2"].config = re.sub(r", routes: \[.*\]", "", cluster["n2"].config)
     cluster["n2"].start()
     client = cluster.client("n2")
     _filled(b"one")(client)
