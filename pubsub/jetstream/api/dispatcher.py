@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from twisted.internet.defer import succeed
+from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
@@ -21,7 +21,6 @@ from pubsub.store_interfaces import StoreFailed
 from pubsub.values.jetstream import API_SUBJECTS
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import IInternalClient, InternalMessage
@@ -272,6 +271,11 @@ class Dispatcher:
     def _encode_long(self, request: ApiRequest, answer: Steps[Any]) -> Steps[Any]:
         """Encode the answer in steps if it contains a configuration with many subjects."""
         fields = yield from answer
+        if isinstance(fields, Deferred):
+            begin = self.account.slices.begin
+            return fields.addCallback(
+                lambda late: begin(self._encode_long(request, result_of(late)))
+            )
         config = fields.get("config") if isinstance(fields, dict) else None
         if config and any(isinstance(v, list) and len(v) > _MANY for v in config.values()):
             return (yield from request.encode(fields))

@@ -127,13 +127,13 @@ class StreamConfig(JsonFields):
     discard: str = f.choice("discard", (OLD, NEW), any_case=True)
     #: ``file`` or ``memory``; cannot be changed
     storage: str = f.choice("storage", (FILE, MEMORY))
-    #: the number of replicas: only 1 is supported yet
+    #: the number of servers that store it, up to 5; more than 1 needs a cluster
     num_replicas: int = f.integer("num_replicas", always=True)
     #: do not acknowledge published messages
     no_ack: bool = f.flag("no_ack")
     #: how long to detect duplicates by ``Nats-Msg-Id``; not longer than ``max_age``
     duplicate_window: int = f.duration("duplicate_window")
-    #: selects servers for replicas; a stream with one replica stays on this server
+    #: selects the servers of a cluster by ``cluster`` and ``tags``; a change moves the stream
     placement: Placement | None = f.optional("placement", Placement)
     #: the stream whose messages this one has, with the same sequences and times
     mirror: StreamSource | None = f.optional("mirror", StreamSource)
