@@ -95,14 +95,15 @@ class Adoption:
         self._deadline = 0.0
 
     @property
-    def _has_offered(self) -> bool:
+    def has_offered(self) -> bool:
+        """Whether the catalog has heard of all copies of this server."""
         own = self._meta.catalog.servers.get(self._meta.server)
         return own is not None and own.adopted
 
     def check(self) -> None:
         """Make the offers if that is due, and notice when all servers have made theirs."""
         servers, now = self._meta.catalog.servers, self._clock.seconds()
-        if not self._has_offered:
+        if not self.has_offered:
             self.is_over, self._deadline = False, now + _PATIENCE
             is_member = self._meta.is_current and self._meta.server in servers
             if is_member and not self._is_offering and not self._is_closed:
@@ -133,7 +134,7 @@ class Adoption:
             with suppress(Unavailable, Conflict):
                 await self._meta.write(Adopted(self._meta.server))
         self._is_offering = False
-        if self._has_offered:
+        if self.has_offered:
             self.check()
 
     def close(self) -> None:
@@ -150,7 +151,7 @@ class Adoption:
         elif record is not None and not record.created and copy.created and me in record.present:
             # its files could not be opened when it was offered
             await self._put(self._taken(home, copy, record))
-        elif not self._has_offered and (change := self._offered(home, copy, record)) is not None:
+        elif not self.has_offered and (change := self._offered(home, copy, record)) is not None:
             await self._put(change)
         elif record is None:
             return False

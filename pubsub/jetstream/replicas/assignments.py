@@ -319,9 +319,8 @@ class Assignments:
             record = self._new_record(account, config, store.created, self.place(config, None))
             home = self._home(account.name, config.name)
             quota = Quota.of(account.limits, config)
-            await StreamCreation(self, home, record._replace(config=store.config), quota).restore(
-                store
-            )
+            record = record._replace(config=store.config)
+            await StreamCreation(self, home, record, quota).restore(store)
         except ApiError as error:
             if isinstance(error, Unavailable) and error.is_uncertain:
                 raise

@@ -125,7 +125,7 @@ class Home:
         self._me = homes.meta.server
         #: held for each step, and for a creation
         self._lock = DeferredLock()
-        self._is_due = self._is_correcting = False
+        self._is_due = self._is_correcting = self._is_in_doubt = False
         #: the creation that waits for a change
         self._waiting: Deferred[None] | None = None
 
@@ -299,6 +299,8 @@ class Home:
 
     async def _dispose(self, copy: Copy) -> bool:
         """Delete a replica that its group does not need; keep any other copy in ``lost+found``."""
+        # A catalog that was rescued may be older than the stream's last move.
+        self._is_in_doubt |= not self._homes.adoption.has_offered
         await self._meta.refresh()
         record = self.record
         if copy != self.copy or not self.is_stale(copy, record):
@@ -307,7 +309,7 @@ class Home:
             return True
         if record is not None and copy.group and record.group in (0, copy.group):
             was_rival = any(server == self._me for server, _, _ in record.copies)
-            if record.created == copy.created and not was_rival:
+            if record.created == copy.created and not was_rival and not self._is_in_doubt:
                 await self._destroy(deleted=False)
                 return True
         stores = self._homes.stores[copy.storage]

@@ -170,3 +170,30 @@ def test_replicas_are_adopted_when_the_catalog_is_lost(cluster: Cluster) -> None
     cluster.advance(5)
     assert client.publish("S.a")["seq"] == 2
     assert holders(cluster) == [*cluster]
+
+
+@pytest.mark.parametrize("has_offered", [True, False])
+def test_only_a_catalog_that_knows_a_replica_lets_it_be_deleted(
+    cluster: Cluster, has_offered: bool
+) -> None:
+    client = _start(cluster)
+    client.stream()
+    client.publish("S.a")
+    leaving = cluster.others(cluster.leader_of())[0]
+    meta = clustered(leaving).meta
+    found = meta.catalog.find("A", "S")
+    assert found is not None
+    rest = tuple(key for key in found.wanted if key != meta.server)
+    with leaving.process.entered():
+        # as after a rescue with a catalog that has missed a move
+        meta.catalog.servers[meta.server] = meta.catalog.servers[meta.server]._replace(
+            adopted=has_offered
+        )
+        meta.catalog.account("A").records["S"] = found._replace(
+            group=0, present=rest[:1], wanted=rest
+        )
+        home = clustered(leaving).homes.find("A", "S")
+        assert home is not None
+        home.wake()
+    cluster.advance(0.3)
+    assert (leaving in holders(cluster), len(kept_aside(leaving))) == (False, int(not has_offered))
