@@ -66,6 +66,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     totals: Counter[str] = Counter()
     findings: dict[str, list[int]] = {}
     gc.freeze()
+    gc.set_threshold(50_000)
     began = shown = time.monotonic()
     with contextlib.suppress(KeyboardInterrupt):
         for seed in count(first):

@@ -74,7 +74,8 @@ def serve_before_the_first_own_entry(simulation: Simulation) -> None:
 
 
 def skip_the_read_barrier(simulation: Simulation) -> None:
-    hooks = _only(simulation, "isolation", "pause")
+    hooks = _only(simulation, "unnoticed_isolation")
+    simulation.faults.interval = 3.0
     hooks.around(Leadership, "_confirm", lambda _, leadership, done: leadership._confirmed(done))
 
 
@@ -115,7 +116,8 @@ def answer_an_unknown_outcome_with_an_error(simulation: Simulation) -> None:
         for waiting in [each for group in commits._under_way for each in group if each.callback]:
             waiting.failed(StoreFailed("the leadership has ended"))
 
-    hooks = _only(simulation, "one_way_partition", "reset", "pause")
+    hooks = _only(simulation, "deafness")
+    simulation.faults.interval = 3.0
     hooks.before(Commits, "abandon", refuse)
 
 

@@ -18,15 +18,23 @@ if TYPE_CHECKING:
 
 __all__ = ["Faults"]
 
+_FREE = 2**40
+
+
+def _make_room(machine: Machine) -> None:
+    machine.disk.is_full, machine.disk.free = False, _FREE
+
 
 class Faults:
     """The faults of one run, which uses a random part of all kinds.
 
     :ivar loss: the share of frames that are lost, and of those that are repeated or late.
     :ivar interval: the mean seconds between two faults.
+    :ivar read_only: the machine whose clients do not publish at present.
     :ivar ailing: the machines whose disk is full or failing, or has a flipped bit. Their servers
         may refuse to start.
     :ivar damaged: those whose disk has ever failed, or had a flipped bit.
+    :ivar started_full: those that have started with a full disk, and may not have opened a stream.
     """
 
     def __init__(self, simulation: Simulation) -> None:
@@ -34,8 +42,10 @@ class Faults:
         self._cluster = simulation.cluster
         self._chance = chance = simulation.chance
         self.loss = 0.0
+        self.read_only: Machine | None = None
         self.ailing: dict[Machine, str] = {}
         self.damaged: set[Machine] = set()
+        self.started_full: set[Machine] = set()
         self.is_active = self.has_skewed = False
         self.victim = chance.choice(self._cluster.machines) if chance.random() < 0.5 else None
         self.scales_to_one = self.victim is None and chance.random() < 0.4
@@ -43,7 +53,14 @@ class Faults:
             *(self.kill, self.power_cut, self.crash_at_a_disk_call, self.power_cut_of_all),
             *(self.shutdown, self.pause, self.isolation, self.partition, self.one_way_partition),
             *(self.reset, self.lossy_network, self.clock_jump, self.slow_disk, self.full_disk),
-            *(self.lame_duck, self.step_down, self.scaling),
+            *(
+                self.deafness,
+                self.wrong_clock_rate,
+                self.unnoticed_isolation,
+                self.lame_duck,
+                self.step_down,
+                self.scaling,
+            ),
             *[self.scaling, self.move, self.move] * (len(self._cluster.machines) > 3),
             *[self.scaling, self.scaling, self.peer_removal] * self.scales_to_one,
         ]
@@ -61,11 +78,13 @@ class Faults:
 
     def end(self) -> None:
         """End all faults, but start no server."""
-        self.is_active, self.loss = False, 0.0
+        self.is_active, self.loss, self.read_only = False, 0.0, None
         self._cluster.heal()
         for machine in self._cluster:
-            machine.disk.last_call, machine.disk.free = 2**63, 2**40
+            machine.disk.last_call = 2**63
+            _make_room(machine)
             machine.pause(False)
+            machine.process.set_rate(1.0)
             machine.process.thread_delay = self._simulation.thread_delay
             if self.ailing.get(machine) == "failing":
                 self._mend(machine)
@@ -96,9 +115,9 @@ class Faults:
         self._cluster.note(f"FAULT: {name}", machine.name)
         kind(machine)
 
-    def _later(self, function: Callable[..., object], *arguments: Any) -> None:
+    def _later(self, function: Callable[..., object], *arguments: Any, least: float = 0) -> None:
         """End a fault: before the others notice it, about when they do, or long after."""
-        seconds = self._chance.random() * self._chance.choice((0.3, 2.5, 2.5, 6.0))
+        seconds = least + self._chance.random() * self._chance.choice((0.3, 2.5, 2.5, 6.0))
         self._simulation.after(seconds, lambda: self.is_active and function(*arguments))
 
     def _revive(self) -> None:
@@ -113,7 +132,9 @@ class Faults:
         if self.is_active and self._chance.random() < 0.1:
             machine.crash_at(self._chance.randint(1, 150), power=self._chance.random() < 0.5)
         self._cluster.note("START", machine.name)
-        is_full = not machine.disk.free
+        is_full = machine.disk.is_full
+        if is_full:
+            self.started_full.add(machine)
         refusal = machine.start(may_refuse=is_full or machine in self.ailing)
         machine.process.thread_delay = self._simulation.thread_delay
         if refusal:
@@ -156,7 +177,25 @@ class Faults:
             self.has_skewed = True
             machine.skew = self._chance.uniform(-60, 60)
 
+    def wrong_clock_rate(self, machine: Machine) -> None:
+        machine.process.set_rate(self._chance.choice((0.1, 0.5, 2.0, 5.0)))
+        self._later(machine.process.set_rate, 1.0)
+
     # the network
+
+    def unnoticed_isolation(self, machine: Machine) -> None:
+        """With its clock almost stopped, a leader goes on beside its successor. Its clients only
+        read, as one write would hold back all later answers."""
+
+        def end() -> None:
+            self.read_only = None
+            machine.process.set_rate(1.0)
+            self._heal()
+
+        self.read_only = machine
+        self._simulation.after(0.1, lambda: self.is_active and self._cluster.partition(machine))
+        machine.process.set_rate(0.1)
+        self._later(end, least=2.5)
 
     def isolation(self, machine: Machine) -> None:
         self._cluster.partition(machine)
@@ -179,6 +218,12 @@ class Faults:
         self._cluster.note(f"{sides[0]} cannot reach {sides[1]}")
         self._cluster.block(*sides)
         self._later(self._heal)
+
+    def deafness(self, machine: Machine) -> None:
+        """The followers of such a leader have entries whose outcome it never learns."""
+        self._cluster.block(self._cluster.others(machine), [machine])
+        self._simulation.burst()
+        self._later(self._heal, least=1.0)
 
     def _heal(self) -> None:
         self._cluster.note("HEALED")
@@ -213,8 +258,9 @@ class Faults:
         self._later(setattr, machine.process, "thread_delay", self._simulation.thread_delay)
 
     def full_disk(self, machine: Machine) -> None:
-        machine.disk.free = self._chance.choice((0, 0, 100))
-        self._later(setattr, machine.disk, "free", 2**40)
+        # some file systems need space even to overwrite
+        machine.disk.is_full, machine.disk.free = True, self._chance.choice((0, 100, _FREE, _FREE))
+        self._later(_make_room, machine)
 
     def failing_disk(self, machine: Machine) -> None:
         def fail(name: str, path: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -22,6 +23,21 @@ if TYPE_CHECKING:
 __all__ = ["Machine", "Process"]
 
 
+class _Disk(TestDisk):
+    """:ivar is_full: whether no file can grow. With ``free``, overwriting fails, too."""
+
+    is_full = False
+
+    def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
+        room = max(self.size(descriptor) - offset, 0) if self.is_full else len(data)
+        super().write(descriptor, data[:room], offset)
+        if room < len(data):
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    def free_bytes(self, path: str) -> int:
+        return 0 if self.is_full else self.free
+
+
 class Process(Reactor):
     """One run of a server.
 
@@ -37,7 +53,7 @@ class Process(Reactor):
         super().__init__(machine.network.scheduler)
         self.machine = machine
         self.entropy = Random(self.scheduler.chance.getrandbits(64))
-        self.offset = self.entropy.uniform(0, 1000)
+        self.jump(self.entropy.uniform(0, 1000))
         self.at_end: list[Callable[[], object]] = []
 
     def call_disk(self, name: str, *arguments: Any, **named: Any) -> Any:
@@ -68,7 +84,7 @@ class Machine:
         self.address = address
         self.config = config
         self.network = network
-        self.disk = TestDisk()
+        self.disk = _Disk()
         self.skew = 0.0
         self.processes: list[Process] = []
         #: what happens at the disk's ``last_call``
@@ -168,7 +184,7 @@ class Machine:
     def wipe(self) -> None:
         """Kill the process, and replace the disk by an empty one."""
         self.crash()
-        self.disk = TestDisk()
+        self.disk = _Disk()
 
     def pause(self, paused: bool = True) -> None:
         """Stop the process as SIGSTOP does, or let it go on."""

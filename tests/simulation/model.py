@@ -43,6 +43,7 @@ class Sent:
 
     :ivar after: the last sequence that clients knew when it was first sent.
     :ivar arrivals: how often a server's stream has received it.
+    :ivar committed: its sequence in an entry, and when a replica has first applied that.
     :ivar seqs: where clients have seen it.
     """
 
@@ -53,11 +54,16 @@ class Sent:
     after: int
     arrivals: int = 0
     refusals: int = 0
-    is_committed: bool = False
+    committed: tuple[int, int] | None = None
     seqs: set[int] = field(default_factory=set)
 
     def __str__(self) -> str:
         return f"{self.token.decode()} ({' '.join([self.subject, *self.headers])})"
+
+    @property
+    def is_committed(self) -> bool:
+        """Whether it is in a committed entry."""
+        return self.committed is not None
 
     @property
     def has_id(self) -> bool:

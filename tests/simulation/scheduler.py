@@ -82,7 +82,6 @@ class Scheduler:
 class Reactor:
     """The reactor and the threads of one process.
 
-    :ivar offset: the difference between its clock and that of the scheduler.
     :ivar thread_delay: the usual seconds until a thread runs, and until its result arrives.
     :ivar is_alive: false when the process has ended; nothing of it runs any more.
     """
@@ -91,7 +90,8 @@ class Reactor:
 
     def __init__(self, scheduler: Scheduler) -> None:
         self.scheduler = scheduler
-        self.offset = 0.0
+        #: its clock shows the scheduler's time multiplied by the rate, plus the offset
+        self._rate, self._offset = 1.0, 0.0
         self.thread_delay = 0.0005
         self.is_alive = True
         self.is_paused = False
@@ -128,8 +128,21 @@ class Reactor:
 
     def jump(self, seconds: float) -> None:
         """Move the clock of this process forward."""
-        self.offset += seconds
+        self._offset += seconds
         self._plan(self.scheduler.now)
+
+    def set_rate(self, rate: float) -> None:
+        """Let the clock of this process go slower or faster; 1.0 is right."""
+        self._offset += self.scheduler.now * (self._rate - rate)
+        self._rate = rate
+        self._plan(self.scheduler.now)
+
+    def _now(self) -> float:
+        return self.scheduler.now * self._rate + self._offset
+
+    def _when(self, time: float) -> float:
+        """The scheduler's time at which this clock will show a time."""
+        return (time - self._offset) / self._rate
 
     # what the server calls
 
@@ -137,11 +150,11 @@ class Reactor:
         scheduler = self.scheduler
         if scheduler.running is self:
             scheduler.now += scheduler.passes
-        return scheduler.now + self.offset
+        return self._now()
 
     def callLater(self, delay: float, function: Any, /, *args: Any, **kw: Any) -> Any:
         assert delay >= 0, delay
-        time = self.scheduler.now + self.offset + delay
+        time = self._now() + delay
         call = DelayedCall(time, function, args, kw, id, self._add, self.seconds)
         self._add(call)
         return call
@@ -166,7 +179,7 @@ class Reactor:
     def _add(self, call: Any) -> None:
         if self.is_alive:
             heapq.heappush(self._timers, (call.time, next(self._numbers), call))
-            self._plan(call.time - self.offset)
+            self._plan(self._when(call.time))
 
     def _plan(self, time: float) -> None:
         if time < self._planned:
@@ -198,13 +211,13 @@ class Reactor:
         while timers and not timers[0][2].active():
             heapq.heappop(timers)
         if self._input or timers:
-            first = 0.0 if self._input else timers[0][0] - self.offset
+            first = 0.0 if self._input else self._when(timers[0][0])
             self._plan(max(first, scheduler.now + 1e-6 + scheduler.delay(5e-5)))
         scheduler.after_turn(self)
 
     def _due(self) -> list[Any]:
-        # the margin covers what adding and subtracting the offset has rounded away
-        now, timers, due = self.scheduler.now + self.offset + 1e-9, self._timers, []
+        # the margin covers what the conversions have rounded away
+        now, timers, due = self._now() + 1e-9, self._timers, []
         while timers and timers[0][0] <= now:
             time, _, call = heapq.heappop(timers)
             if call.time == time:

@@ -53,7 +53,6 @@ class Simulation:
     :param details: whether the log shows the answers to clients and the entries, too.
     :ivar totals: how often what has happened.
     :ivar sent: all published messages by their tokens.
-    :ivar trace: a digest of all that clients have received, and when.
     """
 
     def __init__(self, seed: int, *, details: bool = False) -> None:
@@ -61,7 +60,7 @@ class Simulation:
         self.totals: Counter[str] = Counter()
         self.sent: dict[bytes, Sent] = {}
         self.count = itertools.count(1).__next__
-        self.trace = hashlib.sha256()
+        self._trace = hashlib.sha256()
         self.has_porcupine = shutil.which("go") is not None
         self.is_encrypted = chance.random() < 0.2
         key = 'encryption_key: "a key that is long enough"' if self.is_encrypted else ""
@@ -134,6 +133,7 @@ class Simulation:
             self.faults.end()
             self._recover()
             self._finish()
+            cluster.note(f"THE END; digest of all answers and times: {self._trace.hexdigest()}")
 
     def run(self, seconds: float, until: Callable[[], object] = bool) -> bool:
         """Let time pass, at most until a condition holds; return whether it does."""
@@ -267,11 +267,14 @@ class Simulation:
         """Publish a message; with ``got``, as a request."""
 
         def traced(message: Received) -> None:
-            self.trace.update(repr((self.now, message)).encode())
+            self._trace.update(repr((self.now, message)).encode())
             got(message)  # type: ignore[misc]
 
         connection = connection or self.connection()
         if connection is None:
+            return
+        is_reading = ".GET." in subject or ".INFO." in subject
+        if connection.process.machine is self.faults.read_only and not is_reading:
             return
         self.note(
             f"{subject} {' '.join(headers)} {payload[:20]!r}", connection.process.machine.name

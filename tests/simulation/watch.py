@@ -17,6 +17,7 @@ from pubsub.jetstream.replicas import leadership
 from pubsub.jetstream.replicas.catchup import Recovery
 from pubsub.jetstream.replicas.replica import Replica
 from pubsub.jetstream.store import changes
+from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.router.internal import MessageSink
@@ -52,6 +53,18 @@ def _summary(store: Any) -> dict[str, Any]:
         delivered, floor, pending, counts = kept.progress()
         summary[name] = config, delivered, floor, dict(pending), dict(counts)
     return summary
+
+
+def _messages(body: bytes) -> Iterator[tuple[bytes, int]]:
+    """The tokens and sequences of the messages in an entry."""
+    at, salt = changes.HEADER_SIZE, changes.parse_entry(body)[0] if body else 0
+    while at < len(body):
+        size = records.record_size(body, at)
+        if body[at + 8] == records.MESSAGE:
+            record: Any = records.read_record(bytes(body[at : at + size]), 0, salt)
+            if token := TOKEN.match(record.payload):
+                yield token[0], record.seq
+        at += size
 
 
 def _difference(one: dict[Any, Any], other: dict[Any, Any]) -> str:
@@ -132,6 +145,8 @@ class Watch:
 
     def _rebuilding(self, recovery: Recovery, reason: str) -> None:
         workload = self._workloads.get(recovery._name)
+        if "No space left" in reason and running().machine in self._faults.started_full:
+            return
         # a replica that has missed the end of its group meets the next one
         if not (workload and (workload.is_excused or workload.model.was_single)):
             self._damaged("stores rebuilt", recovery, reason)
@@ -164,7 +179,7 @@ class Watch:
         before = self._quorums.latest.get(replica.group_id)
         if not self._quorums.applied(replica.group, position, body):
             return
-        tokens, workload = TOKEN.findall(body), self._workloads.get(replica.name)
+        tokens, workload = dict(_messages(body)), self._workloads.get(replica.name)
         name = running().machine.name
         self._simulation.note(f"{replica.name}: entry {position[:2]} {b' '.join(tokens)!r}", name)
         self._simulation.totals["entries"] += 1
@@ -176,8 +191,9 @@ class Watch:
             if replica.storage == "memory":
                 self._memory_groups[replica.name] = replica.group_id
                 self._excuse()
-            for sent in map(self._simulation.sent.__getitem__, tokens):
-                sent.is_committed = True
+            for token, seq in tokens.items():
+                sent = self._simulation.sent[token]
+                sent.committed = sent.committed or (seq, self._simulation.count())
                 workload.model.check_refusals(sent)
 
     def _names(self, replicas: Any) -> str:

@@ -393,9 +393,9 @@ class Queue(Workload):
 
     def drain(self) -> None:
         super().drain()
-        self.simulation.run(0.5)
-        state = self.simulation.insist(f"STREAM.INFO.{self.name}")["state"]
-        require(not state["messages"], 6, f"{self.name} keeps acknowledged messages: {state}")
+        # a removal that a full disk has refused is repeated after some seconds
+        store = partial(self.simulation.leader_store, self.name)
+        self.simulation.wait(lambda: not store().messages, f"{self.name} is empty")
 
 
 class Interest(Queue):
@@ -502,12 +502,14 @@ class Bucket(Workload):
         self.simulation.send(f"$JS.API.DIRECT.GET.KV.KV.{key}", b"", (), self._checked(got))
 
     def finish(self) -> None:
-        # a write that is in no committed entry has had no effect
-        writes = [
-            operation
-            for sent, operation in self._writes.items()
-            if sent.is_committed or (self.model.was_single and sent.arrivals > sent.refusals)
-        ]
+        # The entries tell the outcomes that clients have not learnt, which spares a long search.
+        writes = []
+        for sent, operation in self._writes.items():
+            if operation.outcome == "unknown" and sent.committed is not None:
+                revision, ended = sent.committed
+                writes.append(operation._replace(outcome="ok", revision=revision, ended=ended))
+            elif sent.is_committed or (self.model.was_single and sent.arrivals > sent.refusals):
+                writes.append(operation)
         if self.simulation.has_porcupine:
             self.simulation.totals["operations judged by Porcupine"] += len(writes + self._reads)
             text = violation(writes + self._reads)
