@@ -410,7 +410,7 @@ class Home:
             self._new_replica(storage, record.created, record.group).open(None, unopened)
             return True
         self._correct(record)
-        if not replica.leader and replica.storage == MEMORY:
+        if not replica.leader:
             return await self._inherit(replica, record)
         if record.founding or not replica.leads or not replica.is_settled:
             return False
@@ -423,17 +423,17 @@ class Home:
         return True
 
     async def _inherit(self, replica: Replica, record: StreamRecord) -> bool:
-        """Become the holder of a stream in memory whose group has ended, if that falls to this
-        server."""
+        """Become the holder of a stream whose group has ended, if that falls to this server."""
         self.wake_later()
         if replica.leaderless < _ELECTION or record.founding:
             return False
         servers = [server for server in record.servers if server in self._meta.catalog.servers]
         is_stable = sorted(record.wanted) == sorted(record.present) and not record.origin
-        if not await replica.recovery.inherits(servers, is_stable=is_stable):
+        may_lose = replica.storage == MEMORY
+        if not await replica.recovery.inherits(servers, is_stable=is_stable, may_lose=may_lose):
             return False
         await self._meta.write(record._replace(group=0, present=(self._me,)))
-        self.warn("most replicas have lost their memory, so a new group begins with this one")
+        self.warn("its other replicas have lost their data, so a new group begins with this one")
         advise(replica, "QUORUM_LOST")
         return True
 
@@ -491,6 +491,7 @@ class Home:
                 return False
             # an earlier attempt to record the group must not succeed after this
             await self._meta.write(record)
+            replica.recovery.apply_log()
         if replica.leads or replica.storage == FILE:
             self._keep_single(replica.storage, await replica.dissolve())
         elif (store := await self.take()) is not None:
