@@ -67,7 +67,7 @@ LEVELS = {
     "-O3": {
         "router": "delivery gateway_delivery matching parser server_delivery server_lines",
         "jetstream": "progress records",
-        "wire": "frame_reader highwayhash s2_blocks",
+        "wire": "crc32 frame_reader highwayhash s2_blocks",
     },
     # other C for each message or subscription
     "-O2": {

@@ -9,9 +9,9 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from typing import Final
-from zlib import crc32
 
 from pubsub.consensus.interfaces import ConsensusError
+from pubsub.wire.crc32 import crc32
 
 Buffer = bytes | memoryview
 

@@ -3,6 +3,8 @@
 A turn is one call of the engine with all commands and frames since the last one. Its events go to
 the log and the other servers first, so that a leader's own sync runs beside those of its followers.
 State machines are called last, and within a budget.
+
+This is one file because safety rests on the order of the steps of a turn, from a frame to its sync.
 """
 
 from __future__ import annotations

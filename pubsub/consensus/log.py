@@ -17,7 +17,6 @@ import os
 from collections import deque
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
-from zlib import crc32
 
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
@@ -28,6 +27,7 @@ from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry
 from pubsub.consensus.log_files import LogFile, LogSizes, StoredEntry, StoredGroup, make_file
 from pubsub.consensus.log_format import HEADER_SIZE, ROOM, SECTOR, entry_record, state_record
 from pubsub.consensus.replay import LogReplay
+from pubsub.wire.crc32 import crc32
 
 if TYPE_CHECKING:
     from random import Random

@@ -6,10 +6,10 @@ import contextlib
 import errno
 import os
 from typing import TYPE_CHECKING, NamedTuple
-from zlib import crc32
 
 from pubsub.consensus.interfaces import LoggedGroup
 from pubsub.consensus.log_format import ROOM, SECTOR, blank, entry_record, span, without_stamps
+from pubsub.wire.crc32 import crc32
 
 if TYPE_CHECKING:
     from pubsub.consensus.interfaces import LoggedEntry

@@ -17,7 +17,6 @@ import contextlib
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
-from zlib import crc32
 
 from twisted.logger import Logger
 
@@ -25,6 +24,7 @@ from pubsub.consensus import log_format as form
 from pubsub.consensus.interfaces import LogFailed, LoggedEntry
 from pubsub.consensus.log_files import LogFile, StoredEntry, StoredGroup, make_file
 from pubsub.consensus.log_format import HEADER_SIZE, SECTOR, LogHead
+from pubsub.wire.crc32 import crc32
 
 if TYPE_CHECKING:
     from random import Random

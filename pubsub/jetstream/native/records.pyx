@@ -1,7 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Encodes and decodes the record of a message, like ``store/files/records.py``."""
 
-from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
@@ -80,13 +79,3 @@ cdef bint read_record(const char* data, size_t size, uint32_t salt, Record* reco
     record.headers = record.subject + record.slen
     record.plen = <int>(texts - record.slen - record.hlen)
     return True
-
-
-def crc32(data, uint32_t before=0):
-    """Compute the same as ``zlib.crc32``."""
-    cdef Py_buffer view
-    PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
-    if view.len:
-        before = checksum(before, <const char*>view.buf, view.len)
-    PyBuffer_Release(&view)
-    return before

@@ -38,16 +38,10 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from zlib import crc32
 
-from pubsub.jetstream.extensions import COMPILED
-
-if COMPILED and not TYPE_CHECKING:
-    # the same checksum, but in a third of the time for long data
-    from pubsub.jetstream.native.records import crc32 as crc32_of_group
-else:
-    crc32_of_group = crc32
+from pubsub.wire.crc32 import crc32 as crc32_of_group
 
 __all__ = [
     "Header",

@@ -1,4 +1,4 @@
-"""The checksum of the compiled records is that of zlib."""
+"""The compiled checksum is that of zlib."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 @pytest.fixture
 def crc32() -> Any:
     return pytest.importorskip(
-        "pubsub.jetstream.native.records", reason="not compiled: pip install -e ."
+        "pubsub.wire.native.crc32", reason="not compiled: pip install -e ."
     ).crc32
 
 
