@@ -12,7 +12,12 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.consumers.record import ConsumerRecord
-from pubsub.jetstream.consumers.rules import check_consumer, check_consumer_update, consumer_tier
+from pubsub.jetstream.consumers.rules import (
+    asked_replicas,
+    check_consumer,
+    check_consumer_update,
+    consumer_tier,
+)
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, is_record, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
@@ -203,7 +208,7 @@ class AccountConsumers:
         consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
         consumer.sender.wait_for_answer()
         self._advise("CREATED", "create", hosted, name)
-        if stream.replication is not None and config.durable_name:
+        if stream.replication is not None and asked_replicas(config, stream.config) > 1:
             stream.commits.after(partial(stream.replication.consumer_added, name))
         return consumer
 

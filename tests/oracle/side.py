@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
@@ -128,13 +127,23 @@ class Side:
         self.restart(step)
 
     def step_down(self, step: Step) -> None:
-        """Give the stream that the argument names another leader, and wait for that."""
-        observer = self._observer(step.account)
-        observer.publish(f"{API}STREAM.LEADER.STEPDOWN.{step.argument}", "_OBSERVED.step", b"")
-        self._take(observer, "observed")
-        # the followers may still name the old leader
-        time.sleep(0.1)
+        """Give the stream that the argument names another leader, and its consumers, too: ours
+        move with it, those of nats-server have their own groups."""
+        self._replace_leader(step.account, "STREAM", step.argument)
+        if not self._ours:
+            listed = self._request(step.account, f"CONSUMER.LIST.{step.argument}")
+            for each in listed.get("consumers") or ():
+                if each["cluster"].get("replicas"):
+                    self._replace_leader(step.account, "CONSUMER", f"{step.argument}.{each['name']}")
         self.servers.wait()
+
+    def _replace_leader(self, account: str, kind: str, name: str) -> None:
+        """Ask a leader to step down, and wait until the next one is announced."""
+        observer = self._observer(account)
+        observer.write(f"SUB $JS.EVENT.ADVISORY.{kind}.LEADER_ELECTED.{name} elected")
+        if self._request(account, f"{kind}.LEADER.STEPDOWN.{name}").get("success"):
+            self._take(observer, "elected")
+        observer.write("UNSUB elected")
 
     def grant(self, step: Step) -> None:
         """Give the servers the limits that the site has now: push the JWT, or reload."""
@@ -190,11 +199,14 @@ class Side:
 
     def next_match(self, account: str, stream: str, subject: str, seq: int) -> int | None:
         """The sequence of the first message from ``seq`` on that matches a subject."""
-        observer, body = self._observer(account), {"seq": seq, "next_by_subj": subject}
-        observer.publish(
-            f"{API}STREAM.MSG.GET.{stream}", "_OBSERVED.get", json.dumps(body).encode()
-        )
-        return json.loads(self._take(observer, "observed").payload).get("message", {}).get("seq")
+        body = json.dumps({"seq": seq, "next_by_subj": subject}).encode()
+        return self._request(account, f"STREAM.MSG.GET.{stream}", body).get("message", {}).get("seq")
+
+    def _request(self, account: str, subject: str, body: bytes = b"") -> dict[str, Any]:
+        """The answer to a request that is not compared."""
+        observer = self._observer(account)
+        observer.publish(API + subject, "_OBSERVED.answer", body)
+        return json.loads(self._take(observer, "observed").payload)
 
     def _collect(self, account: str, message: Received) -> None:
         if message.sid.startswith("events"):

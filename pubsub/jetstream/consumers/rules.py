@@ -45,7 +45,14 @@ from pubsub.router.subjects import has_wildcard, is_publishable, is_subset, is_v
 from pubsub.steps import Steps
 from pubsub.values.jetstream import JetStreamLimits
 
-__all__ = ["RULES", "check_consumer", "consumer_tier", "check_consumer_update", "check_reset"]
+__all__ = [
+    "RULES",
+    "asked_replicas",
+    "check_consumer",
+    "check_consumer_update",
+    "check_reset",
+    "consumer_tier",
+]
 
 _SECOND = 1_000_000_000
 _MILLISECOND = 1_000_000
@@ -289,13 +296,18 @@ def _test(rules: Iterable[_Rule], config: ConsumerConfig, stream: StreamConfig) 
             raise ApiError(rule.problem, *rule.details)
 
 
+def asked_replicas(config: ConsumerConfig, stream: StreamConfig) -> int:
+    """The number of replicas that a consumer asks for. It has those of its stream all the same."""
+    if config.num_replicas > 0:
+        return min(config.num_replicas, stream.num_replicas)
+    is_needed = config.durable_name or stream.retention in (INTEREST, WORK_QUEUE)
+    return stream.num_replicas if is_needed else 1
+
+
 def consumer_tier(config: ConsumerConfig, stream: StreamConfig, limits: JetStreamLimits) -> int:
-    """The number of replicas whose limits apply to a consumer: those that it asks for. It has the
-    replicas of its stream all the same, so it does not need a tier of its own."""
-    replicas = min(config.num_replicas, stream.num_replicas)
-    if not replicas and not config.durable_name and stream.retention not in (INTEREST, WORK_QUEUE):
-        replicas = 1
-    return replicas if replicas > 0 and limits.allows(replicas) else stream.num_replicas
+    """The number of replicas whose limits apply to a consumer. It needs no tier of its own."""
+    replicas = asked_replicas(config, stream)
+    return replicas if limits.allows(replicas) else stream.num_replicas
 
 
 def check_consumer(
