@@ -75,7 +75,7 @@ class HostedStream:
         self._inbox = inbox
         self._advisories = advisories
         self._direct = DirectGet(stream.context)
-        self._pullers = Pullers(stream.context)
+        self.pullers = Pullers(stream.context)
         self._direct_sids: list[bytes] = []
         #: whether those subscriptions are in no queue group
         self._answers_alone = False
@@ -104,7 +104,7 @@ class HostedStream:
             yield from consumers
         stream.retention.recall()
         yield from self.listen()
-        yield from self._pullers.notify()
+        yield from self.pullers.notify()
         # a crash may leave messages without the removal of those that they replaced
         yield from stream.retention.apply_limits()
 
@@ -129,7 +129,7 @@ class HostedStream:
         return any("offline" in peer or peer["active"] >= _SILENT for peer in peers)
 
     def _has_mirrors(self) -> bool:
-        return bool(self.stream.context.account.catalog.alternates(self.stream.config, None))
+        return bool(self.stream.context.account.catalog.alternates(self.stream.name, None))
 
     def _listen_for_gets(self, name: str, sids: list[bytes], *, alone: bool = False) -> None:
         """Answer the direct gets for a stream: this one, or its origin."""
@@ -249,7 +249,7 @@ class HostedStream:
         )
         self.consumers[name] = consumer
         if self.stream.context.replication is not None:
-            consumer.sender.pulls.added = self._pullers.add
+            consumer.sender.pulls.added = self.pullers.add
         self._subscribe(consumer)
         return consumer
 
@@ -329,7 +329,7 @@ class HostedStream:
         """Commit all that other replicas need, as the stream will be replicated."""
         stored = self.stream.store.consumers()
         for name, consumer in self.consumers.items():
-            consumer.sender.pulls.added = self._pullers.add
+            consumer.sender.pulls.added = self.pullers.add
             if name not in stored:
                 consumer.keep_in_stream()
         self.origins.store_positions()
@@ -355,7 +355,7 @@ class HostedStream:
 
     def _close(self) -> None:
         self.origins.close()
-        self._pullers.stop()
+        self.pullers.stop()
         self._sink.close()
         _leave(self._client, self._direct_sids)
         _leave(self._client, self._mirror_sids)
