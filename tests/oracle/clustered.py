@@ -25,7 +25,9 @@ def _singles(stream: Info) -> list[Info]:
 @RULES.add
 def backup_with_a_single_consumer(s: Situation) -> object:
     """The backup of nats-server has it only if it is on the leader of the stream."""
-    return s.request == "STREAM.SNAPSHOT" and _singles(s.stream) and not s.fields.get("no_consumers")
+    return (
+        s.request == "STREAM.SNAPSHOT" and _singles(s.stream) and not s.fields.get("no_consumers")
+    )
 
 
 @RULES.add
@@ -50,6 +52,12 @@ CLUSTERED = [
     Row(r"ADVISORY CONSUMER LEADER_ELECTED [^.]*", "each consumer moves with its stream",
         lambda d, s: d.theirs is MISSING and s.request in ("step_down", "restore")
         and _is_single(d, s)),
+    Row(r"ADVISORY CONSUMER CREATED \S+ JS_(MIRROR|SRC)_\w+",
+        "the consumers of mirrors and sources are announced, as on a single server",
+        lambda d, s: d.theirs is MISSING),
+    Row(r"alternates(\.\d+(\.name)?)?", "nats-server takes a mirror of another account's stream "
+        "for one of the stream with that name",
+        lambda d, s: d.path.split(".")[1] == "B" or d.path.startswith("B ")),
     Row(r"last_active", "a new leader does not know when its consumers were last active",
         lambda d, s: d.ours is MISSING and _has_stepped_down(d, s)),
     Row(r"answers[-\d]+", "a fast batch ends with its leader, so the next one does not confirm it",

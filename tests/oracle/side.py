@@ -134,7 +134,9 @@ class Side:
             listed = self._request(step.account, f"CONSUMER.LIST.{step.argument}")
             for each in listed.get("consumers") or ():
                 if each["cluster"].get("replicas"):
-                    self._replace_leader(step.account, "CONSUMER", f"{step.argument}.{each['name']}")
+                    self._replace_leader(
+                        step.account, "CONSUMER", f"{step.argument}.{each['name']}"
+                    )
         self.servers.wait()
 
     def _replace_leader(self, account: str, kind: str, name: str) -> None:
@@ -200,7 +202,9 @@ class Side:
     def next_match(self, account: str, stream: str, subject: str, seq: int) -> int | None:
         """The sequence of the first message from ``seq`` on that matches a subject."""
         body = json.dumps({"seq": seq, "next_by_subj": subject}).encode()
-        return self._request(account, f"STREAM.MSG.GET.{stream}", body).get("message", {}).get("seq")
+        return (
+            self._request(account, f"STREAM.MSG.GET.{stream}", body).get("message", {}).get("seq")
+        )
 
     def _request(self, account: str, subject: str, body: bytes = b"") -> dict[str, Any]:
         """The answer to a request that is not compared."""

@@ -52,6 +52,7 @@ def _forget_places(members: dict[str, Any]) -> None:
             members["cluster"]["replicas"] = len(others)
     if members.get("type", "").endswith("_leader_elected"):
         members |= {"leader": "<any>", "replicas": len(members["replicas"])}
+    members.get("alternates", []).sort(key=lambda each: each["name"])
     if "server" in members:
         members["server"] = "<any>"
 
