@@ -129,6 +129,7 @@ def _choose(cluster: Cluster, machine: Machine) -> None:
     cluster.advance(5)
 
 
+@pytest.mark.slow
 def test_a_late_copy_takes_a_replicated_stream_offline(cluster: Cluster) -> None:
     late = cluster.add()
     _alone(cluster, late, _filled(b"old"))
@@ -156,6 +157,7 @@ def test_a_stream_with_the_subjects_of_another_waits_for_them(cluster: Cluster) 
     assert (client.publish("S.a")["stream"], messages(client, other)) == (other, 2)
 
 
+@pytest.mark.slow
 def test_replicas_are_adopted_when_the_catalog_is_lost(cluster: Cluster) -> None:
     client = _start(cluster)
     client.stream()

@@ -43,7 +43,7 @@ def _assert_consistent(cluster: Cluster) -> None:
         assert cluster.client().request("STREAM.INFO.S")["config"]["num_replicas"] == len(wanted)
 
 
-@pytest.mark.parametrize("storage", ["file", "memory"])
+@pytest.mark.parametrize("storage", ["file", pytest.param("memory", marks=pytest.mark.slow)])
 def test_a_stream_is_scaled_while_it_is_written(storage: str) -> None:
     with Cluster(5) as cluster:
         client = cluster.client()
@@ -63,7 +63,7 @@ def test_a_stream_is_scaled_while_it_is_written(storage: str) -> None:
         assert client.request("CONSUMER.INFO.S.c")["num_pending"] == len(sent)
 
 
-@pytest.mark.parametrize("replicas", [1, 2])
+@pytest.mark.parametrize("replicas", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_a_stream_moves_to_its_new_placement(replicas: int) -> None:
     with Cluster(4, start=False) as cluster:
         for each, tag in zip(cluster, ("old", "old", "new", "new"), strict=True):
@@ -130,7 +130,7 @@ def test_a_stream_is_created_although_a_minority_cannot_store_it() -> None:
             assert client.publish(f"{name}.a")["seq"] == 1
 
 
-@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize("replicas", [pytest.param(1, marks=pytest.mark.slow), 3])
 def test_streams_wait_while_their_account_has_no_jetstream(cluster: Cluster, replicas: int) -> None:
     client = cluster.client()
     client.stream(num_replicas=replicas)

@@ -100,7 +100,7 @@ def test_streams_are_placed_in_the_cluster_of_their_client() -> None:
         assert west.publish("W.a")["seq"] == 2
 
 
-@pytest.mark.parametrize("has_own", [False, True])
+@pytest.mark.parametrize("has_own", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_clients_of_a_leaf_node_reach_the_domain(has_own: bool) -> None:
     with Cluster(3, jetstream="domain: hub", start=False) as cluster:
         for each in cluster:

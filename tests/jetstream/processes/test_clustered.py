@@ -42,6 +42,7 @@ def test_servers_fetch_the_accounts_of_their_streams(site: Site) -> None:
     assert [client.insist("STREAM.INFO.S")["state"]["messages"] for client in clients] == [1] * 4
 
 
+@pytest.mark.slow
 def test_a_database_has_single_streams_only(site: Site) -> None:
     _start(site, "ab", more="backend: sqlite")
     client = site.client()
@@ -54,6 +55,7 @@ def test_a_database_has_single_streams_only(site: Site) -> None:
     assert code(client.api("STREAM.DELETE.S")) == 0
 
 
+@pytest.mark.slow
 def test_the_clients_of_all_workers_get_one_answer(site: Site) -> None:
     _start(site, "ab", "workers: 2\n")
     clients = [site.client(name=name) for name in "ab" * 5]
