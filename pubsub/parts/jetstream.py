@@ -116,6 +116,7 @@ class Streams(_JetStreamPart):
         self._hook = hook
         #: fires when the streams that were closed last are on disk
         self._closed: Deferred[None] = succeed(None)
+        self._is_closing = False
         #: why a reload could not turn JetStream on
         self._failure: Sequence[StoreProblem] = ()
         #: if other servers have the same streams
@@ -205,12 +206,12 @@ class Streams(_JetStreamPart):
         rivals = self._peers.rivals() if self._peers is not None else []
         if not set(rivals) <= set(self._rivals):
             self._log.error(_RIVALS, names=", ".join(rivals))
+        elif self._rivals and not rivals:
+            self._log.info("JetStream resumes: there is no other one in its domain any more")
         self._rivals = rivals
         suspended = bool(rivals or (self.replication is not None and self.replication.refusal))
         if suspended == self._is_suspended:
             return
-        if not suspended:
-            self._log.info("JetStream resumes: there is no other one in its domain any more")
         self._is_suspended = suspended
         if self.service is not None:
             self.service.keep_silent(suspended)
@@ -325,7 +326,7 @@ class Streams(_JetStreamPart):
         """
         if self.service is not None or self._shared is not None or not options.jetstream.enabled:
             return None
-        if not self._closed.called:
+        if self._is_closing:
             raise ConfigError("jetstream: it is still being turned off; reload again in a moment")
         from pubsub.parts.stores import check_other_stores
 
@@ -377,8 +378,12 @@ class Streams(_JetStreamPart):
 
     def _close(self, service: _Prepared) -> None:
         replication, self.replication = self.replication, None
+        self._is_closing = True
         self._closed = service.close() if replication is None else replication.close()
-        self._closed.addErrback(self._failed_to_close)
+        self._closed.addErrback(self._failed_to_close).addCallback(self._has_closed)
+
+    def _has_closed(self, _: object) -> None:
+        self._is_closing = False
 
     def closed(self) -> Deferred[None]:
         """Fires when the streams that a reload has closed are on disk."""

@@ -418,6 +418,8 @@ class Founding:
 
     def _log_trouble(self) -> None:
         problem, now = self.problem, self._clock.seconds()
+        if self._logged and not problem:
+            self._log.info("JetStream goes on")
         if problem != self._trouble:
             self._trouble, self._troubled, self._logged = problem, now, ""
         if problem != self._logged and (self._inability or now >= self._troubled + _PASSING):

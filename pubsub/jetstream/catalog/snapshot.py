@@ -244,6 +244,3 @@ class MetaFiles:
         disk.rename(f"{path}.new", path)
         disk.sync_directory(self.directory)
         self._sound.add(name)
-
-
-Membership, Snapshot = MetaMembership, CatalogSnapshot

@@ -174,6 +174,3 @@ class Writes:
         while self._waiting:
             self._waiting.popleft().done.errback(Unavailable())
         self.repeat()
-
-
-Entry = CatalogEntry

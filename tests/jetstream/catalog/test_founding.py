@@ -44,6 +44,7 @@ def test_servers_that_start_in_any_order_form_one_group_at_once(order: str, paus
         assert not logged(cluster, "suspended")
 
 
+@pytest.mark.slow
 def test_servers_that_know_only_a_seed_form_one_group() -> None:
     with Cluster(5, start=False) as cluster:
         for machine in cluster:
@@ -52,6 +53,7 @@ def test_servers_that_know_only_a_seed_form_one_group() -> None:
         assert len(meta_of(formed(cluster)).catalog.servers) == 5
 
 
+@pytest.mark.slow
 def test_wiped_servers_that_start_first_wait_for_the_one_that_may_know_better() -> None:
     with Cluster(5) as cluster:
         cluster.client().stream(num_replicas=5)
@@ -128,7 +130,7 @@ def two_clusters(cluster: Cluster, *filled: str) -> None:
     reload(cluster["n2"])
 
 
-@pytest.mark.parametrize("filled", [(), ("n1",), ("n3",)])
+@pytest.mark.parametrize("filled", [(), ("n1",), pytest.param(("n3",), marks=pytest.mark.slow)])
 def test_of_two_clusters_that_meet_one_without_streams_yields(filled: tuple[str, ...]) -> None:
     with Cluster(4, start=False) as cluster:
         two_clusters(cluster, *filled)
@@ -274,6 +276,7 @@ def test_without_a_system_account_two_servers_are_rivals() -> None:
         assert all("and a system account" in health(each) for each in cluster)
 
 
+@pytest.mark.slow
 def test_servers_of_two_domains_in_one_cluster_form_two_groups() -> None:
     with Cluster(4, start=False, jetstream="domain: one") as cluster:
         for machine in cluster:
@@ -354,6 +357,7 @@ def test_a_server_of_an_earlier_release_is_a_rival_until_it_stops(size: int) -> 
         assert (cluster.client().publish("S.a")["seq"], health(cluster["n1"])) == (1, "")
 
 
+@pytest.mark.slow
 def test_a_cluster_goes_on_beside_a_new_server_that_is_only_silent() -> None:
     with Cluster(3) as cluster:
         cluster.client().stream()

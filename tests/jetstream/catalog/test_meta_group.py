@@ -289,3 +289,25 @@ def test_frames_ignore_max_payload_and_reach_no_client() -> None:
         tokens = {message.subject.partition(".")[0] for each in seen for message in each}
         assert "$SYS" in tokens
         assert "$NRG" not in tokens
+
+
+def test_no_stream_import_of_the_system_account_leads_to_the_servers() -> None:
+    with Cluster(2, start=False) as cluster:
+        for machine in cluster:
+            imports = ", ".join(
+                f'{{stream: {{account: A, subject: "{name}.>"}}, to: "${name}.>"}}'
+                for name in ("NRG", "OWN")
+            )
+            machine.config = machine.config.replace("SYS { ", f"SYS {{ imports: [{imports}], ")
+            machine.config = machine.config.replace("A { ", 'A { exports: [{stream: ">"}], ')
+            machine.start()
+        formed(cluster)
+        got: list[Any] = []
+        with cluster["n1"].process.entered():
+            server = cluster["n1"].server.security.access.internal_client("SYS")
+            for subject in (b"$NRG.a", b"$OWN.a"):
+                server.subscribe(subject, got.append)
+        for name in ("NRG", "OWN"):
+            cluster.client().connection.publish(f"{name}.a")
+        cluster.advance(0.1)
+        assert [message.subject for message in got] == [b"$OWN.a"]

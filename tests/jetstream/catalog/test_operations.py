@@ -82,6 +82,7 @@ def test_streams_of_a_removed_server_get_another_one_or_wait_for_the_next() -> N
 
 
 @pytest.mark.parametrize("leads", [False, True])
+@pytest.mark.slow
 def test_a_removed_server_stays_away_until_a_later_restart(
     leads: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -108,6 +109,7 @@ def test_a_removed_server_stays_away_until_a_later_restart(
         assert stored(cluster, others[0]) == 1
 
 
+@pytest.mark.slow
 def test_a_removed_server_that_returns_does_not_bring_a_deleted_stream_back() -> None:
     with Cluster(3) as cluster:
         cluster.patch.setattr(operations, "_BARRED", 0)
@@ -132,6 +134,7 @@ def test_a_removal_that_would_cost_the_quorum_is_refused() -> None:
         assert refusal(cluster, "SERVER.REMOVE", {"peer": "n2"}) == (10041, text)
 
 
+@pytest.mark.slow
 def test_an_evacuated_server_gives_its_streams_away_and_takes_none_until_its_restart() -> None:
     with Cluster(4) as cluster:
         client, names = cluster.client("n2"), [f"S{number}" for number in range(8)]

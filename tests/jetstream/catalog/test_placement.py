@@ -113,6 +113,7 @@ def test_space_decides_for_one_replica_and_the_number_of_groups_for_several() ->
 
 
 @needs_engine
+@pytest.mark.slow
 def test_the_options_have_their_effect_also_after_a_reload() -> None:
     options = 'unique_tag: "AZ:", limits { max_ha_assets: 1 }'
     with Cluster(4, jetstream=options, start=False) as cluster:
