@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Generator
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succeed
@@ -51,6 +52,8 @@ _REPORTS = 10.0
 #: Seconds before messages are given up. A replica that has them in its log is elected meanwhile,
 #: and a server that has stalled returns.
 _GRACE = 10.0
+#: Seconds for which a rebuilt store counts as a mere copy, and before it is rebuilt again.
+_RECENT, _REST = 600.0, 5.0
 #: The most ranges of sequences in a line of the log.
 _MOST_RANGES = 10
 
@@ -91,6 +94,8 @@ class Recovery:
         self._beside: IReplicatedStream | None = None
         #: the free bytes without which it is not begun again
         self._needed = 0
+        #: when the last copy has replaced the store
+        self._rebuilt = -inf
         self._status = ""
         self._began = self._reported = 0.0
         self._lacking_since: float | None = None
@@ -138,7 +143,8 @@ class Recovery:
                 stream=self._name,
                 reason=reason,
             )
-        self._keeps |= keep
+        # a recent copy has nothing that the others lack, and a lasting fault must not fill the disk
+        self._keeps |= keep and self._clock.seconds() >= self._rebuilt + _RECENT
         self._source.has_diverged |= keep
         self._start()
 
@@ -343,6 +349,8 @@ class Recovery:
 
     def _copy(self) -> Steps[None]:
         group, is_rebuilt = self._replica.group, bool(self._fault)
+        if is_rebuilt and self._clock.seconds() < self._rebuilt + _REST:
+            raise Interrupted("it has just been rebuilt")
         store = self._beside if is_rebuilt else self._replica.store
         last_seq = 0 if store is None else store.last_seq
         donor = yield from choose_donor(self._peers, last_seq, group.log_range)
@@ -385,6 +393,7 @@ class Recovery:
         swap = partial(self._stores.swap, self._replica.store, new, self._keeps or has_lost)
         self._beside, self._fault, self._needed = None, "", 0
         self._keeps = self._source.has_diverged = False
+        self._rebuilt = self._clock.seconds()
         return self._replace(swap)
 
     def _finish(self, done: Transfer, donor: int, state: pieces.State, is_rebuilt: bool) -> None:

@@ -57,7 +57,9 @@ def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Ste
     answers = {server: piece for server, piece in zip(servers, found, strict=True) if piece}
     states = {s: State.decode(p.body) for s, p in answers.items() if p.outcome == Supply.FOUND}
     usable = [server for server, state in states.items() if state.position.index >= base]
-    sound = [s for s in usable if s != peers.here and not answers[s].is_doubtful]
+    # a store that is only behind is brought up to date in place, so it cannot be its own donor
+    usable = [s for s in usable if s != peers.here or answers[s].is_doubtful]
+    sound = [server for server in usable if not answers[server].is_doubtful]
     if sound:
         server = max(sound, key=lambda each: states[each].position.index)
         return Donor(server, (yield from peers.fetch(server, PieceKind.STATE, last_seq, _KEEP)))

@@ -338,6 +338,31 @@ def test_replica_that_lacks_an_old_message_is_rebuilt_and_keeps_its_files() -> N
     assert len(world.joiner.home.disk.list("/store/lost+found")) == 1
 
 
+def test_fault_that_returns_does_not_fill_the_disk_with_copies() -> None:
+    world = Copying(Files)
+    world.fill(10)
+    world.copy_all()
+    for _ in range(3):
+        world.joiner.recovery.rebuild("it differs from its leader")
+        world.finish()
+    assert len(world.joiner.home.disk.list("/store/lost+found")) == 1
+
+
+def test_replica_that_is_behind_keeps_its_position_while_no_other_has_a_state(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    world = Copying(Memory)
+    world.copy_all()
+    monkeypatch.setattr(Site, "leader", 0)
+    for member in world.members:
+        member.home.streams.clear()
+    world.fall_behind()
+    for _ in range(50):
+        world.turns()
+    assert world.joiner.recovery.problem.endswith("see pubsub-admin choose")
+    assert world.joiner.store.applied == world.last
+
+
 def test_progress_shows_in_the_problem() -> None:
     world = Copying(Files)
     world.fill(1200, 1000)
