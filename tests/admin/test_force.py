@@ -81,6 +81,7 @@ def cut_all(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("options", ["", "key: 'a key that is long enough for a test'"])
+@pytest.mark.slow
 def test_last_server_goes_on_with_all_that_was_acknowledged(admin: Admin, options: str) -> None:
     with Cluster(jetstream=options) as cluster:
         fill(cluster)
@@ -121,6 +122,7 @@ def test_servers_that_return_join_the_new_groups_and_keep_their_copies(
     publish(cluster, 25, 28)
 
 
+@pytest.mark.slow
 def test_one_stream_is_forced_while_the_catalog_has_a_quorum(admin: Admin) -> None:
     with Cluster(5) as cluster:
         fill(cluster)
@@ -148,6 +150,7 @@ def test_dry_run_shows_the_positions_and_changes_nothing(cluster: Cluster, admin
     assert [*map(files_of, cluster)] == before
 
 
+@pytest.mark.slow
 def test_interrupted_choice_leaves_no_replica_and_can_be_repeated(
     cluster: Cluster, admin: Admin
 ) -> None:

@@ -95,6 +95,7 @@ def test_follower_that_was_away_can_lead_with_messages_consumers_and_ids(
     assert client.pull({"batch": 1})[0].payload == text(31)
 
 
+@pytest.mark.slow
 def test_power_cut_at_any_point_never_leaves_a_store_that_passes_for_complete() -> None:
     incomplete = 0
     for calls in range(1, 140, rounds(60, 1)):
@@ -118,6 +119,7 @@ def test_power_cut_at_any_point_never_leaves_a_store_that_passes_for_complete() 
     assert incomplete
 
 
+@pytest.mark.slow
 def test_copy_resumes_after_both_servers_were_shut_down(
     cluster: Cluster, requests: list[PieceRequest]
 ) -> None:
@@ -162,6 +164,7 @@ def test_replica_that_catches_up_gives_no_quorum(
 
 
 @pytest.mark.parametrize("resigns", [True, False])
+@pytest.mark.slow
 def test_leader_whose_changes_need_the_replica_that_catches_up_lets_it(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, resigns: bool
 ) -> None:
@@ -179,6 +182,7 @@ def test_leader_whose_changes_need_the_replica_that_catches_up_lets_it(
         assert payloads(converge(cluster, 2)) == published(121)
 
 
+@pytest.mark.slow
 def test_wiped_server_copies_the_stream_while_it_is_written(cluster: Cluster) -> None:
     _, _, behind = leave_behind(cluster, max_msgs=100)
     behind.wipe()

@@ -89,6 +89,7 @@ def test_scrub_finds_the_damage_of_a_follower(cluster: Cluster) -> None:
     assert (cluster.leader_of(), replica_of(leader).group.applied.index) == (leader, index)
 
 
+@pytest.mark.slow
 def test_scrub_reads_no_faster_than_its_rate(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -135,6 +136,7 @@ def test_only_what_no_replica_has_is_lost_and_the_stream_goes_on(cluster: Cluste
     assert cluster.client().request("STREAM.INFO.S")["state"]["lost"]["msgs"] == [30]
 
 
+@pytest.mark.slow
 def test_message_is_not_given_up_while_a_server_that_may_have_it_is_away(cluster: Cluster) -> None:
     away, *others = cluster
     away.power_cut()
@@ -146,6 +148,7 @@ def test_message_is_not_given_up_while_a_server_that_may_have_it_is_away(cluster
     assert payloads(converge(cluster)) == published(LAST)
 
 
+@pytest.mark.slow
 def test_two_damaged_replicas_go_on_without_the_third(cluster: Cluster) -> None:
     away, *others = cluster
     away.power_cut()
@@ -156,6 +159,7 @@ def test_two_damaged_replicas_go_on_without_the_third(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("fault", ["overwritten", "missing"])
+@pytest.mark.slow
 def test_store_that_cannot_be_opened_votes_and_is_replaced(cluster: Cluster, fault: str) -> None:
     hit, away, _ = cluster
     stop(cluster, *cluster)
@@ -206,11 +210,13 @@ def survives_harm(seed: int) -> None:
         converge(cluster)
 
 
+@pytest.mark.slow
 def test_any_damage_of_all_replicas_but_one_loses_nothing() -> None:
     for seed in range(rounds(2, 300)):
         survives_harm(seed)
 
 
+@pytest.mark.slow
 def test_flipped_bits_on_all_replicas_cost_no_message() -> None:
     for seed in range(rounds(1, 300)):
         with Cluster(seed=seed) as cluster:
@@ -230,6 +236,7 @@ def test_flipped_bits_on_all_replicas_cost_no_message() -> None:
             assert got >= {text(seq) for seq in range(21, LAST + 1)}
 
 
+@pytest.mark.slow
 def test_end_that_all_stores_have_lost_comes_from_the_raft_logs(cluster: Cluster) -> None:
     publish(cluster, LAST + 1, LAST + 1)
     converge(cluster)
@@ -243,12 +250,14 @@ def test_end_that_all_stores_have_lost_comes_from_the_raft_logs(cluster: Cluster
     assert payloads(converge(cluster)) == published(LAST + 1)
 
 
+@pytest.mark.slow
 def test_damage_that_is_ignored_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Recovery, "rebuild", lambda *_, **__: None)
     with pytest.raises(AssertionError):
         survives_harm(1)
 
 
+@pytest.mark.slow
 def test_power_cut_during_a_rebuild_leaves_the_old_store_or_the_new_one() -> None:
     for calls in range(1, 260, rounds(130, 1)):
         with Cluster(seed=calls) as cluster:
@@ -267,6 +276,7 @@ def test_power_cut_during_a_rebuild_leaves_the_old_store_or_the_new_one() -> Non
             assert payloads(converge(cluster)) == published(LAST)
 
 
+@pytest.mark.slow
 def test_replica_that_has_diverged_is_rebuilt_and_keeps_its_files(cluster: Cluster) -> None:
     follower = cluster.others(cluster.leader_of())[0]
     with follower.process.entered():
@@ -277,6 +287,7 @@ def test_replica_that_has_diverged_is_rebuilt_and_keeps_its_files(cluster: Clust
     assert len(lost_and_found(follower)) == 1
 
 
+@pytest.mark.slow
 def test_consumer_whose_progress_is_damaged_everywhere_misses_nothing(cluster: Cluster) -> None:
     client = cluster.client()
     assert len(client.pull({"batch": 3})) == 3

@@ -115,6 +115,7 @@ def test_majority_that_is_only_out_of_reach_keeps_its_group(cluster: Cluster) ->
 
 
 @needs_engine
+@pytest.mark.slow
 def test_survivor_that_is_out_of_reach_for_a_moment_is_waited_for(cluster: Cluster) -> None:
     cluster["n3"].pause()
     for machine in cluster.others("n3"):
@@ -126,6 +127,7 @@ def test_survivor_that_is_out_of_reach_for_a_moment_is_waited_for(cluster: Clust
 
 
 @needs_engine
+@pytest.mark.slow
 def test_stream_goes_on_without_a_survivor_that_stays_away(cluster: Cluster) -> None:
     cluster["n3"].pause()
     for machine in cluster.others("n3"):
@@ -137,6 +139,7 @@ def test_stream_goes_on_without_a_survivor_that_stays_away(cluster: Cluster) -> 
 
 
 @needs_engine
+@pytest.mark.slow
 def test_stream_that_was_being_moved_begins_again() -> None:
     """A server that has lost its replica, and is not wanted, opens none that could answer."""
     with Cluster(4) as cluster:
@@ -150,3 +153,27 @@ def test_stream_that_was_being_moved_begins_again() -> None:
             machine.restart()
         publish(cluster, 1, 2)
         assert payloads(converge(cluster)) == published(2)
+
+
+@needs_engine
+@pytest.mark.parametrize("replicas", [2, 3])
+@pytest.mark.slow
+def test_stream_in_files_goes_on_by_itself_only_if_it_loses_nothing(replicas: int) -> None:
+    with Cluster(5) as cluster:
+        cluster.client().stream(num_replicas=replicas)
+        publish(cluster, 1, 8)
+        leader = cluster.leader_of()
+        kept, *others = (machine for machine in cluster.others(leader) if replica_of(machine))
+        answers = cluster.client(leader).begin("S.4", text(9))
+        cluster.until(lambda: answers)
+        # it has yet to learn that the entry is committed
+        kept.power_cut()
+        for machine in (leader, *others):
+            machine.wipe()
+        for machine in (kept, leader, *others):
+            machine.start()
+        if replicas == 2:
+            assert payloads(converge(cluster, 2)) == published(9)
+        else:
+            cluster.advance(30)
+            assert cluster.serving() == []
