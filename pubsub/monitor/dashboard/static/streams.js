@@ -35,7 +35,7 @@ function showReplicas(cell, { replicas }) {
     leader ? h("span", { class: "replica leader", title: `${leader} is the leader` }, `★ ${leader}`)
       : h("span", { class: "replica offline" }, "no leader"),
     ...followers.map(follower),
-    problem ? h("span", { class: "second", title: problem }, problem) : "");
+    problem && leader ? h("span", { class: "second", title: problem }, problem) : "");
 }
 
 export const columns = [
