@@ -10,8 +10,8 @@ servers that differ before relying on a flag.
     Mirrors and sources request their consumers with the long form of reply subjects:
     :mod:`pubsub.jetstream.origins.requests`.
 ``js_raft_delete_range`` and ``js_snapshot_sources``
-    They select what the replicas of a stream send to each other. Streams have no replicas here, so
-    both flags have nothing to do.
+    They select what nats-server's replicas send to each other. Replicas have another protocol
+    here, so both flags have nothing to do.
 """
 
 from __future__ import annotations

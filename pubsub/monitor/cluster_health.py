@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.steps import for_each
 from pubsub.store_interfaces import StoreProblem
 
@@ -93,9 +92,11 @@ def _problem(cluster: ClusteredJetStream, account: str, name: str) -> StoreProbl
 
 
 def _losses(replica: Replica) -> str:
-    lost = replica.store.lost if replica.store is not None else ()
+    """Not after a restart: a startup probe would fail on all servers, and for ever."""
+    lost = replica.store.lost if replica.store is not None and replica.recovery.has_lost else ()
     if not lost:
         return ""
-    # a loss just before the first message still counts
-    last = lost.pairs()[-1][1] if isinstance(lost, SequenceRanges) else lost[-1]
-    return f"no replica has {len(lost)} of its messages; purge the stream up to {last + 2}"
+    return (
+        f"no replica has {len(lost)} of its messages, which its info lists; "
+        "restart this server to acknowledge that"
+    )

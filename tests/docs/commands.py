@@ -79,7 +79,17 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         5: "test_bench_measures_a_fleet",
         6: "test_bench_measures_monitoring_pages",
     },
-    "docs/topics/durability.rst": {0: "test_crash_campaign_finds_no_broken_promise"},
+    "docs/topics/durability.rst": {
+        0: "test_crash_campaign_finds_no_broken_promise",
+        **dict.fromkeys(
+            (
+                "python -m tests.crash.cluster --minutes 20",
+                "python -m tests.simulation --minutes 30",
+                "python -m tests.oracle --servers 3",
+            ),
+            "test_search_for_faults_of_clusters_finds_none",
+        ),
+    },
     "docs/topics/workers.rst": {0: "test_bench_measures_workers"},
 }
 

@@ -19,6 +19,7 @@ from textwrap import indent
 
 import pytest
 
+from pubsub.consensus import library
 from tests.admin.stores import damage, fill
 from tests.admin.test_imports import write_stream
 from tests.docs import test_long_commands, test_special_commands
@@ -214,6 +215,30 @@ def streams(blocks: list[str], start: Start) -> None:
         terminal.run("until nats stream info ORDERS; do sleep 0.2; done")
         terminal.run(read_again)
         terminal.see("str seq: 2 ")
+
+
+@session("docs/tutorial/replicas.rst", slow=True)
+def replicas(blocks: list[str], start: Start) -> None:
+    need("curl", "apt-get install curl")
+    if (missing := library.missing()) is not None:
+        pytest.skip(missing)
+    servers, store, kill, go_on, wipe, healthy, stop = blocks
+    with start() as terminal:
+        terminal.run(servers)
+        page = "curl -fs http://127.0.0.1:822$n"
+        formed = f"{page}/jsz | grep -q meta_cluster && {page}/healthz"
+        terminal.run(f"for n in 1 2 3; do until {formed}; do sleep 0.2; done; done")
+        terminal.run(store)
+        terminal.see("one tea")
+        terminal.run(kill)
+        terminal.run("until nats consumer info ORDERS kitchen; do sleep 0.2; done")
+        terminal.run(go_on)
+        terminal.see("tries: 1 / cons seq: 2 / str seq: 2 / pending: 1")
+        terminal.see("OFFLINE")
+        terminal.run(wipe)
+        terminal.run(healthy)
+        terminal.run("""curl -s http://127.0.0.1:822${leader#n}/jsz | grep '"messages": 3,'""")
+        terminal.run(f"{stop}\nwait")
 
 
 @session("docs/howto/browser.rst")

@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
 
 from pubsub.config.build import configure
 from pubsub.testing.child import OWN_COMMAND, ChildServer
+from tests.consensus.kit import needs_engine
 from tests.docs.terminal import need
 from tests.docs.test_examples import EXAMPLES
+from tests.jetstream.processes.clients import Site
 from tests.patience import PATIENCE, wait_for
+from tests.ports import free_port
 
 DEPLOY = EXAMPLES / "deploy"
 
@@ -35,12 +42,13 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
 class Manifest:
     """The manifest for Kubernetes. ``tox run -e lint`` compares it with the schemas."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str = "kubernetes.yaml") -> None:
         yaml = pytest.importorskip("yaml", reason="PyYAML is missing: pip install -e '.[test]'")
-        documents = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
+        documents = yaml.safe_load_all((DEPLOY / name).read_text())
         objects: dict[str, dict[str, Any]] = {each["kind"]: each for each in documents}
         self.config: str = objects["ConfigMap"]["data"]["server.conf"]
         self.service = objects["Service"]["spec"]
+        self.service_name: str = objects["StatefulSet"]["spec"]["serviceName"]
         self.pod = objects["StatefulSet"]["spec"]["template"]["spec"]
         (self.container,) = self.pod["containers"]
 
@@ -83,3 +91,51 @@ def test_server_answers_the_probes_and_leaves_by_lame_duck_mode(
         wait_for(lambda: "Server Exiting.." in server.log)
         assert "Entering lame duck mode" in server.log
         server.kill()
+
+
+def _status(server: ChildServer, path: str) -> int:
+    try:
+        with urlopen(f"{server.http_url}{path}", timeout=PATIENCE) as answer:
+            return int(answer.status)
+    except HTTPError as error:
+        with error:
+            return error.code
+
+
+@needs_engine
+@pytest.mark.slow
+def test_update_of_three_servers_that_waits_for_their_probes_keeps_all_replicas_current(
+    tmp_path: Path,
+) -> None:
+    manifest = Manifest("kubernetes-cluster.yaml")
+    startup, *others = (
+        manifest.container[probe]["httpGet"]["path"]
+        for probe in ("startupProbe", "readinessProbe", "livenessProbe")
+    )
+    ports = {f"pubsub-{number}": free_port() for number in range(3)}
+    shared = manifest.config.replace("http: 8222", "http: -1")
+    for name, port in ports.items():
+        assert f"{name}.{manifest.service_name}:6222" in shared
+        shared = shared.replace(f"{name}.{manifest.service_name}:6222", f"127.0.0.1:{port}")
+
+    def is_started(server: ChildServer) -> bool:
+        assert [_status(server, path) for path in others] == [200, 200]
+        return _status(server, startup) == 200
+
+    with ExitStack() as stack:
+        site = Site(tmp_path, stack)
+        for name, port in ports.items():
+            (tmp_path / name).mkdir()
+            config = shared.replace("$POD_NAME", name).replace("/data", str(tmp_path / name))
+            config = config.replace("port: 6222", f"listen: 127.0.0.1:{port}")
+            site.servers[name] = stack.enter_context(ChildServer(tmp_path / name, config))
+        wait_for(lambda: all(map(is_started, site.servers.values())), "the cluster")
+        site.client(name="pubsub-0").insist("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
+        for seq, (name, server) in enumerate(site.servers.items(), 1):
+            server.stop()
+            client = site.client(name=next(other for other in ports if other != name))
+            wait_for(lambda: client.request("S").get("seq") == seq, "a leader")  # noqa: B023
+            server.start()
+            wait_for(partial(is_started, server), "the probe")
+            with urlopen(f"{server.http_url}/jsz", timeout=PATIENCE) as answer:
+                assert json.load(answer)["messages"] == seq

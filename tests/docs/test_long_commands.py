@@ -241,6 +241,13 @@ def test_crash_campaign_finds_no_broken_promise(command: str, built: Checkout) -
     assert "NOT NOTICED" not in output
 
 
+@documented
+def test_search_for_faults_of_clusters_finds_none(command: str, built: Checkout) -> None:
+    """Each command fails after a finding."""
+    need("go", "see https://go.dev/dl/")
+    assert built.run(command).strip()
+
+
 def _saved(output: str, rows: Sequence[Row], *peers: str) -> Results:
     """Return the results that ``python -m bench`` has saved, which must be complete."""
     (path,) = re.findall(r"saved as (.*\.json) and", output)

@@ -87,7 +87,7 @@ class ConsumerConfig(JsonFields):
     idle_heartbeat: int = f.duration("idle_heartbeat")
     #: delete the consumer after this time without subscribers, pull requests or awaited messages
     inactive_threshold: int = f.duration("inactive_threshold")
-    #: the number of replicas: 1, or 0 for as many as the stream has
+    #: at most that of the stream; a consumer is on all replicas of its stream in any case
     num_replicas: int = f.integer("num_replicas", always=True)
     #: keep the consumer only in memory, so that it ends with the server; cannot be changed
     mem_storage: bool = f.flag("mem_storage")

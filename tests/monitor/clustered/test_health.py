@@ -127,18 +127,20 @@ def test_broken_replica_concerns_only_requests_for_its_stream(cluster: Cluster) 
     cluster.until(lambda: not error(machine))
 
 
-def test_message_that_no_replica_has_shows_until_a_purge(cluster: Cluster) -> None:
+def test_message_that_no_replica_has_shows_until_a_restart(cluster: Cluster) -> None:
     publish(cluster, 2, 5)
     cluster.advance(11)
     for machine in cluster:
         damage(machine, 3)
         machine.restart()
-    lost = f"{NOT_CURRENT}no replica has 1 of its messages; purge the stream up to 5"
     cluster.advance(40)
-    assert [errors(machine) for machine in cluster] == [[lost]] * 3
-    cluster.client().request("STREAM.PURGE.S", {"seq": 5})
-    cluster.advance(1)
-    assert [error(machine) for machine in cluster] == [""] * 3
+    reporting = [machine for machine in cluster if error(machine)]
+    assert reporting
+    for machine in reporting:
+        assert error(machine).startswith(f"{NOT_CURRENT}no replica has 1 of its messages")
+        machine.restart()
+        errors_until_healthy(cluster, machine)
+    assert cluster.client().request("STREAM.INFO.S")["state"]["lost"]["msgs"] == [3]
 
 
 def test_system_account_gets_the_same(cluster: Cluster) -> None:

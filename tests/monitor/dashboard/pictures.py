@@ -203,5 +203,43 @@ def main() -> None:
             browser.picture(PLACE / f"{name}-{kind}.png")
 
 
+def replicas() -> None:
+    """Make the picture of replicated streams, of which one server is down."""
+
+    async def use(servers: list[ChildServer]) -> ChildServer:
+        """Return the leader of the first stream."""
+        client = await nats.connect(servers[0].url)
+        stream = client.jetstream(timeout=30)
+        for name in ("ORDERS", "PAYMENTS", "STOCK"):
+            await stream.add_stream(name=name, subjects=[f"{name.lower()}.>"], num_replicas=3)
+        await stream.add_consumer("ORDERS", durable_name="shipping")
+        servers[2].kill()
+        await asyncio.sleep(3)
+        for subject in random.choices(["orders.new", "payments.card", "stock.tea"], k=150):
+            await stream.publish(subject, b" " * 300)
+        info: Any = await stream.stream_info("ORDERS")
+        await client.close()
+        return servers[int(info.cluster.leader[-1]) - 1]
+
+    ports = [free_port() for _ in range(3)]
+    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
+    with ExitStack() as stack:
+        servers = []
+        for number, port in enumerate(ports, 1):
+            config = f"server_name: paris-{number}, http_port: -1\n"
+            config += f'cluster {{ name: europe, listen: "127.0.0.1:{port}", routes: {routes} }}'
+            place = Path(stack.enter_context(TemporaryDirectory()))
+            servers.append(stack.enter_context(ChildServer(place, config, jetstream=True)))
+        time.sleep(5)
+        leader = asyncio.run(use(servers))
+        browser = stack.enter_context(Chromium())
+        browser.open(f"{leader.http_url}/#streams")
+        browser.resize(1180, 370, mobile=False)
+        browser.prefer("light")
+        browser.wait("document.querySelector('.replica.offline')")
+        browser.picture(PLACE / "replicas-light.png")
+
+
 if __name__ == "__main__":
     main()
+    replicas()

@@ -116,14 +116,14 @@ ROWS = (
     Option(
         "feature_flags.js_raft_delete_range",
         K.BOOL,
-        "No effect: it applies only to replicated streams",
+        "No effect: it applies only to the replicas of nats-server",
         default=True,
         attribute=None,
     ),
     Option(
         "feature_flags.js_snapshot_sources",
         K.BOOL,
-        "No effect: it applies only to replicated streams",
+        "No effect: it applies only to the replicas of nats-server",
         default=False,
         attribute=None,
     ),
