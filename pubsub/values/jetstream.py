@@ -54,11 +54,6 @@ class JetStreamLimits:
     #: :data:`TIER`, and allow no bytes if there is no such tier.
     tiers: tuple[tuple[str, JetStreamLimits], ...] = ()
 
-    @property
-    def lacks_tier(self) -> bool:
-        """Whether the account has limits only for replicated streams."""
-        return not self.allows(1)
-
     def allows(self, replicas: int) -> bool:
         """Whether the account has limits for streams with so many replicas."""
         return self.tier(replicas) is not NO_TIER

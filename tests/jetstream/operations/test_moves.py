@@ -11,7 +11,7 @@ import pytest
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.test_topologies import _link_by_gateways, _start
 from tests.jetstream.operations.kit import at_rest, copies, filled, running, servers, tagged
-from tests.jetstream.world import Received
+from tests.jetstream.world import Received, World
 from tests.simulation.cluster import Cluster
 
 pytestmark = needs_engine
@@ -38,11 +38,11 @@ def stop_the_spare(cluster: Cluster) -> str:
 @pytest.mark.parametrize(
     ("api", "role", "storage"),
     [
-        (REMOVE, "leader", "file"),
+        pytest.param(REMOVE, "leader", "file", marks=pytest.mark.slow),
         (REMOVE, "dead leader", "memory"),
         (REMOVE, "dead follower", "file"),
         (EVACUATE, "leader", "memory"),
-        (EVACUATE, "follower", "file"),
+        pytest.param(EVACUATE, "follower", "file", marks=pytest.mark.slow),
     ],
 )
 def test_another_server_takes_the_place_of_a_peer(
@@ -144,7 +144,7 @@ def test_servers_that_fit_a_new_placement_keep_their_replicas(cluster: Cluster) 
     assert client.request("STREAM.INFO.S")["config"]["placement"] == placement
 
 
-@pytest.mark.parametrize("account", ["A", "SYS"])
+@pytest.mark.parametrize("account", ["A", pytest.param("SYS", marks=pytest.mark.slow)])
 def test_a_move_excludes_other_changes_until_it_is_cancelled(
     cluster: Cluster, account: str
 ) -> None:
@@ -251,3 +251,8 @@ def test_a_stream_gets_no_replicas_if_its_server_has_too_many_replicated_ones() 
             "placement": None,
         }
         assert client.refused(UPDATE, {**config, "num_replicas": 2}) == 10023
+
+
+@pytest.mark.parametrize("api", [MOVE, REMOVE, "CONSUMER.PEER.EVACUATE.S.c"])
+def test_a_server_that_is_in_no_cluster_says_so(api: str) -> None:
+    assert World().refused(api, {"peer": "n1"}) == 10010
