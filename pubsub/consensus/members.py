@@ -231,15 +231,16 @@ class Membership:
 
     def _announce(self) -> None:
         host, group = self._host, self._group
+        # A member is usually in an election, or one of thousands that lack a quorum.
+        is_member = group.replica in self._known
         if not self._interval:
-            # A member is usually in an election, which will be over soon.
-            self._interval = _RETRY_TICKS if group.replica in self._known else 1
+            self._interval = _RETRY_TICKS if is_member else 1
             self._due = host.ticks + self._interval - 1
         if host.ticks >= self._due:
             for server in sorted({*self.wanted, *map(server_of, self._known)}):
                 self._send(server, RecordKind.ANNOUNCEMENT, group.replica)
             self._due = host.ticks + self._interval
-            self._interval = min(2 * self._interval, _RETRY_TICKS)
+            self._interval = min(2 * self._interval, _RETRY_TICKS * (5 if is_member else 1))
         group.remind(self._due - host.ticks)
 
     def _lead(self) -> None:
