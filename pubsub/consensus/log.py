@@ -45,6 +45,8 @@ _HEAD_DELAY = 1.0
 #: The entries and bytes that one step copies or erases: each takes a few milliseconds.
 _STEP_ENTRIES = 1000
 _STEP_BYTES = 2 * 2**20
+#: With writes of this size on average, the throughput of the disk counts more than its latency.
+_BULK = 32 * 1024
 
 
 @implementer(IRaftLog)
@@ -96,6 +98,8 @@ class RaftLog:
         self._is_running = self._is_syncing = self._is_making = self._is_head_due = False
         #: whether the last attempt to make a file has failed; whether the files near their limit
         self._is_short = self._is_pressed = False
+        #: whether the writes to the last file were large
+        self._is_bulk = False
         #: why no further sync can succeed
         self._ended = ""
         self._closing: list[Deferred[None]] = []
@@ -308,6 +312,7 @@ class RaftLog:
         self._unsynced[file.descriptor] = None
         file.end += len(data)
         file.size = max(file.size, file.end)
+        self._is_bulk = file.end >= _BULK * (self._head.synced + 2 - file.first)
         for _, stored in entries:
             stored.body = None
 
@@ -432,7 +437,7 @@ class RaftLog:
     def _make_file(self) -> None:
         self._is_making = True
         self._last_name += 1
-        arguments = self._disk, self._directory, self._last_name, self._sizes.file
+        arguments = self._disk, self._directory, self._last_name, self._sizes.file, self._is_bulk
         made = self._in_thread(make_file, *arguments)
         made.addCallbacks(self._made, self._not_made)
 

@@ -139,14 +139,22 @@ class LogFile:
             self._disk.remove(self.path)
 
 
-def make_file(disk: LogDisk, directory: str, name: int, size: int) -> LogFile:
-    """Create a durable file of zeros: writes to it need no space, and their syncs no metadata."""
+def make_file(
+    disk: LogDisk, directory: str, name: int, size: int, is_bulk: bool = False
+) -> LogFile:
+    """Create a durable file of zeros: writes to it need no space, and their syncs no metadata.
+
+    :param is_bulk: only reserve the space, as writing it twice would cost more than the metadata.
+    """
     if disk.free_bytes(directory) < size:
         # an attempt would take the last space from the streams
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     file = LogFile(disk, directory, name, create=True)
     try:
-        disk.write(file.descriptor, bytes(size), 0)
+        if is_bulk and disk.can_reserve:
+            disk.allocate(file.descriptor, size)
+        else:
+            disk.write(file.descriptor, bytes(size), 0)
         disk.sync(file.descriptor)
         disk.sync_directory(directory)
     except OSError:

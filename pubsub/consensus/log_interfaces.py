@@ -11,6 +11,13 @@ if TYPE_CHECKING:
 class LogDisk(Protocol):
     """File operations, by descriptor for files and by path for directories. All raise OSError."""
 
+    @property
+    def can_reserve(self) -> bool:
+        """Whether :meth:`allocate` sets space aside for later writes."""
+
+    def allocate(self, descriptor: int, size: int) -> None:
+        """Make a file, whose contents do not matter, occupy so many bytes of the disk."""
+
     def open(self, path: str, create: bool = False) -> int:
         """Open a file for reading and writing."""
 

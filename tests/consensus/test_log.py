@@ -47,6 +47,27 @@ def test_log_has_its_interface_and_returns_what_it_was_given() -> None:
     assert again.body(9, 11, 3) == b"body"
 
 
+@pytest.mark.parametrize(("size", "is_zeroed"), [(900, True), (50_000, False)])
+def test_new_files_are_not_written_twice_while_the_writes_are_large(
+    size: int, is_zeroed: bool
+) -> None:
+    disk, sizes = SmallDisk(2**24), LogSizes(2**17, 2**23)
+    log, zeroed = open_log(disk, sizes), []
+    write = disk.write
+    disk.write = lambda file, data, at: (
+        zeroed.append(len(data) == sizes.file),
+        write(file, data, at),
+    )
+    log.add(9, 7, 0, 0)
+    indexes = range(1, 1 + 400_000 // size)
+    for index in indexes:
+        assert append(log, 9, index, b"x" * size) == "done"
+    assert any(zeroed) == is_zeroed
+    log.close()
+    again = open_log(disk, sizes)
+    assert [again.body(9, index, 1) for index in indexes] == [b"x" * size] * len(indexes)
+
+
 def test_calls_during_a_sync_share_the_next_write_and_sync() -> None:
     history = History(0)
     open_log(history.disk).close()
