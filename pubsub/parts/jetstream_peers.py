@@ -226,7 +226,7 @@ class JetStreamPeers:
         if self._replicates and peer.is_pubsub and not peer.database:
             # A cluster goes on beside a server that is only silent: statistics take the same way as
             # announcements, and show that this one sends none.
-            now = self._clock.seconds()
+            now: float = self._clock.seconds()
             proven = peer.received if self._is_clustered else now
             return proven >= self._awaited.get(server_id, now) + _AWAITED
         database = self._database()

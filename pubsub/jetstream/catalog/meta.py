@@ -7,6 +7,8 @@ are applied in steps. Snapshots pass through the same queue, and so see whole en
 A member that lacks entries fetches a snapshot from the leader, in pieces. So does one whose own
 snapshot is damaged: until then the catalog is *unknown*, which is not the same as empty.
 :mod:`~pubsub.jetstream.catalog.founding` decides which group a server belongs to.
+
+This is one file because entries, snapshots and reads all depend on the order of that queue.
 """
 
 from __future__ import annotations
