@@ -339,6 +339,10 @@ class RaftGroup:
             return None
         return bodies
 
+    def wake(self) -> None:
+        """End the sleep of the group in the engine, and tell it the present condition."""
+        self._host.command(Command.CONDITION, self.handle, flag=self._condition)
+
     def review_soon(self) -> None:
         """Look at roles, members and pending work in the next turn."""
         self._needs_review = True
@@ -458,7 +462,7 @@ class RaftGroup:
         if (declines, paused) != (self._declines, self.is_paused) and not self.is_closed:
             self._declines, self.is_paused = declines, paused
             self._set_restoring(paused or self._is_cut_off or self._may_restore)
-            self._host.command(Command.CONDITION, self.handle, flag=self._condition)
+            self.wake()
             self.review_soon()
 
     def _set_restoring(self, restoring: bool) -> None:

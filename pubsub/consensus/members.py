@@ -203,7 +203,11 @@ class Membership:
                 self._dismissed = max(self._dismissed, index)
         elif kind == RecordKind.INVITATION:
             self._send(server, RecordKind.ANNOUNCEMENT, group.replica)
-        elif server_of(replica) == server and replica not in group.members.replicas:
+        elif replica in group.members.replicas:
+            # A replica without a state does not know whom to tell that it is open again.
+            if group.is_elected:
+                group.wake()
+        elif server_of(replica) == server:
             self._applicants[server] = replica, self._host.ticks
             if group.is_elected and self.wanted and server not in self.wanted:
                 self._send(server, RecordKind.DISMISSAL, replica)

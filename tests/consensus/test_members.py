@@ -283,6 +283,18 @@ def test_a_log_that_has_lost_confirmed_entries_ends_the_id(is_stored: bool) -> N
     assert (machine.group.replica != earlier.group.replica, machine.bodies) == (True, [b"1"])
 
 
+def test_a_replica_that_knows_no_members_wakes_the_leader_that_has_given_it_up() -> None:
+    cluster = RaftCluster()
+    cluster.create(7)
+    cluster.commit(7, b"1")
+    cluster["c"].machines[7].group.close()
+    cluster.run(2)
+    cluster["c"].stores.clear()
+    machine = cluster["c"].open(7)
+    machine.is_catching_up = True
+    cluster.until(lambda: machine.group.leader, 1)
+
+
 def test_a_lost_machine_beside_a_whole_log_keeps_its_id_and_its_vote() -> None:
     cluster = RaftCluster()
     machines = cluster.create(7)
