@@ -5,14 +5,18 @@ request expires, which usually takes half a minute. So a record
 (:func:`pubsub.jetstream.names.is_record`) has the reply subjects of the requests that have waited
 for a while, and of the clients that repeat theirs. It is written seldom, and no client waits for
 it; one that gets the status without a waiting request only asks again.
+
+A leader that steps down leaves the status to the next one, too: a client that got it earlier would
+ask again while the stream has no leader.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.status import status
-from pubsub.steps import for_each
+from pubsub.steps import complete, for_each
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -61,14 +65,21 @@ class Pullers:
             self._timer = clock.callLater(_DELAY, self._write)
 
     def _write(self) -> None:
-        stream, now, self._timer = self._stream, self._stream.clock.seconds(), None
+        self._timer = None
+        self._forget_ended()
+        if self._stream.replication is not None and not self._latest.keys() <= self._stored:
+            self._store()
+
+    def _forget_ended(self) -> None:
+        now = self._stream.clock.seconds()
         self._latest = {
             reply: latest
             for reply, latest in self._latest.items()
             if latest.pull.owner is not None or latest.until > now
         }
-        if stream.replication is None or self._latest.keys() <= self._stored:
-            return
+
+    def _store(self) -> None:
+        stream = self._stream
         self._stored, subjects = {*self._latest}, b" ".join(self._latest)
         if self._record is None and (known := stream.store.consumers().get(_NAME)):
             self._record = known[1]
@@ -78,12 +89,27 @@ class Pullers:
             self._record.update(subjects)
         stream.commits.touched()
 
+    def hand_over(self) -> None:
+        """Drop the waiting requests that the next leader will end."""
+        stream = self._stream
+        self._forget_ended()
+        if not self._latest and _NAME not in stream.store.consumers():
+            return
+        self._store()
+        pulls = (latest.pull for latest in self._latest.values())
+        dropped = [pull.reply for pull in pulls if pull.owner and pull.owner.remove(pull)]
+        stream.commits.outcome().addErrback(lambda _: complete(self._end(dropped)))
+
     def notify(self) -> Steps[None]:
         """Tell the clients of the last leader, in steps. The consumers are subscribed by now."""
-        stream, headers = self._stream, status(409, "Leadership Change")
+        stream = self._stream
         known = stream.store.consumers().get(_NAME) if stream.replication is not None else None
         replies = [each for each in known[0].split() if each not in self._latest] if known else ()
-        yield from for_each(replies, lambda each: stream.outlet.publish(each, b"", headers=headers))
+        yield from self._end(replies)
+
+    def _end(self, replies: Sequence[bytes]) -> Steps[None]:
+        outlet, headers = self._stream.outlet, status(409, "Leadership Change")
+        yield from for_each(replies, lambda each: outlet.publish(each, b"", headers=headers))
 
     def stop(self) -> None:
         """Stop the timer."""

@@ -179,6 +179,8 @@ class Leadership:
 
     def drain(self) -> Deferred[None]:
         """Unsubscribe, and commit all changes. Call :meth:`abandon` when the Deferred fires."""
+        if not self._is_ending:
+            self.hosted.pullers.hand_over()
         self._unsubscribe()
         return self.hosted.stream.suspend()
 
