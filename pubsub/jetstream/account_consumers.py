@@ -207,9 +207,10 @@ class AccountConsumers:
             kept = self._in_memory()
         consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
         consumer.sender.wait_for_answer()
-        self._advise("CREATED", "create", hosted, name)
-        if stream.replication is not None and asked_replicas(config, stream.config) > 1:
+        is_announced = asked_replicas(config, stream.config) > 1 and not config.direct
+        if stream.replication is not None and is_announced:
             stream.commits.after(partial(stream.replication.consumer_added, name))
+        self._advise("CREATED", "create", hosted, name)
         return consumer
 
     def _change(
@@ -271,7 +272,7 @@ class AccountConsumers:
         self._remove(hosted, consumer, with_stream=with_stream)
         if not with_stream:
             self._revert_if_lost(hosted, consumer)
-        self._advise("DELETED", "delete", hosted, name)
+        self._advise("DELETED", "delete", hosted, name, is_final=with_stream)
 
     def _remove(self, hosted: HostedStream, consumer: Consumer, *, with_stream: bool) -> None:
         if consumer.sender.push is not None:
@@ -287,8 +288,15 @@ class AccountConsumers:
         )
         self.delete(hosted, consumer.name)
 
-    def _advise(self, subject: str, action: str, hosted: HostedStream, name: str) -> None:
-        stream = hosted.stream.name
+    def _advise(
+        self, subject: str, action: str, hosted: HostedStream, name: str, *, is_final: bool = False
+    ) -> None:
+        stream, context = hosted.stream.name, hosted.stream.context
         fields = {"stream": stream, "consumer": name, "action": action}
         subject = f"CONSUMER.{subject}.{stream}.{name}"
-        self._account.advisories.publish("consumer_action", subject, fields)
+        publish = partial(self._account.advisories.publish, "consumer_action", subject, fields)
+        if is_final or context.replication is None:
+            publish()
+        else:
+            # the next leader may not have the change
+            context.commits.after(publish)

@@ -137,16 +137,17 @@ def _create(request: ApiRequest) -> Steps[Any]:
     account, passage = request.account, request.passage
     if passage is None or config.name in account.streams:
         request.hosted = yield from account.admission.create(config, pedantic=pedantic)
-        return _created(request.hosted, request)
+        # a single nats-server says so of an existing stream, too
+        return _created(request.hosted, request, did_create=passage is None)
     # other requests do not wait for the other servers
     created = yield from account.admission.create_in_cluster(config, passage, pedantic=pedantic)
     return created.addCallback(_created, request)
 
 
-def _created(hosted: HostedStream, request: ApiRequest) -> dict[str, Any]:
+def _created(hosted: HostedStream, request: ApiRequest, did_create: bool = True) -> dict[str, Any]:
     request.has_subscribed = True
-    answer = {**describe_stream(hosted), "did_create": True}
-    # only this answer of nats-server lacks it
+    answer = {**describe_stream(hosted), **omit_empty(did_create=did_create)}
+    # this answer of nats-server lacks it; in a cluster, that to an update does, too
     answer.pop("domain", None)
     return answer
 
@@ -159,6 +160,7 @@ def _update(request: ApiRequest) -> Steps[Any]:
     answer = describe_stream(hosted)
     if account.homes is None:
         return answer
+    answer.pop("domain", None)
     # the answer must not depend on the stream any more: that may move while its replicas join
     yield from awaited(hosted.stream.context.commits.outcome(request.commits_before))
     request.hosted = None

@@ -239,9 +239,15 @@ class Restore:
         self._account.client.unsubscribe(self._sid)
 
     def _send_answer(self, reply: bytes, result: ApiError | str) -> None:
-        answer = self._finished(result)
-        if reply and not getattr(result, "is_uncertain", isinstance(result, OutcomeUnknown)):
-            self._account.client.publish(reply, go_json(answer))
+        account, answer = self._account, go_json(self._finished(result))
+        if not reply or getattr(result, "is_uncertain", isinstance(result, OutcomeUnknown)):
+            return
+        if isinstance(result, ApiError) or account.homes is None:
+            account.client.publish(reply, answer)
+        else:
+            # until its replicas have joined, one server has the stream and what is published to it
+            scaled = account.homes.scaled(account.name, result)
+            scaled.addCallback(lambda _: account.client.publish(reply, answer))
 
 
 def _refusal(failure: Failure) -> ApiError:

@@ -38,12 +38,15 @@ def account_totals(account: JetStreamAccount) -> dict[str, int]:
     totals.update(streams=account.stream_count, requests=account.requests, refused=account.refused)
     totals["consumers"], limits = 0, account.limits
     for hosted in account.streams.values():
-        totals["consumers"] += len(hosted.consumers)
+        if account.homes is None:
+            totals["consumers"] += len(hosted.consumers)
+            continue
+        # in a cluster, nats-server does not count those that mirrors and sources read with
+        listed = [each.config for each in hosted.consumers.values() if not each.config.direct]
+        totals["consumers"] += len(listed)
         config = hosted.stream.config
-        for consumer in (
-            hosted.consumers.values() if limits.tiers and config.num_replicas > 1 else ()
-        ):
-            totals[f"R{consumer_tier(consumer.config, config, limits)}.consumers"] += 1
+        for consumer in listed if limits.tiers and config.num_replicas > 1 else ():
+            totals[f"R{consumer_tier(consumer, config, limits)}.consumers"] += 1
     return totals
 
 

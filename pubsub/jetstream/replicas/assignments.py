@@ -338,7 +338,8 @@ class Assignments:
                 return True
             if record.origin is not None:
                 return record.origin.is_move
-            return bool(record.group) == (replica is not None)
+            is_alone = len(record.present) == 1 < len(record.wanted)
+            return bool(record.group) == (replica is not None) and not is_alone
 
         return ensureDeferred(self._soon(is_scaled))
 

@@ -132,13 +132,18 @@ def _status(replica: Replica, members: dict[int, dict[str, Any]]) -> dict[str, s
 # the state of a follower
 
 
+def _listed(store: IStreamStore) -> list[str]:
+    # decoding thousands of consumers would take too long
+    return [
+        name
+        for name, (stored, _) in store.consumers().items()
+        if not is_record(name) and b'"direct":true' not in stored
+    ]
+
+
 def listed_consumers(store: IStreamStore) -> int:
     """The number of consumers that clients can list."""
-    # decoding thousands of consumers would take too long
-    return sum(
-        not is_record(name) and b'"direct":true' not in stored
-        for name, (stored, _) in store.consumers().items()
-    )
+    return len(_listed(store))
 
 
 def stream_info(replica: Replica, domain: str = "") -> dict[str, Any] | None:
@@ -211,9 +216,8 @@ def advise_all(replica: Replica, event: str) -> Steps[None]:
     """Publish an event of a stream and all its consumers, in steps."""
     leader = replica.leader
     advise(replica, event)
-    for name in [*replica.store.consumers()] if replica.store is not None else ():
+    for name in _listed(replica.store) if replica.store is not None else ():
         yield
         if replica.leader != leader:
             return
-        if not is_record(name):
-            advise(replica, event, name)
+        advise(replica, event, name)

@@ -288,7 +288,10 @@ class Replica:
         :param desired: ``created``, and optionally ``name`` and ``origin``, of a change that is
             under way; for :meth:`cluster_info`.
         """
+        grows = len(self.servers) <= 1 < len(servers)
         self.servers, self.desired = servers, desired
+        if grows and self._leadership is not None:
+            self.site.slices.run(info.advise_all(self, "LEADER_ELECTED"))
         if self.group is not None:
             self.group.want(servers)
         elif self.is_removed:
