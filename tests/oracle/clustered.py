@@ -36,6 +36,47 @@ def step_down_with_a_single_reader(s: Situation) -> object:
     return s.request == "step_down" and any(each["num_waiting"] for each in _singles(s.stream))
 
 
+@RULES.add
+def step_down_without_waiting(s: Situation) -> object:
+    """That of a consumer moves our stream, too. ``step_down`` moves all on both sides."""
+    exists = s.consumer if s.request.startswith("CONSUMER") else s.config
+    return s.request.endswith("LEADER.STEPDOWN") and exists
+
+
+@RULES.add
+def expected_last_id(s: Situation) -> object:
+    """If it is wrong, all replicas of nats-server fail to apply the message, and stop."""
+    return any(message.header("Nats-Expected-Last-Msg-Id") for message in s.step.messages)
+
+
+@RULES.add
+def restart_with_a_consumer_in_memory(s: Situation) -> object:
+    """nats-server forgets its progress; ours is stored with the stream."""
+    return s.request in ("restart", "crash") and any(
+        each["config"].get("mem_storage") and each["delivered"]["stream_seq"]
+        for each in s.view.all_consumers()
+    )
+
+
+@RULES.add
+def new_leader_for_a_pinned_client(s: Situation) -> object:
+    """nats-server forgets the pin; ours is replicated."""
+    consumers = s.view.all_consumers() if s.restarts else s.stream["consumers"].values()
+    return (s.restarts or s.request == "step_down") and any(
+        "pinned_client_id" in group
+        for each in consumers
+        for group in each.get("priority_groups", ())
+    )
+
+
+def _is_level_of_the_request(d: Difference, s: Situation) -> bool:
+    requests = [m for step in s.view.steps for m in step.messages if ".CONSUMER." in m.subject]
+    if d.theirs is MISSING:
+        has_action = any(message.fields.get("action") == "create" for message in requests)
+        return has_action and ("<name" in d.path or s.request.startswith("CONSUMER"))
+    return {str(d.ours), str(d.theirs)} == {"0", "1"} and "pause_until" in str(requests)
+
+
 def _has_stepped_down(d: Difference, s: Situation) -> bool:
     return any(step.action == "step_down" for step in s.view.steps)
 
@@ -58,6 +99,22 @@ CLUSTERED = [
     Row(r"alternates(\.\d+(\.name)?)?", "nats-server takes a mirror of another account's stream "
         "for one of the stream with that name",
         lambda d, s: d.path.split(".")[1] == "B" or d.path.startswith("B ")),
+    Row(r"ADVISORY CONSUMER CREATED [^.]*",
+        "nats-server announces a changed or restored consumer again, which it does not alone",
+        lambda d, s: d.ours is MISSING and (s.consumer or s.request == "restore")),
+    Row(r"ADVISORY CONSUMER PAUSE [^.]*(\.1)?", "with that, it announces its pause again",
+        lambda d, s: d.ours is MISSING and (s.consumer or s.restarts or s.request == "step_down")
+        and (d.path.endswith(".1") or s.request != "CONSUMER.PAUSE")),
+    Row(r"RESTORE_\w+ .*client\.issuer_key|body\.streams\.\d+\.domain",
+        "nats-server has these members only on a single server", lambda d, s: d.theirs is MISSING),
+    Row(r"body(\.tiers\.R\d)?\.(memory|storage)",
+        "the servers of nats-server learn late how much the others store",
+        lambda d, s: s.request == "INFO"),
+    Row(r"body\.total", "nats-server does not count if a page of a list is empty",
+        lambda d, s: s.request.endswith("LIST") and s.fields.get("offset") and not d.theirs),
+    Row(r"config\.metadata(\._nats\.req\.level)?",
+        "nats-server leaves out the level of a consumer without a name if an action is given, and "
+        "takes that of an update from a pause_until which it ignores", _is_level_of_the_request),
     Row(r"last_active", "a new leader does not know when its consumers were last active",
         lambda d, s: d.ours is MISSING and _has_stepped_down(d, s)),
     Row(r"answers[-\d]+", "a fast batch ends with its leader, so the next one does not confirm it",
