@@ -5,12 +5,13 @@ It runs beside the package ``tests`` of nats.py, so it imports nothing of this p
 """
 
 import asyncio
-import copy
+import gc
 import json
 import shutil
 import time
 import urllib.request
 from contextlib import suppress
+from functools import partialmethod
 
 import pytest
 
@@ -27,44 +28,103 @@ def _program(directory, number):
     return str(program)
 
 
-def _wait_for_three(servers):
-    deadline = time.monotonic() + 60
+def _page(server, path):
+    with urllib.request.urlopen(f"http://127.0.0.1:{server.http_port}/{path}") as answer:
+        return json.load(answer)
+
+
+def _soon(condition, seconds):
+    """Whether a condition holds in time."""
+    deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         with suppress(OSError, KeyError):
-            pages = [f"http://127.0.0.1:{each.http_port}/jsz" for each in servers]
-            groups = [json.load(urllib.request.urlopen(page))["meta_cluster"] for page in pages]
-            others = [each for group in groups for each in group.get("replicas") or ()]
-            if all(group["leader"] for group in groups) and sum(e["current"] for e in others) >= 2:
-                return
+            if condition():
+                return True
         time.sleep(0.05)
-    raise TimeoutError("the servers form no cluster")
+    return False
+
+
+class Cluster:
+    """Three servers. Starting them takes longer than most tests, so these share them."""
+
+    def __init__(self, directory):
+        self._directory = directory
+        self._servers = []
+        self._started = None
+
+    def entry(self, config):
+        """The first server of a cluster without streams and clients."""
+        from tests.utils import NATSD
+
+        if self._servers and self._servers[0].config_file == config:
+            return self._servers[0]
+        self.stop()
+        for number in range(3):
+            ports = {"port": 4222 + number, "http_port": 8222 + number}
+            server = NATSD(**ports, with_jetstream=True, config_file=config)
+            server.bin_name = _program(self._directory, number)
+            server.start()
+            self._servers.append(server)
+        self._started = self._servers[0].proc
+        assert _soon(self._is_formed, 60), "the servers form no cluster"
+        return self._servers[0]
+
+    def _is_formed(self):
+        groups = [_page(each, "jsz")["meta_cluster"] for each in self._servers]
+        others = [each for group in groups for each in group.get("replicas") or ()]
+        return all(group["leader"] for group in groups) and sum(e["current"] for e in others) >= 2
+
+    def clean(self):
+        """Delete all streams; or stop, if a test has killed its server or left a client."""
+        entry = self._servers[0]
+        gc.collect()
+        is_intact = entry.proc is self._started and entry.proc.poll() is None
+        if is_intact and _soon(lambda: not _page(entry, "connz")["num_connections"], 0.5):
+            asyncio.run(_delete_streams())
+        else:
+            self.stop()
+
+    def stop(self):
+        while self._servers:
+            server = self._servers.pop()
+            server.stop()
+            shutil.rmtree(server.store_dir, ignore_errors=True)
+
+
+async def _delete_streams():
+    import nats
+
+    client = await nats.connect()
+    streams = client.jetstream(timeout=30)
+    while infos := await streams.streams_info():
+        await asyncio.gather(*(streams.delete_stream(each.config.name) for each in infos))
+    await client.close()
+
+
+@pytest.fixture(scope="session")
+def cluster(tmp_path_factory):
+    shared = Cluster(tmp_path_factory.mktemp("programs"))
+    yield shared
+    shared.stop()
 
 
 @pytest.fixture(autouse=True)
-def three_servers(monkeypatch, tmp_path):
-    from tests.utils import NATSD
+def three_servers(cluster, monkeypatch):
+    from tests import utils
 
-    start, others = NATSD.start, []
+    def set_up(case, config):
+        case.server_pool, case.loop = [cluster.entry(config)], asyncio.new_event_loop()
 
-    def start_three(entry):
-        for number in () if others else (1, 2):
-            other = copy.copy(entry)
-            other.port, other.http_port = entry.port + number, entry.http_port + number
-            other.bin_name = _program(tmp_path, number)
-            other.store_dir = tmp_path / f"store{number}"
-            others.append(other)
-            start(other)
-        is_first, entry.bin_name = entry.proc is None, _program(tmp_path, 0)
-        process = start(entry)
-        if is_first:
-            _wait_for_three([entry, *others])
-        return process
+    def tear_down(case):
+        case.loop.close()
+        cluster.clean()
 
-    monkeypatch.setattr(NATSD, "start", start_three)
-    yield
-    for other in others:
-        other.proc.kill()
-        other.proc.wait()
+    for kind, config in (
+        (utils.SingleJetStreamServerTestCase, None),
+        (utils.SingleJetStreamServerLimitsTestCase, utils.get_config_file("conf/js-limits.conf")),
+    ):
+        monkeypatch.setattr(kind, "setUp", partialmethod(set_up, config))
+        monkeypatch.setattr(kind, "tearDown", tear_down)
 
 
 @pytest.fixture(autouse=True)
