@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable
 from functools import partial
+from random import Random
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -40,7 +41,8 @@ class Faults:
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._cluster = simulation.cluster
-        self._chance = chance = simulation.chance
+        # its own, so that another kind of fault does not change the cluster of each seed
+        self._chance = chance = Random(simulation.chance.getrandbits(64))
         self.loss = 0.0
         self.read_only: Machine | None = None
         self.ailing: dict[Machine, str] = {}

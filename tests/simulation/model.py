@@ -86,6 +86,7 @@ class StreamModel:
 
     :ivar last: the highest sequence that a client has been told.
     :ivar gone: the sequences whose removal was confirmed.
+    :ivar skipped: when entries were committed that lack a message, as they also remove it.
     :ivar may_go: whether a sequence may be missing in a store.
     :ivar was_single: whether it has ever had one replica, so that not all messages are in entries.
     """
@@ -96,6 +97,7 @@ class StreamModel:
         self.stored: dict[int, Sent] = {}
         self.last = 0
         self.gone: set[int] = set()
+        self.skipped: dict[int, int] = {}
         self.consumers: dict[str, ConsumerModel] = {}
         self.may_go: Callable[[int, Any], bool] = lambda seq, store: False
         self.was_single = False
@@ -109,6 +111,8 @@ class StreamModel:
         assert sent is not None
         before = self.stored.setdefault(seq, sent)
         require(before is sent, 1, f"{what}: it is {sent}, but was {before}")
+        if seq in self.skipped:
+            sent.committed = sent.committed or (seq, self.skipped[seq])
         require(sent.is_committed or self.was_single, 3, f"{what}: {sent} is not committed")
         require(seq > sent.after, 5, f"{what}: {sent} was sent after {sent.after} was known")
         sent.seqs.add(seq)

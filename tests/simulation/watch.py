@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
+from pubsub.consensus.library import Reach
 from pubsub.consensus.log import RaftLog
 from pubsub.consensus.log_files import LogFile
 from pubsub.consensus.members import decode_members
@@ -85,8 +86,9 @@ class Watch:
         self.findings = self.hooks.findings
         self._replicas: dict[Process, list[Replica]] = {}
         self._states: dict[tuple[int, int], dict[str, Any]] = {}
-        #: by the name of a stream in memory, its latest group
+        #: by the name of a stream in memory, its latest group and its last committed sequence
         self._memory_groups: dict[str, int] = {}
+        self._last: dict[str, int] = {}
 
     def install(self, limits: HostLimits, sizes: LogSizes) -> None:
         """Begin to watch."""
@@ -108,6 +110,7 @@ class Watch:
         hooks.before(MessageSink, "batch_received", self._arrived)
         hooks.before(TestDisk, "write", self._writing)
         hooks.before(RaftLog, "_rolled_over", self._check_log)
+        hooks.before(RaftHost, "_tick", self._check_host)
         for owner, name, what in (
             (Recovery, "_copy", "attempts to catch up"),
             (Replica, "_reopen", "ends of a leadership"),
@@ -155,6 +158,18 @@ class Watch:
         used = sum(file.size for file in log._used)
         require(used <= 2 * self._sizes.total + 4 * _BURST, 9, f"the Raft log has {used} bytes")
 
+    def _check_host(self, host: RaftHost) -> None:
+        limits = self._limits
+        # an entry counts as 512 bytes at least
+        most = limits.entries + (limits.kept + limits.backlog + limits.unsynced + _BURST) // 512
+        for group in host.groups.values():
+            base, last = group.log_range
+            require(last - base <= most, 9, f"a group keeps {last - base} entries")
+        for peer in host._peers.values():
+            under_way = peer._sent - peer._confirmed
+            is_bounded = peer.reach != Reach.REACHABLE or under_way <= limits.window + _BURST
+            require(is_bounded, 9, f"{under_way} bytes are on their way to a server")
+
     def _meta_applying(self, meta: MetaGroup, position: Position, body: bytes) -> None:
         self._quorums.applied(meta.group, position, body)
 
@@ -191,6 +206,10 @@ class Watch:
             if replica.storage == "memory":
                 self._memory_groups[replica.name] = replica.group_id
                 self._excuse()
+                last = changes.parse_entry(body)[1].last_seq if body else 0
+                for seq in {*range(self._last.get(replica.name, 0) + 1, last + 1)} - {*tokens.values()}:
+                    workload.model.skipped[seq] = self._simulation.count()
+                self._last[replica.name] = max(last, self._last.get(replica.name, 0))
             for token, seq in tokens.items():
                 sent = self._simulation.sent[token]
                 sent.committed = sent.committed or (seq, self._simulation.count())
