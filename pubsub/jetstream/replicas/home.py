@@ -247,6 +247,10 @@ class Home:
         self.leftover = ""
         if record is None or record.offline or self._me not in record.servers:
             await self.withdraw()
+            files = self._homes.stores[FILE]
+            is_unused = record is None or self._me not in record.servers
+            if is_unused and copy is None and IReplicatingStore.providedBy(files):
+                await files.put_unopened_aside(self.account, self.name)
             return False
         return await self._follow(record)
 

@@ -188,6 +188,10 @@ class IReplicatingStore(IStore):
         """Close a stream, and move its files to ``lost+found``; the result is their path. A stream
         in memory is deleted, and the result is ``''``."""
 
+    def put_unopened_aside(account: str, name: str) -> Deferred[None]:
+        """Move the files of a stream that could not be opened to ``lost+found``, if there are
+        any, and stop reporting them."""
+
     def reopen(stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
         """Close a stream unless it is closed, and read it again in a thread. A stream in memory is
         the result itself."""

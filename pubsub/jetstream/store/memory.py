@@ -369,6 +369,10 @@ class MemoryStore:
         """Delete a stream, as there is no place to keep it."""
         return stream.destroy().addCallback(lambda _: "")
 
+    def put_unopened_aside(self, account: str, name: str) -> Deferred[None]:
+        """Do nothing, as a stream in memory is always open."""
+        return succeed(None)
+
     def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
         """Return the stream, unless it has changes that are not committed."""
         return stream.follow()

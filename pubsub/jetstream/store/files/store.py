@@ -662,6 +662,10 @@ class FileStore:
         """Close a stream, and move its files to ``lost+found``; the result is their path."""
         return self._move(self._retire, stream)
 
+    def put_unopened_aside(self, account: str, name: str) -> Deferred[None]:
+        """Move the files of a stream that could not be opened to ``lost+found``."""
+        return self._move(self._retire_unopened, account, name)
+
     @inlineCallbacks
     def _move(
         self, work: Callable[..., Generator[Any, Any, Any]], *arguments: object
@@ -744,11 +748,14 @@ class FileStore:
                 yield self.put_aside(old) if keep else old.destroy()
             except StoreFailed as error:
                 self._log.warn("{error}; the next start puts the old replica aside", error=error)
+        yield from self._retire_unopened(new.account, new.name)
+        return (yield from self._reopen(new, directory))
+
+    def _retire_unopened(self, account: str, name: str) -> Generator[Any, Any, None]:
         for path, problem in [*self._problems.items()]:
-            if (problem.account, problem.stream) == (new.account, new.name):
+            if (problem.account, problem.stream) == (account, name):
                 yield self._in_thread(self._move_out, path)
                 del self._problems[path]
-        return (yield from self._reopen(new, directory))
 
     def _move_in(self, source: str, directory: str) -> None:
         """Give a complete stream its place. Runs in a thread."""
@@ -813,7 +820,9 @@ class FileStore:
                 self._accept_unencrypted(self._find_streams())
         is_noted = self._write_manifest(sync=True, close=True)
         if is_noted and not self._group.failed and (self._is_recovered or not self._marker.crashed):
-            self._marker.write(closed=True)
+            # without this mark, the next start only checks more
+            with contextlib.suppress(OSError):
+                self._marker.write(closed=True)
         self._marker.release()
 
 

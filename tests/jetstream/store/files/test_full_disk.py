@@ -204,6 +204,24 @@ def test_health_recovers_without_a_request_when_a_stream_is_deleted() -> None:
     assert files.store.problems() == []
 
 
+def test_store_closes_although_it_cannot_note_that() -> None:
+    files = Files()
+    stream = files.create()
+    stream.append(1, b"s", b"", b"kept")
+    commit(files, stream)
+
+    def refuse(name: str, path: str) -> int | None:
+        return 0 if name == "write" and path.endswith("pubsub-store") else None
+
+    files.disk.on_call = refuse
+    assert files.settle(stream.close()) is None
+    assert files.settle(files.store.close()) is None
+    assert not files.disk.open_files
+    files.disk.kill()
+    files.open()
+    assert files.streams["S"].messages == 1
+
+
 def test_reserve_shrinks_with_the_streams() -> None:
     files = small(capacity=20 * MEGABYTE)
     stream = files.create()
