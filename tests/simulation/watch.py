@@ -207,7 +207,9 @@ class Watch:
                 self._memory_groups[replica.name] = replica.group_id
                 self._excuse()
                 last = changes.parse_entry(body)[1].last_seq if body else 0
-                for seq in {*range(self._last.get(replica.name, 0) + 1, last + 1)} - {*tokens.values()}:
+                for seq in {*range(self._last.get(replica.name, 0) + 1, last + 1)} - {
+                    *tokens.values()
+                }:
                     workload.model.skipped[seq] = self._simulation.count()
                 self._last[replica.name] = max(last, self._last.get(replica.name, 0))
             for token, seq in tokens.items():
