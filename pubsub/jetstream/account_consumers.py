@@ -13,10 +13,10 @@ from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.rules import (
-    asked_replicas,
     check_consumer,
     check_consumer_update,
     consumer_tier,
+    wanted_replicas,
 )
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, is_record, random_name
@@ -207,7 +207,7 @@ class AccountConsumers:
             kept = self._in_memory()
         consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
         consumer.sender.wait_for_answer()
-        is_announced = asked_replicas(config, stream.config) > 1 and not config.direct
+        is_announced = wanted_replicas(config, stream.config) > 1 and not config.direct
         if stream.replication is not None and is_announced:
             stream.commits.after(partial(stream.replication.consumer_added, name))
         self._advise("CREATED", "create", hosted, name)

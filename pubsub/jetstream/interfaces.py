@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 __all__ = [
     "CatalogParts",
-    "LinkFlush",
     "IAdvisories",
     "IReplication",
     "IStreamAccount",
@@ -33,6 +32,7 @@ __all__ = [
     "IStreamObserver",
     "IStreamReader",
     "InterestObserver",
+    "LinkFlush",
 ]
 
 

@@ -12,7 +12,7 @@ from typing import NamedTuple, cast
 from pubsub.jetstream.backups.bounds import Bounds, check_size
 from pubsub.jetstream.backups.contents import InvalidArchive
 
-__all__ = ["CONSUMERS", "END", "MAGIC", "ArchiveReader", "ArchiveEntry", "pack_entry", "pack_head"]
+__all__ = ["CONSUMERS", "END", "MAGIC", "ArchiveEntry", "ArchiveReader", "pack_entry", "pack_head"]
 
 #: the first bytes of an archive
 MAGIC = b"NATSARC1"

@@ -305,8 +305,8 @@ class MetaGroup:
         elif self.leader in (0, self.server):
             return False
         else:
-            asked = group.request(self.leader, _PROPOSE + body)
-            asked.addErrback(lambda failure: failure.trap(ConsensusError))
+            sent = group.request(self.leader, _PROPOSE + body)
+            sent.addErrback(lambda failure: failure.trap(ConsensusError))
         return True
 
     # placement

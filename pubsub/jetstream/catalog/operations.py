@@ -197,11 +197,11 @@ class MetaOperations:
 
     def _named(self, text: bytes) -> int:
         """The key of the server that a request names; of two with one name, the offline one."""
-        asked, meta = self._read(_NamedServer, text), self._meta
+        named, meta = self._read(_NamedServer, text), self._meta
         keys = [
             key
             for key, server in meta.catalog.servers.items()
-            if (peer_id(server.name) == asked.id if asked.id else server.name == asked.name)
+            if (peer_id(server.name) == named.id if named.id else server.name == named.name)
         ]
         if not keys:
             raise ApiError(errors.CLUSTER_SERVER_NOT_MEMBER)

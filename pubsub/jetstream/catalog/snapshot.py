@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.frames import Framing
 
-__all__ = ["MetaMembership", "MetaFiles", "Remembered", "CatalogSnapshot", "has_been_member"]
+__all__ = ["CatalogSnapshot", "MetaFiles", "MetaMembership", "Remembered", "has_been_member"]
 
 _T = TypeVar("_T")
 

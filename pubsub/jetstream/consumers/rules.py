@@ -47,11 +47,11 @@ from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
     "RULES",
-    "asked_replicas",
     "check_consumer",
     "check_consumer_update",
     "check_reset",
     "consumer_tier",
+    "wanted_replicas",
 ]
 
 _SECOND = 1_000_000_000
@@ -296,7 +296,7 @@ def _test(rules: Iterable[_Rule], config: ConsumerConfig, stream: StreamConfig) 
             raise ApiError(rule.problem, *rule.details)
 
 
-def asked_replicas(config: ConsumerConfig, stream: StreamConfig) -> int:
+def wanted_replicas(config: ConsumerConfig, stream: StreamConfig) -> int:
     """The number of replicas that a consumer asks for. It has those of its stream all the same."""
     if config.num_replicas > 0:
         return min(config.num_replicas, stream.num_replicas)
@@ -306,7 +306,7 @@ def asked_replicas(config: ConsumerConfig, stream: StreamConfig) -> int:
 
 def consumer_tier(config: ConsumerConfig, stream: StreamConfig, limits: JetStreamLimits) -> int:
     """The number of replicas whose limits apply to a consumer. It needs no tier of its own."""
-    replicas = asked_replicas(config, stream)
+    replicas = wanted_replicas(config, stream)
     return replicas if limits.allows(replicas) else stream.num_replicas
 
 

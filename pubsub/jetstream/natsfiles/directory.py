@@ -26,7 +26,7 @@ from pubsub.wire.highwayhash import highway_hash
 if TYPE_CHECKING:
     from pubsub.store_interfaces import EncryptionKeys
 
-__all__ = ["StreamDirectory", "nats_directory", "find_streams", "user_of"]
+__all__ = ["StreamDirectory", "find_streams", "nats_directory", "user_of"]
 
 #: the subdirectory of ``store_dir``
 _DIRECTORY = "jetstream"

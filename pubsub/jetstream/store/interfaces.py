@@ -30,12 +30,12 @@ if TYPE_CHECKING:
     from pubsub.consensus.interfaces import Position
 
 __all__ = [
+    "CommitAbandoned",
     "Diverged",
     "Headed",
     "IReplicaObserver",
     "IReplicatedStream",
     "IReplicatingStore",
-    "CommitAbandoned",
 ]
 
 #: A message with headers: its sequence, time, subject and headers.

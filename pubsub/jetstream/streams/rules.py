@@ -37,9 +37,9 @@ from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
     "CHANGES",
-    "RULES",
     "MAX_DESCRIPTION",
     "MAX_METADATA",
+    "RULES",
     "TOO_MANY_ENTRIES",
     "check_stream",
     "check_update",

@@ -20,7 +20,7 @@ from twisted.logger import Logger, LogLevel
 
 from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["Decision", "Fault", "Finding", "FileFindings", "CannotOpen"]
+__all__ = ["CannotOpen", "Decision", "Fault", "FileFindings", "Finding"]
 
 _log = Logger()
 
