@@ -431,8 +431,8 @@ class Bucket(Workload):
         return state is not None and state.last > seq
 
     def _key(self) -> str:
-        # keys fall out of use, so that none gathers too many unknown outcomes
-        return f"k{len(self._writes) // 40 + self.chance.randrange(3)}"
+        # keys fall out of use, so that none has too many writes under way
+        return f"k{len(self._writes) // 20 + self.chance.randrange(3)}"
 
     def _learn(self, key: str, revision: int) -> None:
         self._revisions[key] = max(self._revisions.get(key, 0), revision)
@@ -511,9 +511,22 @@ class Bucket(Workload):
             elif sent.is_committed or (self.model.was_single and sent.arrivals > sent.refusals):
                 writes.append(operation)
         if self.simulation.has_porcupine:
-            self.simulation.totals["operations judged by Porcupine"] += len(writes + self._reads)
-            text = violation(writes + self._reads)
+            history = writes + _decisive(self._reads)
+            self.simulation.totals["operations judged by Porcupine"] += len(history)
+            text = violation(history)
             require(not text, 5, text)
+
+
+def _decisive(reads: Sequence[Operation]) -> list[Operation]:
+    """Of the reads and refusals with one result, the first to end and the last to begin. No value
+    is written twice, so the others fit if these do; and each one can double Porcupine's search."""
+    alike: dict[tuple[str, ...], list[Operation]] = {}
+    for each in reads:
+        result = each.value if each.kind == "get" else each.expected
+        alike.setdefault((each.kind, each.key, result, str(each.revision)), []).append(each)
+    kept = [min(each, key=lambda read: read.ended) for each in alike.values()]
+    kept += [max(each, key=lambda read: read.began) for each in alike.values()]
+    return [*dict.fromkeys(kept)]
 
 
 class Origin(Workload):
