@@ -556,6 +556,9 @@ class RaftHost:
         if self.problem is not None:
             self._set_problem(None)
         self._run(Command.SYNCED, number)
+        if not self._is_turning and not self._is_closed:
+            # What the machines have answered need not wait for the reactor's other events.
+            self._network.flush()
 
     def _set_problem(self, problem: str | None) -> None:
         changed = (problem is None) != (self.problem is None)

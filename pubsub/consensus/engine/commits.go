@@ -1,6 +1,6 @@
 package main
 
-// A commit index costs a frame, and each entry that a follower applies alone costs more than ten
+// A commit index costs a frame, and each entry that a follower applies alone costs as much as three
 // that it applies together. So while entries come in quick succession, the leader sends the index
 // only with the next entries, and followers collect what is committed. A timer of the caller ends
 // both delays. A group with few entries has neither.
@@ -17,8 +17,8 @@ const (
 	// The milliseconds of the timer. They are doubled while entries keep making it needless.
 	shortestLater  = 5
 	laterDoublings = 2
-	// A follower collects at most these entries and bytes, which it applies in a millisecond.
-	collectedEntries = 16
+	// A follower collects at most these entries and bytes: it applies them within one sync.
+	collectedEntries = 4
 	collectedBytes   = 32 << 10
 )
 
