@@ -63,3 +63,17 @@ def test_the_clients_of_all_workers_get_one_answer(site: Site) -> None:
     assert [client.request("S")["seq"] for client in clients] == [*range(1, 11)]
     assert [client.stored() for client in clients] == [10] * 10
     assert [client.messages for client in clients] == [[]] * 10
+
+
+def test_the_options_of_placement_apply(site: Site) -> None:
+    more = 'unique_tag: "az:", limits { max_ha_assets: 1 }'
+    for number, (name, zone) in enumerate(zip("abc", (1, 1, 2), strict=True)):
+        top = f'{site.jetstream(name, more)}server_tags: ["az:{zone}"]\n'
+        site.join(name, "native", *"abc"[:number], top=top)
+    wait_for(lambda: [_size(site, name) for name in "abc"] == [3] * 3, "the cluster")
+    client = site.client()
+    error = client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})["error"]
+    assert "server tag not unique" in error["description"]
+    wait_for(lambda: client.create(num_replicas=2) == 0, "a server in each zone")
+    # the only server of the second zone has its one replicated stream
+    assert (client.create("T", num_replicas=2), client.create("T")) == (10005, 0)

@@ -65,11 +65,11 @@ EFFECTS = {
     "limits.batch.max_msgs": Effect("1", lambda c: [_batch(c, "a", n) for n in (1, 2)], [0, 10199]),
     "limits.batch.timeout": Effect('"50ms"', _abandoned, 10176),
 }
-#: options that the tests below, or those of stores and backups, use
+#: options that the tests below, or those of stores, backups, clusters and leaf nodes, use
 ELSEWHERE = {
     "enabled", "strict", "domain", "store_dir", "sync_interval", "backend", "backend_options",
     "archive", "backup_format", "encryption_key", "prev_encryption_key", "key_source", "cipher",
-    "limits",
+    "limits", "limits.max_ha_assets", "unique_tag", "extension_hint",
 }  # fmt: skip
 
 

@@ -24,7 +24,7 @@ def _no_accounts(names: None, unused: bool) -> Steps[list[Any]]:
     [
         ("overview", {"connections", "streams", "storage"}),
         ("closed", {"total", "offset", "rows"}),
-        ("streams", {"total", "offset", "rows", "storage"}),
+        ("streams", {"total", "offset", "rows", "storage", "cluster"}),
         ("consumers", {"total", "offset", "rows"}),
         ("accounts", {"total", "offset", "rows"}),
         ("subjects", {"total", "offset", "rows"}),
