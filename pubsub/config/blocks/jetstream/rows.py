@@ -76,7 +76,8 @@ ROWS = (
             default=True),
     _stream("store_dir", K.STRING, "Directory of the streams", "store", "storedir"),
     _stream("sync_interval", K.STRICT_DURATION,
-            "Time between syncs to disk, or always to sync before each acknowledgement", "sync",
+            "Time between syncs to disk, or always to sync before each acknowledgement, "
+            "as streams with replicas do in any case", "sync",
             default="always", unit="seconds"),
     _own("backend", K.STRING, "Store plugin for streams with file storage", default="file"),
     _own("backend_options", K.ANY,
@@ -89,7 +90,7 @@ ROWS = (
          default="2.15", choices=("2.15", "2.9")),
     _stream("max_memory_store", K.SIZE, "Memory limit for streams", "max_mem_store", "max_mem"),
     _stream("max_file_store", K.SIZE, "Disk limit for streams", "max_file"),
-    _stream("domain", K.STRING, "Name of this JetStream among leaf nodes"),
+    _stream("domain", K.STRING, "Name of this JetStream, the same on all its servers"),
     _stream("encryption_key", K.STRING, "Encrypt the files of streams with this secret", "key",
             "ek", secret=True),
     _stream("prev_encryption_key", K.STRING, "The previous key, when changing encryption_key",
