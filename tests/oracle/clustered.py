@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row
 from tests.oracle.situation import Rules, Situation
@@ -51,10 +53,12 @@ def expected_last_id(s: Situation) -> object:
 
 @RULES.add
 def restart_with_a_consumer_in_memory(s: Situation) -> object:
-    """nats-server forgets its progress; ours is stored with the stream."""
+    """nats-server keeps the consumer without its progress. Ours is stored like its stream."""
     return s.request in ("restart", "crash") and any(
-        each["config"].get("mem_storage") and each["delivered"]["stream_seq"]
-        for each in s.view.all_consumers()
+        stream["config"]["storage"] == "memory"
+        or (each["config"].get("mem_storage") and each["delivered"]["stream_seq"])
+        for stream in s.view.all_streams()
+        for each in stream["consumers"].values()
     )
 
 
@@ -77,6 +81,11 @@ def _is_level_of_the_request(d: Difference, s: Situation) -> bool:
     return {str(d.ours), str(d.theirs)} == {"0", "1"} and "pause_until" in str(requests)
 
 
+def _was_lost(d: Difference, s: Situation) -> bool:
+    config = s.view.owner_of(d.path, 1)["config"]
+    return s.has_restarted and config.get("storage") == "memory"
+
+
 def _has_stepped_down(d: Difference, s: Situation) -> bool:
     return any(step.action == "step_down" for step in s.view.steps)
 
@@ -96,6 +105,12 @@ CLUSTERED = [
     Row(r"ADVISORY CONSUMER CREATED \S+ JS_(MIRROR|SRC)_\w+",
         "the consumers of mirrors and sources are announced, as on a single server",
         lambda d, s: d.theirs is MISSING),
+    Row(r"ADVISORY CONSUMER DELETED \S+ JS_(MIRROR|SRC)_\w+(\.\d+)?",
+        "the consumer of the former leader of a copy ends after a time, not with a step",
+        _has_stepped_down),
+    Row(r"state\.consumer_count", "a snapshot counts all consumers, not only those of one server",
+        lambda d, s: s.request == "STREAM.SNAPSHOT" and not d.path.startswith("state")
+        and 0 < d.ours - d.theirs <= len(_singles(s.stream))),
     Row(r"alternates(\.\d+(\.name)?)?", "nats-server takes a mirror of another account's stream "
         "for one of the stream with that name",
         lambda d, s: d.path.split(".")[1] == "B" or d.path.startswith("B ")),
@@ -105,6 +120,17 @@ CLUSTERED = [
     Row(r"ADVISORY CONSUMER PAUSE [^.]*(\.1)?", "with that, it announces its pause again",
         lambda d, s: d.ours is MISSING and (s.consumer or s.restarts or s.request == "step_down")
         and (d.path.endswith(".1") or s.request != "CONSUMER.PAUSE")),
+    Row(r"ADVISORY CONSUMER PAUSE [^.]*", "a repeated creation announces a pause, as on one server",
+        lambda d, s: d.theirs is MISSING and s.consumer and s.request.endswith("CREATE")),
+    Row(r"^state\.\w+\.\w+\.created|body(\.streams\.\d+)?\.created",
+        "a stream in memory that all servers have lost is a new one", _was_lost),
+    Row(r"answers[-\d]+\.\d+\.headers",
+        "nats-server ends a request with no_wait with 408 while its deliveries wait for a quorum",
+        lambda d, s: d.ours == "NATS/1.0 404 No Messages" and " 408 " in str(d.theirs)
+        and not re.search(r"answers[-\d]+\.0\.", d.path)),
+    Row(r"(mirror|sources\.\d+)\.active",
+        "a copy of nats-server waits long if its first request found no leader",
+        lambda d, s: d.theirs == -1 and (s.restarts or s.request == "step_down"), diverges=True),
     Row(r"RESTORE_\w+ .*client\.issuer_key|body\.streams\.\d+\.domain",
         "nats-server has these members only on a single server", lambda d, s: d.theirs is MISSING),
     Row(r"body(\.tiers\.R\d)?\.(memory|storage)",

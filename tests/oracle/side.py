@@ -190,10 +190,9 @@ class Side:
         self._streams[account] = answers["_OBSERVED.names"].get("streams") or []
         if self._streams[account] != names:
             return self._observe(account)
-        streams = {name: answers[f"_OBSERVED.info.{name}"] for name in names}
-        if any("error" in info for info in streams.values()):
-            # deleted between the requests, or listed and not there: the comparison shows the latter
-            return {name: info for name, info in streams.items() if "error" not in info}
+        infos = {name: answers[f"_OBSERVED.info.{name}"] for name in names}
+        # deleted between the requests, or listed and not there: the comparison shows the latter
+        streams = {name: info for name, info in infos.items() if "error" not in info}
         for name, info in streams.items():
             consumers = answers[f"_OBSERVED.list.{name}"].get("consumers") or ()
             streams[name] = {**info, "consumers": {each["name"]: each for each in consumers}}

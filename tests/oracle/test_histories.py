@@ -10,6 +10,7 @@ from dataclasses import replace
 
 import pytest
 
+from pubsub.consensus import library
 from tests.interop.conftest import followed_server
 from tests.oracle.findings import explore, is_confirmed, repeat, shrink
 from tests.oracle.run import Programs
@@ -29,6 +30,19 @@ def test_a_random_history_is_answered_as_by_nats_server(followed_server: str, se
     history = explore(programs, seed)
     if history.mismatch and is_confirmed(programs, history):
         pytest.fail(f"seed {seed}, {shrink(programs, history, seconds=30)}", pytrace=False)
+    assert history.steps
+
+
+@pytest.mark.thorough
+@pytest.mark.time_limit(600)
+@pytest.mark.parametrize("seed", range(rounds(2, 20)))
+def test_three_servers_answer_as_three_of_nats_server(followed_server: str, seed: int) -> None:
+    if (missing := library.missing()) is not None:
+        pytest.skip(missing)
+    programs = Programs([followed_server])
+    history = explore(programs, seed, length=rounds(40, 120), servers=3)
+    if history.mismatch and is_confirmed(programs, history):
+        pytest.fail(f"seed {seed}, {history}", pytrace=False)
     assert history.steps
 
 
