@@ -78,7 +78,9 @@ SUITES = (
     ),
     Suite("nats-key-value", "tests", 60, {"test_keys_filtered"}),
 )
-SUITES += (SUITES[0]._replace(is_replicated=True),)
+#: Three replicas count three times and cannot have ``persist_mode``, in nats-server, too.
+_ONLY_SINGLE = {"test_account_limits", "test_stream_persist_mode"}
+SUITES += (SUITES[0]._replace(is_replicated=True, broken=SUITES[0].broken | _ONLY_SINGLE),)
 
 
 def _run(suite: Suite, python: Path, checkout: Path, home: Path, chosen: str) -> str:

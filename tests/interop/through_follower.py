@@ -141,6 +141,8 @@ def three_replicas(monkeypatch):
             await ask(manager, subject.replace(".CREATE.", ".LEADER.STEPDOWN."))
             await asyncio.sleep(0.2)
             info = await ask(manager, subject.replace(".CREATE.", ".INFO."))
+        # tests compare answers, and this member has the time since each replica was heard
+        answer.pop("cluster", None)
         if "state" in answer:
             assert answer["config"]["num_replicas"] == 3
             # the tests expect what they have asked for
