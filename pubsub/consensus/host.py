@@ -357,14 +357,13 @@ class RaftHost:
         self._turn_call = None
         self._run()
 
-    def _run(self, kind: int = 0, a: int = 0) -> None:
+    def _run(self, kind: int = 0, a: int = 0, budget: int = _BUDGET) -> None:
         """Have a turn now, with one more command; or after the turn that is running."""
         if kind:
             self._commands.append(RECORD.pack(kind, 0, 0, 0, a, 0, 0))
         if self._is_turning or self._is_closed:
             return
         self._is_turning = True
-        budget = _BUDGET
         try:
             for _ in range(_TURNS):
                 budget = self._turn(budget)
@@ -555,7 +554,8 @@ class RaftHost:
         self._synced = written
         if self.problem is not None:
             self._set_problem(None)
-        self._run(Command.SYNCED, number)
+        # The log begins its next write when this returns, and that should not wait for machines.
+        self._run(Command.SYNCED, number, _BUDGET if written == self._written else 0)
         if not self._is_turning and not self._is_closed:
             # What the machines have answered need not wait for the reactor's other events.
             self._network.flush()
