@@ -86,6 +86,16 @@ def _was_lost(d: Difference, s: Situation) -> bool:
     return s.has_restarted and config.get("storage") == "memory"
 
 
+def _ends_a_request_again(d: Difference, s: Situation) -> bool:
+    if s.request != "step_down" or d.ours is not MISSING or "409 Leadership" not in str(d.theirs):
+        return False
+    asked = int(d.path.split("-")[1])
+    return any(
+        step.number > asked and (step.action, step.argument) == ("step_down", s.name)
+        for step in s.view.steps[:-1]
+    )
+
+
 def _has_stepped_down(d: Difference, s: Situation) -> bool:
     return any(step.action == "step_down" for step in s.view.steps)
 
@@ -111,6 +121,8 @@ CLUSTERED = [
     Row(r"state\.consumer_count", "a snapshot counts all consumers, not only those of one server",
         lambda d, s: s.request == "STREAM.SNAPSHOT" and not d.path.startswith("state")
         and 0 < d.ours - d.theirs <= len(_singles(s.stream))),
+    Row(r"answers[-\d]+", "a later leader of nats-server may end a request once more",
+        _ends_a_request_again),
     Row(r"alternates(\.\d+(\.name)?)?", "nats-server takes a mirror of another account's stream "
         "for one of the stream with that name",
         lambda d, s: d.path.split(".")[1] == "B" or d.path.startswith("B ")),
