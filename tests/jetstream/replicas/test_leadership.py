@@ -360,6 +360,8 @@ def test_a_server_in_lame_duck_mode_hands_over_and_does_not_lead_again(files: Fa
         assert files.leader() is not old
         files.step_down()
     assert files.cluster.until(files.begin_step_down(to=old).copy) == [False]
+    # the leader subscribes again, and the other servers have to learn that
+    files.cluster.advance(0.1)
     assert files.client.publish("S.a")["seq"] == 1
     assert _sizes(files) == {(1, 1)}
 
