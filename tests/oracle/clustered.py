@@ -123,6 +123,14 @@ CLUSTERED = [
         and 0 < d.ours - d.theirs <= len(_singles(s.stream))),
     Row(r"answers[-\d]+", "a later leader of nats-server may end a request once more",
         _ends_a_request_again),
+    Row(r"config\.duplicate_window", "in a cluster, nats-server drops that of a mirror",
+        lambda d, s: d.theirs is MISSING and "mirror" in s.view.owner_of(d.path, 1)),
+    Row(r"ADVISORY STREAM UPDATED [^.]*\.\d+",
+        "nats-server announces each stage of a new placement or retention",
+        lambda d, s: d.ours is MISSING and s.request == "STREAM.UPDATE"
+        and any(s.fields.get(name) != s.config.get(name) for name in ("placement", "retention"))),
+    Row(r"body\.streams", "a page of names beyond the end is null, as on a single server",
+        lambda d, s: s.request == "STREAM.NAMES" and d.ours is None and d.theirs == []),
     Row(r"alternates(\.\d+(\.name)?)?", "nats-server takes a mirror of another account's stream "
         "for one of the stream with that name",
         lambda d, s: d.path.split(".")[1] == "B" or d.path.startswith("B ")),
