@@ -202,20 +202,20 @@ class Watch:
             members = " / ".join(self._names(each) for each in decode_members(position.members))
             self._cluster.note(f"{replica.name}: members at {position.index}: {members}", name)
             self._rare("changes of members")
-        if workload is not None and not workload.is_excused:
+        if workload is not None:
             if replica.storage == "memory":
                 self._memory_groups[replica.name] = replica.group_id
                 self._excuse()
                 last = changes.parse_entry(body)[1].last_seq if body else 0
-                for seq in {*range(self._last.get(replica.name, 0) + 1, last + 1)} - {
-                    *tokens.values()
-                }:
+                added = range(self._last.get(replica.name, 0) + 1, last + 1)
+                for seq in {*added} - {*tokens.values()}:
                     workload.model.skipped[seq] = self._simulation.count()
                 self._last[replica.name] = max(last, self._last.get(replica.name, 0))
             for token, seq in tokens.items():
                 sent = self._simulation.sent[token]
                 sent.committed = sent.committed or (seq, self._simulation.count())
-                workload.model.check_refusals(sent)
+                if not workload.is_excused:
+                    workload.model.check_refusals(sent)
 
     def _names(self, replicas: Any) -> str:
         meta = running().machine.meta
@@ -254,8 +254,10 @@ class Watch:
         for token in TOKEN.findall(data) if "/raft" not in path else ():
             sent = self._simulation.sent.get(token)
             if sent is not None and not sent.is_committed and disk is not self._victim_disk():
-                was_single = self._workloads[sent.subject.partition(".")[0]].model.was_single
-                require(was_single, 2, f"{sent} is written to {path} before it is committed")
+                # the founder of a group has messages that no entry has, and a mirror copies them
+                workload = self._workloads[sent.subject.partition(".")[0]]
+                was_founded = workload.model.was_single or workload.is_excused
+                require(was_founded, 2, f"{sent} is written to {path} before it is committed")
 
     def _victim_disk(self) -> TestDisk | None:
         """A flipped bit can turn a token into another one."""
