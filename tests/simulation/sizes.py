@@ -9,6 +9,7 @@ from pubsub.consensus import entries, host
 from pubsub.consensus.limits import HostLimits
 from pubsub.consensus.log import LogSizes
 from pubsub.jetstream.catalog import meta
+from pubsub.jetstream.consumers import push
 from pubsub.jetstream.replicas import leadership, pieces, raft_log, source, transfer
 from tests.jetstream.store.interleavings import use_small_segments
 
@@ -41,6 +42,9 @@ def use_small_sizes(
         (entries, "_CACHED", chance.choice((2 * _KIB, entries._CACHED))),
         (raft_log, "LogSizes", lambda: sizes),
         (leadership, "MOST_UNCOMMITTED", 8 * _KIB),
+        # flow control is what bounds the uncommitted messages of a mirror
+        (push, "_FIRST_WINDOW", 8 * _KIB),
+        (push, "_LARGEST_WINDOW", 16 * _KIB),
         (source, "_NEAR", 4 * _KIB),
         (transfer, "_BETWEEN_SYNCS", 8 * _KIB),
         (meta, "_PIECE", 400),
