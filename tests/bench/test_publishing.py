@@ -16,6 +16,7 @@ from bench.bystanders import __main__ as bystanders
 from bench.generator import Failure
 from bench.links import __main__ as links
 from bench.publishing import RESULTS_PAGE, Conditions
+from bench.replicas import __main__ as replicas
 from bench.report import table
 from bench.results import load
 from bench.rounds import Benchmark, Plan, add_round_options
@@ -61,7 +62,7 @@ def test_page_that_lacks_a_mark_is_not_changed(read: Read) -> None:
     assert read(RESULTS_PAGE) == before
 
 
-@pytest.mark.parametrize("program", [alternatives, bystanders, links, streams])
+@pytest.mark.parametrize("program", [alternatives, bystanders, links, replicas, streams])
 def test_page_has_the_marks_of_a_program(program: object, read: Read) -> None:
     benchmark: Benchmark = vars(program)["BENCHMARK"]
     publishing.write(benchmark.page, dict.fromkeys(benchmark.published, TABLE), CONDITIONS)

@@ -57,6 +57,12 @@ _NOT_SENT = {
     "it is in heartbeats and flow control, which depend on time; mirrors and sources use them": (
         "Nats-Consumer-Stalled Nats-Last-Consumer Nats-Last-Stream"
     ),
+    "it names servers, whose roles differ by chance; tests/jetstream/operations and catalog do": (
+        "CONSUMER.PEER.REMOVE.*.* CONSUMER.PEER.EVACUATE.*.* ACCOUNT.STREAM.MOVE.*.*"
+        " ACCOUNT.STREAM.CANCEL_MOVE.*.* _PeerRequest.peer _StepDownRequest.placement"
+        " _MoveRequest.server _MoveRequest.cluster _MoveRequest.domain _MoveRequest.tags"
+        " _StepDown.placement _NamedServer.id _NamedServer.name _Rescue.quorum_needed"
+    ),
 }
 
 
@@ -136,7 +142,8 @@ def test_every_subject_is_used(generated: Sequence[Situation]) -> None:
     used |= {f"STREAM.RESTORE.{each.name}" for each in generated if each.request == "restore"}
     own = ["DIRECT.GET.*", "DIRECT.GET.*.>", "CONSUMER.MSG.NEXT.*.*", "ACCOUNT.PURGE.*"]
     accepted = [*(row.subject for row in ROWS), *own]
-    assert [each for each in accepted if not any(matches(each, sent) for sent in used)] == []
+    unused = {each for each in accepted if not any(matches(each, sent) for sent in used)}
+    assert unused == _excused(r"[A-Z]+\.")
 
 
 def test_every_field_is_set(generated: Sequence[Situation]) -> None:

@@ -19,7 +19,7 @@ TESTS = Path(__file__).parents[2]
 COVERS = {
     "named_pairs": "jetstream/consumers/test_progress.py",
     "headers": "jetstream/native/test_agreement.py",
-    "records": "jetstream/native/test_records.py",
+    "records": "jetstream/store/files/test_recovery.py",
     "index_parts": "jetstream/store/test_stores.py",
     "columns": "jetstream/store/files/test_hints.py",
     "subject_cache": "jetstream/native/test_agreement.py",
