@@ -24,8 +24,9 @@ _BUCKET = {"max_msgs_per_subject": 1, "discard": "new", "allow_rollup_hdrs": Tru
 _BACKLOG = 300_000
 #: Maximum seconds for one run of the load generator.
 _DEADLINE = 300.0
-#: Seconds that idle streams have to come to rest, and for which their CPU time is measured.
-_REST = 5.0
+#: Seconds that streams have to come to rest, which includes the last sync of their replicas; and
+#: for which their CPU time is measured then.
+_REST, _IDLE = 12.0, 3.0
 
 
 @dataclass(frozen=True)
@@ -119,13 +120,12 @@ def _rest(cluster: Cluster, work: Work, count: int) -> dict[str, float]:
         for start in range(0, count, 50):
             some = names[start : start + 50]
             requester.request_all((f"STREAM.CREATE.{name}", _config(3, name)) for name in some)
-            for name in some:
-                requester.publish(b"", f"{name.lower()}.a", bytes(128))
-            for _ in some:
-                requester.answer()
+    for name in names:
+        # nats-server may answer a creation before the other servers know the subjects
+        acknowledged(cluster.members[0], f"{name.lower()}.a", bytes(128), every=0.25)
     time.sleep(_REST / work.scale)
     before, began = cluster.sample(), time.monotonic()
-    time.sleep(_REST / work.scale)
+    time.sleep(_IDLE / work.scale)
     after, seconds = cluster.sample(), time.monotonic() - began
     return {
         "load": 100 * (after.cpu_seconds - before.cpu_seconds) / seconds,
