@@ -619,11 +619,14 @@ class MetaGroup:
     def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
         """Propose the entry of another member, or give it a piece of a snapshot."""
         kind, rest = request[:1], request[1:]
-        if self.group is not None and self.leads:
+        # Being elected is enough for a snapshot, which has only committed entries: the leader's
+        # first commit may need the member that fetches it.
+        if self.group is not None and self.leader == self.server:
             if kind == _FETCH and len(rest) == _piece.size:
                 return ensureDeferred(self._offer(self.group, replica, *_piece.unpack(rest)))
             with suppress(ValueError, RecursionError):
-                if kind == _PROPOSE and CatalogEntry.decode(rest).writer == server_of(replica):
+                is_proposal = kind == _PROPOSE and self.leads
+                if is_proposal and CatalogEntry.decode(rest).writer == server_of(replica):
                     self.group.propose(rest)
         return succeed(b"")
 
