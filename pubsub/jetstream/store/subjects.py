@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.store_interfaces import SubjectState
@@ -11,7 +12,23 @@ from pubsub.store_interfaces import SubjectState
 if TYPE_CHECKING:
     from array import array
 
-__all__ = ["IndexedSubject", "remove_from_subjects"]
+__all__ = ["IndexedSubject", "PackedSubjects", "remove_from_subjects"]
+
+
+class PackedSubjects(NamedTuple):
+    """Subjects with their numbers, as files have them. Numbers and lengths have 32 bits."""
+
+    numbers: bytes | memoryview = b""
+    lengths: bytes | memoryview = b""
+    texts: bytes | memoryview = b""
+
+    def items(self) -> Iterator[tuple[int, bytes]]:
+        """Each number with its subject."""
+        numbers, lengths = memoryview(self.numbers).cast("I"), memoryview(self.lengths).cast("I")
+        texts, at = bytes(self.texts), 0
+        for number, length in zip(numbers, lengths, strict=True):
+            yield number, texts[at : at + length]
+            at += length
 
 
 class IndexedSubject:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, overload
 
+from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.streams.fetching import fetched
-from pubsub.steps import Collected, for_each, sort
+from pubsub.steps import Collected, for_each, sort, sort_sequences
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
@@ -19,11 +21,13 @@ if TYPE_CHECKING:
 __all__ = [
     "count",
     "count_subjects",
+    "counts",
     "deleted",
     "each_message",
     "each_new_message",
     "each_subject",
     "last_message",
+    "last_sequences",
     "next_message",
 ]
 
@@ -74,6 +78,41 @@ def each_new_message(
             yield
         if end == store.last_seq:
             return
+
+
+def last_sequences(
+    store: IStreamStore, selected: ISubjectFilter | None, up_to: int
+) -> Steps[array[int]]:
+    """Return the last message up to a sequence of each subject that a filter selects, in order.
+
+    Messages that are removed between two steps may be among them.
+    """
+    found = array("Q")
+
+    def add(subject: bytes, state: SubjectState) -> None:
+        if state.last <= up_to:
+            found.append(state.last)
+        elif (older := store.last_message(SubjectFilter([subject]), up_to)) is not None:
+            found.append(older.seq)
+
+    yield from each_subject(store, selected, add)
+    ordered = array("Q")
+    yield from for_each((yield from sort_sequences(found)), ordered.append)
+    return ordered
+
+
+def counts(
+    store: IStreamStore, selected: ISubjectFilter | None, seq: int
+) -> Iterator[tuple[int, int]]:
+    """Count the messages at or after a sequence that a filter selects, in parts of the stream.
+
+    Each item is the present number of messages in a part, and the sequence at which the next part
+    begins; 0 after the last one. The stream may change before the next item is requested.
+    """
+    seq = max(seq, 1)
+    while seq:
+        found, seq = store.search(selected, seq)
+        yield len(found), seq
 
 
 def count(store: IStreamStore, selected: ISubjectFilter | None, seq: int) -> Steps[int]:

@@ -13,6 +13,7 @@ from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.hints import Hint, Slice, hint_path, write_hint
 from pubsub.jetstream.store.files.upkeep import Job
+from pubsub.jetstream.store.subjects import PackedSubjects
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -119,8 +120,8 @@ class HintWriter:
             yield upkeep.turn()
         entries = segment.last_number, segment.first_entry, log.end_entry(segment)
         lost = [seq for seq in self._lost() if segment.base < seq <= segment.last_seq]
-        hint = Hint(*entries, segment.last_seq, b"", lost, {}, slices)
-        arguments = segment.size, hint, segment.subjects, index.text_of, segment.removals
+        hint = Hint(*entries, segment.last_seq, b"", lost, PackedSubjects(), slices)
+        arguments = segment.size, hint, segment.subjects, index.pack_subjects, segment.removals
         # removals in the hint must be durable before the hint itself
         yield upkeep.sync()
         written = yield upkeep.change(_write_or_remove, disk, path, *arguments)

@@ -16,7 +16,7 @@ from __future__ import annotations
 import struct
 import sys
 from array import array
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 from zlib import crc32
 
@@ -24,6 +24,7 @@ from pubsub.jetstream.store.blocks import BLOCK, constant
 from pubsub.jetstream.store.columns import Column, expand, is_even, pack, sum_live
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
+from pubsub.jetstream.store.subjects import PackedSubjects
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
@@ -71,7 +72,7 @@ class Hint(NamedTuple):
     #: the sequences of damaged messages
     lost: Sequence[int]
     #: new subjects by their numbers; older ones are in earlier hints, or in the messages
-    subjects: Mapping[int, bytes]
+    subjects: PackedSubjects
     slices: Sequence[Slice]
 
 
@@ -93,14 +94,14 @@ def write_hint(
     size: int,
     hint: Hint,
     new: range | None,
-    text_of: Callable[[int], bytes],
+    pack_subjects: Callable[[Iterable[int]], PackedSubjects],
     removals: Sequence[int],
 ) -> Hint | None:
     """Write the hint of a segment, and read it back. Runs in a thread.
 
     :param hint: the contents, except for those in the other arguments.
     :param new: the numbers of the subjects that are new in the segment, if known.
-    :param text_of: returns a subject by its number, ``b""`` if it has no messages any more.
+    :param pack_subjects: returns the subjects with some numbers that still have messages.
     :param removals: the offsets of entries that remove messages.
     """
     descriptor = disk.open(path)
@@ -115,14 +116,8 @@ def write_hint(
     numbers: Iterable[int] | None = new
     if numbers is None:
         numbers = set[int]().union(*(each.columns[0] for each in hint.slices)) - {0}
-    subjects = {number: text for number in numbers if (text := text_of(number))}
     sections = [check, _numbers.pack(*hint[:4]), b"".join(entries)]
-    sections += [
-        array("Q", hint.lost).tobytes(),
-        array("I", subjects).tobytes(),
-        array("I", map(len, subjects.values())).tobytes(),
-        b"".join(subjects.values()),
-    ]
+    sections += [array("Q", hint.lost).tobytes(), *map(bytes, pack_subjects(numbers))]
     table, columns = bytearray(), bytearray()
     for each in hint.slices:
         numbers_of = [expand(column, 0, False) for column in each.columns]
@@ -184,7 +179,7 @@ def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hi
             return None
     finally:
         disk.close(descriptor)
-    subjects = dict(_read_subjects(names.cast("I"), lengths.cast("I"), bytes(texts)))
+    subjects = PackedSubjects(bytes(names), bytes(lengths), bytes(texts))
     slices = []
     for start, count, live, size, *kinds in _slice.iter_unpack(table):
         parts = [_decode(kind, count, columns) for kind in zip(*[iter(kinds)] * 3, strict=True)]
@@ -193,12 +188,3 @@ def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hi
     entries, damaged = bytes(removals), [*lost.cast("Q")]
     disk.unload(view)
     return Hint(last_number, first_entry, end_entry, last_seq, entries, damaged, subjects, slices)
-
-
-def _read_subjects(
-    numbers: Iterable[int], lengths: Iterable[int], texts: bytes
-) -> Iterator[tuple[int, bytes]]:
-    at = 0
-    for number, length in zip(numbers, lengths, strict=True):
-        yield number, texts[at : at + length]
-        at += length

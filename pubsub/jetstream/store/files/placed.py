@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import compress, takewhile
 from typing import TYPE_CHECKING
 
@@ -13,6 +13,7 @@ from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.columns import expand
 from pubsub.jetstream.store.files.hints import Slice
 from pubsub.jetstream.store.revocable import RevocableIndex
+from pubsub.jetstream.store.subjects import PackedSubjects
 
 if COMPILED:
     from pubsub.jetstream.native.columns import count_subjects
@@ -186,10 +187,13 @@ class PlacedIndex(RevocableIndex):
         """Whether a message has a number that its subject does not have any more."""
         return len(self._by_number) != len(self._subjects)
 
-    def text_of(self, number: int) -> bytes:
-        """The subject with this number; ``b""`` if it has no messages."""
-        known = self._by_number.get(number)
-        return b"" if known is None else known.text
+    def pack_subjects(self, numbers: Iterable[int]) -> PackedSubjects:
+        """The subjects with these numbers that have messages. A thread may call this."""
+        found = {n: known.text for n in numbers if (known := self._by_number.get(n)) is not None}
+        lengths = array("I", map(len, found.values()))
+        return PackedSubjects(
+            array("I", found).tobytes(), lengths.tobytes(), b"".join(found.values())
+        )
 
     # loading hints: first the blocks of all segments, then the subjects
 
@@ -256,17 +260,20 @@ class PlacedIndex(RevocableIndex):
         del counts[0]
         return [(number, count, first[number], last[number]) for number, count in counts.items()]
 
-    def learn_subjects(self, texts: Mapping[int, bytes], read: Callable[[int, int], bytes]) -> bool:
+    def learn_subjects(
+        self, parts: Sequence[PackedSubjects], read: Callable[[int, int], bytes]
+    ) -> bool:
         """Load the subjects and their messages; return whether that was possible.
 
         A subject has several numbers if all its messages were removed at a time, and that entry is
         in a later segment. Only the last number is found by its subject: the messages of the others
         will be removed (see ``has_old_numbers``).
 
-        :param texts: subjects by their numbers.
+        :param parts: the subjects in the hints, in order.
         :param read: reads the subject of a message by its place and size; ``b""`` if damaged.
         """
         found = self._count_subjects()
+        texts = {number: text for part in parts for number, text in part.items()}
         for number, count, first, last in found:
             text = texts.get(number) or read(self.place_of(last), self.size_at(last))
             if not text:

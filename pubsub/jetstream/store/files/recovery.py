@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import OpenFiles
     from pubsub.jetstream.store.files.manifest import KnownStream
     from pubsub.jetstream.store.files.records import Header, Record
+    from pubsub.jetstream.store.subjects import PackedSubjects
 
 __all__ = ["Evidence", "read_log", "unsynced", "write_again"]
 
@@ -93,7 +94,7 @@ class _Reader:
         #: the segments whose entries were searched for records of syncs
         self._searched: set[int] = set()
         #: the subjects from hints, as long as every segment so far had a hint
-        self._subjects: dict[int, bytes] | None = {}
+        self._subjects: list[PackedSubjects] | None = []
 
     def find_segments(self) -> list[Segment]:
         """The existing segments.
@@ -144,7 +145,7 @@ class _Reader:
         hint = read_hint(self.files.disk, segment.path, findings) if subjects is not None else None
         if subjects is None or hint is None or contents.entry not in (0, hint.first_entry):
             return False
-        subjects.update(hint.subjects)
+        subjects.append(hint.subjects)
         contents.segments[segment.number] = segment
         segment.size = self.files.disk.size(self.files.descriptor(segment.path))
         segment.last_number, segment.first_entry = hint.last_number, hint.first_entry
