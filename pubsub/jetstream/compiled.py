@@ -101,14 +101,14 @@ class Run(NamedTuple):
 def compiled_delivery(config: ConsumerConfig, stream: StreamContext) -> Any:
     """The compiled delivery of a consumer's new messages; ``None`` if it cannot be used."""
     interest = config.ack_policy == ACK_NONE and stream.config.retention != LIMITS
-    if not COMPILED or config.headers_only or config.priority_groups or interest:
+    if not COMPILED or config.priority_groups or interest:
         return None
     link = _compiled_link(stream)
     if link is None:
         return None
     from pubsub.jetstream.native.delivery import CompiledDelivery
 
-    return CompiledDelivery(stream.store, stream.outlet, link)
+    return CompiledDelivery(stream.store, stream.outlet, link, config.headers_only)
 
 
 def compiled_acks(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from zope.interface import implementer
@@ -18,11 +17,12 @@ from pubsub.jetstream.consumers.config import (
     NEW,
     ConsumerConfig,
 )
+from pubsub.jetstream.consumers.last_messages import LastMessages
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.interfaces import IStreamObserver
 from pubsub.jetstream.streams.search import each_subject, last_message
-from pubsub.router.large_dicts import BytesDict, SequenceDict
-from pubsub.steps import Collected, discard, empty, sort
+from pubsub.router.large_dicts import BytesDict
+from pubsub.steps import empty, for_each, sort_sequences
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -34,8 +34,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Cursor", "Gaps", "first_sequence"]
 
-#: The number of messages between two steps.
-_TOGETHER = 64
 #: The number of parts of the stream that :meth:`Cursor.peek` searches: some milliseconds.
 _PARTS = 8
 
@@ -86,6 +84,11 @@ class Gaps:
         if first is None or seq < first:
             self._firsts[number] = seq
 
+    def reach(self, seq: int) -> bool:
+        """Whether a removal up to this sequence can still be lost."""
+        durable = self._commits.durable
+        return any(low <= seq for number, low in self._firsts.items() if number > durable)
+
     def take_lost(self) -> int:
         """Forget the removals of the commit that has just failed, and of all later ones; return
         their lowest sequence, 0 if there are none."""
@@ -108,6 +111,8 @@ class Cursor:
         the removal without its cause: a key that is being overwritten would look absent.
     :ivar snapshot: with ``last_per_subject``, the sequence up to which only the last message of
         each subject is delivered; otherwise 0.
+    :ivar lasts: these messages. ``None`` if they are all that the filters select up to there, or if
+        the cursor has passed them for good.
     """
 
     def __init__(self, config: ConsumerConfig, stream: StreamContext, start: int) -> None:
@@ -115,12 +120,7 @@ class Cursor:
         self._store = stream.store
         self._notices = stream.notices
         self._notices.add_observer(self)
-        #: messages to deliver before ``seq``, for ``deliver_policy: last_per_subject``
-        self._only: SequenceDict[None] = SequenceDict()
-        #: the removed ones, which a failed commit can bring back
-        self._removed = array("Q")
-        #: the same for those that purges have removed
-        self._dropped: list[SequenceDict[None]] = []
+        self.lasts: LastMessages | None = None
         self._gaps = Gaps(stream.commits)
         if not stream.commits.idle:
             self._gaps.add(start)
@@ -172,14 +172,19 @@ class Cursor:
 
         :param snapshot: the sequence up to which to look for them; 0 for the end of the stream.
         """
-        cursor = cls(config, stream, (snapshot or stream.store.last_seq) + 1)
-        cursor.snapshot = cursor.seq - 1
+        store = stream.store
+        cursor = cls(config, stream, max(start, store.first_seq))
+        cursor.snapshot = snapshot or store.last_seq
+        cursor.counted = max(cursor.counted, cursor.snapshot)
+        cursor.lasts = lasts = LastMessages(store, cursor.snapshot)
         yield from cursor._prepare()
         with stream.notices.promptly(cursor):
-            yield from cursor._begin_with_last(start)
-        cursor.horizon = stream.store.last_seq
-        while not cursor.advance(stream.visible):
-            yield
+            yield from cursor._select_last(lasts)
+        yield from cursor._catch_up()
+        # the consumer has no interest in the messages before the first one
+        first = cursor.peek(cursor.snapshot)
+        if not cursor.is_searching:
+            cursor.seq = max(cursor.seq, first or cursor.snapshot + 1)
         return cursor
 
     @classmethod
@@ -191,12 +196,16 @@ class Cursor:
         cursor = cls(config, stream, start)
         yield from cursor._prepare()
         yield from cursor._count()
-        cursor.horizon = stream.store.last_seq
-        while not cursor.advance(stream.visible):
-            yield
-        while not cursor.peek(stream.store.last_seq) and cursor.is_searching:
-            yield
+        yield from cursor._catch_up()
         return cursor
+
+    def _catch_up(self) -> Steps[None]:
+        """Count the latest messages, and find the first one."""
+        self.horizon = self._store.last_seq
+        while not self.advance(self._stream.visible):
+            yield
+        while not self.peek(self._store.last_seq) and self.is_searching:
+            yield
 
     def _prepare(self) -> Steps[None]:
         if self.selected is not None:
@@ -208,9 +217,9 @@ class Cursor:
         :param next_seq: follows the last delivered sequence.
         """
         self.update()
-        if self.in_order:
-            return self.at(config, self._stream, self.seq)
-        return self._with_last(config, self._stream, next_seq)
+        if self.seq <= self.snapshot and (self.peek(self.snapshot) or self.is_searching):
+            return self._with_last(config, self._stream, next_seq)
+        return self.at(config, self._stream, max(self.seq, self.snapshot + 1))
 
     def replace(self, begin: Steps[Cursor]) -> Steps[Cursor]:
         """Create the next cursor in steps, and close this one. Until then, this one keeps its
@@ -221,30 +230,29 @@ class Cursor:
         return following
 
     def close(self) -> None:
-        """End the notifications, and free the lists of messages in steps."""
+        """End the notifications."""
         self._notices.remove_observer(self)
-        for seqs in (self._only, *self._dropped):
-            self._stream.account.slices.empty(seqs)
 
-    def _begin_with_last(self, start: int) -> Steps[None]:
-        """Find the last message of each subject, unless it is older than ``start``."""
-        store, last, found = self._store, self.seq - 1, Collected[int]()
+    def _select_last(self, lasts: LastMessages) -> Steps[None]:
+        """Find and count the last message of each subject."""
+        store, found = self._store, array("Q")
+        if store.messages == store.subject_count and self.selected is None:
+            # each message is the last one of its subject, as in most buckets
+            self.lasts = None
+            yield from self._count()
+            return
 
         def add_subject(subject: bytes, state: SubjectState) -> None:
-            if state.last <= last:
+            if state.last <= lasts.end:
                 found.append(state.last)
-            elif (older := store.last_message(SubjectFilter([subject]), last)) is not None:
+            elif (older := store.last_message(SubjectFilter([subject]), lasts.end)) is not None:
                 found.append(older.seq)
 
         yield from each_subject(store, self.selected, add_subject)
-        ordered = yield from sort(found)
-        for number, seq in enumerate(ordered, 1):
-            if seq >= start and store.subject_of(seq):
-                self._only[seq] = None
-                self.left += 1
-            if number % _TOGETHER == 0:
-                yield
-        yield from discard([found, ordered])
+        ordered = array("Q")
+        yield from for_each((yield from sort_sequences(found)), ordered.append)
+        lasts.fill(ordered)
+        self.left += lasts.count(self.seq)
 
     def _count(self) -> Steps[None]:
         """Count the messages to deliver in steps."""
@@ -284,7 +292,14 @@ class Cursor:
     def recount(self) -> None:
         """Count the messages to deliver at once."""
         self.counted = max(self._store.last_seq, self.seq - 1)
-        self.left = len(self._only) + self._store.count(self.selected, self.seq)
+        self.left = self._store.count(self.selected, self._unlisted)
+        if self.lasts is not None:
+            self.left += self.lasts.count(self.seq)
+
+    @property
+    def _unlisted(self) -> int:
+        """The first sequence to deliver that :attr:`lasts` does not decide on."""
+        return self.seq if self.lasts is None else max(self.seq, self.lasts.end + 1)
 
     def update(self) -> None:
         """Take account of the removals that the stream has not passed to this cursor yet."""
@@ -329,33 +344,33 @@ class Cursor:
 
     def removed(self, seq: int, subject: bytes) -> None:
         """A message was removed from the stream."""
-        if seq in self._only:
-            self._remove(seq)
+        if self.lasts is not None and seq <= self.lasts.end:
+            self._remove_last(self.lasts, (seq,))
         elif seq >= self.seq and self.matches(subject):
             self._gaps.add(seq)
             self.horizon = self._store.last_seq
             if self._has_counted(seq, subject):
                 self.left -= 1
 
-    def _remove(self, seq: int) -> None:
-        del self._only[seq]
-        self._removed.append(seq)
-        self.horizon = self._store.last_seq
-        self.left -= 1
+    def _remove_last(self, lasts: LastMessages, seqs: Sequence[int]) -> None:
+        if ahead := [seq for seq in seqs if lasts.remove(seq) and seq >= self.seq]:
+            self._gaps.add(ahead[0])
+            self.horizon = self._store.last_seq
+            self.left -= len(ahead)
 
     def removing(
         self, seqs: Sequence[int], subjects: Callable[[], Mapping[bytes, Sequence[int]]]
     ) -> None:
         """Several messages are being removed from the stream."""
-        if self._only:
-            for seq in filter(self._only.__contains__, seqs):
-                self._remove(seq)
-        if seqs[-1] < self.seq:
+        if self.lasts is not None:
+            self._remove_last(self.lasts, seqs[: bisect_right(seqs, self.lasts.end)])
+        start = self._unlisted
+        if seqs[-1] < start:
             return
-        self._gaps.add(seqs[bisect_left(seqs, self.seq)])
+        self._gaps.add(seqs[bisect_left(seqs, start)])
         self.horizon = self._store.last_seq
         if self.selected is None:
-            self.left -= max(bisect_right(seqs, self.counted) - bisect_left(seqs, self.seq), 0)
+            self.left -= max(bisect_right(seqs, self.counted) - bisect_left(seqs, start), 0)
         elif seqs[0] <= self.counted:
             only = self.selected.literal
             chosen = {only: subjects().get(only, ())} if only else subjects()
@@ -363,39 +378,16 @@ class Cursor:
                 if self.selected.matches(subject):
                     # while it counts, the cursor knows the older messages of only some subjects
                     known = not self._last or subject in self._subjects
-                    first = self.seq if known else max(self.seq, self._last + 1)
+                    first = start if known else max(start, self._last + 1)
                     self.left -= max(bisect_right(own, self.counted) - bisect_left(own, first), 0)
 
     def purged(self) -> None:
         """All messages but a few were removed from the stream."""
-        if self._only and self._only.first() < self._store.first_seq:
-            self._keep_remaining()
         if self.seq < self._store.first_seq:
             self._gaps.add(self.seq)
         self.horizon = self._store.last_seq
         self._purged = self._counting
         self.recount()
-
-    def _keep_remaining(self) -> None:
-        """Drop the messages that a purge has removed.
-
-        This looks at the cursor's messages or at those of the stream, whichever are fewer: a cursor
-        may have a million, and a stream may have thousands of cursors with one.
-        """
-        if len(self._only) <= self._store.messages:
-            self._remove_missing()
-            return
-        before, self._only = self._only, SequenceDict()
-        seq = self._store.next_seq(None, self._store.first_seq)
-        while 0 < seq < self.seq:
-            if seq in before:
-                self._only[seq] = before.pop(seq)
-            seq = self._store.next_seq(None, seq + 1)
-        self._dropped.append(before)
-
-    def _remove_missing(self) -> None:
-        for seq in [seq for seq in self._only if not self._store.subject_of(seq)]:
-            self._remove(seq)
 
     def reverted(self) -> None:
         """The store has lost changes: removed messages may exist again. The cursor returns to the
@@ -405,12 +397,11 @@ class Cursor:
             end = max(skipped, self._store.last_seq + 1)
             self.seq = min(self.seq, self._store.next_seq(None, skipped) or end)
         self._searched = self.horizon = 0
-        self._remove_missing()
-        if back := [*filter(self._store.subject_of, chain(self._removed, *self._dropped))]:
-            self._removed, self._dropped = array("Q"), []
-            self._only = SequenceDict(dict.fromkeys(sorted([*self._only, *back])))
+        self.snapshot = min(self.snapshot, self._store.last_seq)
+        if self.lasts is not None:
+            self.lasts.revert()
         self._purged = self._counting
-        if self.selected is None or self._only:
+        if self.selected is None or self.lasts is not None:
             self.recount()
         elif not self._counting:
             self._stream.work.run(self._count)
@@ -420,34 +411,27 @@ class Cursor:
         return self.selected is None or self.selected.matches(subject)
 
     @property
-    def in_order(self) -> bool:
-        """Whether the consumer delivers every matching message from ``seq`` on."""
-        return not self._only
-
-    @property
-    def first_ahead(self) -> int:
-        """The sequence below which all messages were delivered; 0 if there is no such boundary."""
-        return self.seq if self.in_order else 0
-
-    @property
     def first(self) -> int:
-        """The first sequence that has not been delivered or skipped."""
-        self.update()
-        return self._only.first() or self.seq
+        """The sequence below which all messages were delivered or skipped."""
+        return self.seq
 
     def is_ahead(self, seq: int) -> bool:
         """Whether a message has not been delivered yet."""
-        return seq >= self.seq or seq in self._only
+        lasts = self.lasts
+        return seq >= self.seq and (lasts is None or seq > lasts.end or seq in lasts)
 
     def peek(self, visible: int) -> int:
         """The next message to deliver; 0 if there is none up to the sequence ``visible``."""
         self.update()
-        if self._only:
-            self.is_searching = False
-            return first if (first := self._only.first()) <= visible else 0
         seq, store = max(self.seq, self._searched), self._store
         visible = min(visible, self.counted)
         self.is_searching = False
+        if (lasts := self.lasts) is not None:
+            if found := lasts.search(seq, 1)[0]:
+                return found[0] if found[0] <= visible else 0
+            seq = max(seq, lasts.end + 1)
+            if self.seq > lasts.end and not self._gaps.reach(lasts.end):
+                self.lasts = None
         if self.selected is None:
             seq = store.next_seq(None, seq)
             return seq if seq <= visible else 0
@@ -469,13 +453,20 @@ class Cursor:
         self.is_searching = True
         return 0
 
-    def upcoming(self, most: int) -> Sequence[int]:
-        """Some of the next messages in their order, durable or not, without leaving one out."""
-        seqs, seq = [*islice(self._only, most)], max(self.seq, self._searched)
+    def upcoming(self, most: int, seq: int = 0) -> list[int]:
+        """Some of the next messages in their order, durable or not, without leaving one out.
+
+        :param seq: leave out those below this sequence.
+        """
+        seqs: list[int] = []
+        seq = max(seq, self.seq, self._searched)
         for _ in range(_PARTS):
             if len(seqs) == most or not 0 < seq <= self.counted:
                 break
-            found, seq = self._store.search(self.selected, seq, most - len(seqs))
+            if self.lasts is not None and seq <= self.lasts.end:
+                found, seq = self.lasts.search(seq, most - len(seqs))
+            else:
+                found, seq = self._store.search(self.selected, seq, most - len(seqs))
             seqs += found[: bisect_right(found, self.counted)]
         return seqs
 
@@ -488,8 +479,5 @@ class Cursor:
 
     def take(self, seq: int) -> None:
         """Move past a message that :meth:`peek` returned and that was delivered."""
-        if seq in self._only:
-            del self._only[seq]
-        else:
-            self.seq = seq + 1
+        self.seq = seq + 1
         self.left = max(0, self.left - 1)

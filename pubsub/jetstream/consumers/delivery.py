@@ -213,7 +213,7 @@ class Sender:
             return 0
         self._is_held = False
         cursor, progress, target = self.cursor, self._progress, self.push or self.pulls
-        if self._compiled is None or not cursor.in_order or (run := target.next_run()) is None:
+        if self._compiled is None or (run := target.next_run()) is None:
             return 0
         most, credit = min(run.most, _LONGEST), min(run.credit, _LARGEST)
         acks = self._config.ack_policy != ACK_NONE

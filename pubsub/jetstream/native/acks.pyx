@@ -78,7 +78,7 @@ cdef class CompiledAcks:
         self.confirmations = None
         self.first_ahead = 0
         if config.ack_policy == ACK_EXPLICIT and not config.sample_freq:
-            self.first_ahead = self.consumer.sender.cursor.first_ahead
+            self.first_ahead = self.consumer.sender.cursor.seq
         return 0
 
     cdef bint take(self, Entry* entry) except -1:

@@ -38,6 +38,13 @@ cdef enum:
     DELIVERIES = 131072
     # room for five numbers and the dots between them
     NUMBERS = 105
+    # The bytes of payloads that a run of ``headers_only`` may read without sending them.
+    OMITTED = 1048576
+    # How many sequences a run first asks its cursor for. It may end early, so it doubles that.
+    PORTION = 32
+
+cdef bytes FIRST_LINE = b"NATS/1.0\r\n"
+cdef bytes SIZE_FIELD = b"Nats-Msg-Size: "
 
 
 cdef inline bint may_run_python(Sub* sub) noexcept:
@@ -135,6 +142,7 @@ cdef class CompiledDelivery:
     :param store: the store of the stream.
     :param outlet: the client that publishes in the account.
     :param link: the link of that client.
+    :param headers_only: whether a header with its size replaces each payload.
     :ivar full: whether the last run ended because a subscriber has too much pending output.
     """
 
@@ -145,6 +153,14 @@ cdef class CompiledDelivery:
     # whether the filter selects a subject, by the number of the subject
     cdef dict chosen
     cdef object selected
+    # with ``headers_only``: the headers of the current message, and the bytes of the run's payloads
+    cdef bytearray headers
+    cdef size_t omitted
+    # the cursor, which finds the messages up to ``listed``; those that it has found, and the next
+    cdef object cursor
+    cdef uint64_t listed
+    cdef list found
+    cdef Py_ssize_t at
     # the state of the current run, with the prefix of the reply subjects
     cdef bytes head
     cdef uint64_t consumer_seq
@@ -158,11 +174,12 @@ cdef class CompiledDelivery:
     cdef char digits[20]
     cdef int digit_count
 
-    def __init__(self, store, outlet, NativeLink link not None):
+    def __init__(self, store, outlet, NativeLink link not None, bint headers_only):
         self.stored = StoredRecords(store)
         self.outlet = outlet
         self.link = link
         self.reply = bytearray()
+        self.headers = bytearray() if headers_only else None
 
     def run(
         self, cursor, uint64_t seq, uint64_t visible, uint64_t consumer_seq, list targets,
@@ -192,7 +209,7 @@ cdef class CompiledDelivery:
         # ``only`` stays valid during the run
         enter_delivery(core)
         try:
-            while seq and most > 0 and total <= credit:
+            while seq and most > 0 and total <= credit and self.omitted <= OMITTED:
                 size = self.deliver(seq, <bytes>targets[done.count % count], most)
                 if size == 0:
                     break
@@ -204,10 +221,11 @@ cdef class CompiledDelivery:
                 if done.count % LOOK_AFTER == 0 and self.is_full(targets):
                     break
                 if most:
-                    seq = self.next_after(seq, visible)
+                    seq = self.next_after(seq, visible, min(most, done.count + PORTION))
         finally:
             exit_delivery(core)
             self.stored.end()
+            self.cursor = self.found = None
             if done.count:
                 self.outlet.flush_later()
                 cursor.seq = done.last + 1
@@ -237,6 +255,10 @@ cdef class CompiledDelivery:
         self.consumer_seq = consumer_seq
         self.left = cursor.left
         self.selected = cursor.selected
+        self.cursor = cursor
+        self.listed = 0 if cursor.lasts is None else cursor.lasts.end
+        self.found = []
+        self.at = self.omitted = 0
         # After a failed commit, the number may stand for another subject.
         self.chosen = {}
         return 0
@@ -248,10 +270,22 @@ cdef class CompiledDelivery:
         self.end_survey(targets)
         return self.full
 
-    cdef uint64_t next_after(self, uint64_t seq, uint64_t visible) except? 0:
-        """The next message for this consumer; 0 if there is none within the search limit."""
+    cdef uint64_t next_after(self, uint64_t seq, uint64_t visible, Py_ssize_t portion) except? 0:
+        """The next message for this consumer; 0 if there is none within the search limit.
+
+        :param portion: the number of messages to ask the cursor for.
+        """
         cdef uint64_t end = min(visible, seq + PASSED)
         cdef uint32_t number
+        if seq < self.listed:
+            if self.at == len(self.found):
+                self.found = self.cursor.upcoming(portion, seq + 1)
+                self.at = 0
+                if not self.found:
+                    return 0
+            seq = self.found[self.at]
+            self.at += 1
+            return seq if seq <= visible else 0
         while seq < end:
             seq += 1
             number = self.stored.subject_at(seq)
@@ -280,6 +314,8 @@ cdef class CompiledDelivery:
         cdef int rlen
         if not self.stored.read(seq, messages, &record):
             return 0
+        if self.headers is not None:
+            self.omit_payload(&record)
         init_message(&m, NULL)
         rlen = self.write_reply(&record)
         m.payload = record.headers
@@ -293,6 +329,28 @@ cdef class CompiledDelivery:
         if not self.send(&m, &record, target, rlen):
             return 0
         return rlen + record.slen + m.size
+
+    cdef int omit_payload(self, Record* record) except -1:
+        """Replace the payload of a record by a header with its size, as ``add_headers`` does."""
+        cdef const char* before = record.headers
+        cdef size_t size = max(record.hlen - 2, 0)
+        if record.hlen == 0:
+            before = FIRST_LINE
+            size = len(FIRST_LINE)
+        if <size_t>len(self.headers) < size + len(SIZE_FIELD) + NUMBERS:
+            self.headers = bytearray(size + len(SIZE_FIELD) + NUMBERS)
+        cdef char* start = self.headers
+        memcpy(start, before, size)
+        memcpy(start + size, <const char*>SIZE_FIELD, len(SIZE_FIELD))
+        size += len(SIZE_FIELD)
+        size += write_number(start + size, record.plen)
+        # the last line break follows the message, as the router requires
+        memcpy(start + size, b"\r\n\r\n\r\n", 6)
+        self.omitted += record.plen
+        record.headers = start
+        record.hlen = <int>size + 4
+        record.plen = 0
+        return 0
 
     cdef int send(self, Message* m, Record* record, bytes target, int rlen) except -1:
         """Publish a message; the number of deliveries.

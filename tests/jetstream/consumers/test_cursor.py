@@ -142,13 +142,3 @@ def test_last_messages_return_when_a_purge_is_reverted() -> None:
     assert files.settle(stream.commit()).check(StoreFailed)
     cursor.reverted()
     assert _all(cursor) == [(2, 4), (3, 3), (4, 2), (5, 1)]
-
-
-def test_closed_cursor_frees_its_messages_in_steps() -> None:
-    freed: list[Any] = []
-    stream = _stream(b"a", b"b", b"c")
-    cursor = _watching(stream, SimpleNamespace(empty=freed.append))
-    stream.remove_before(2)
-    cursor.purged()
-    cursor.close()
-    assert sorted(map(sorted, freed)) == [[1], [2, 3]]

@@ -35,7 +35,7 @@ _CONFIGS = st.fixed_dictionaries(
     optional={
         "filter_subject": st.sampled_from(("S.a", "S.*", "S.c.>")),
         "filter_subjects": st.just(["S.a", "S.b"]),
-        "deliver_policy": st.sampled_from(("last", "new")),
+        "deliver_policy": st.sampled_from(("last", "new", "last_per_subject")),
         "max_ack_pending": st.integers(1, 20),
         "headers_only": st.booleans(),
         "storage": st.sampled_from(("file", "memory")),
@@ -71,6 +71,12 @@ def play(
         config.pop("filter_subjects", None)
     if config["ack_policy"] == "none":
         config.pop("max_ack_pending", None)
+    if config.get("deliver_policy") == "last_per_subject":
+        if "filter_subjects" not in config:
+            config.setdefault("filter_subject", "S.>")
+        for number in range(90):
+            world.client().publish(b"S.%d" % (number * number % 67), b"value")
+        _publish(world, 9)
     world.consumer(**config, **({"deliver_subject": "a.x"} if pushes else {}))
     for number, (kind, value) in enumerate(steps):
         client = clients[number % 2]
