@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from array import array
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING
 
@@ -20,9 +19,7 @@ from pubsub.jetstream.consumers.config import (
 from pubsub.jetstream.consumers.last_messages import LastMessages
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.interfaces import IStreamObserver
-from pubsub.jetstream.streams.search import each_subject, last_message
-from pubsub.router.large_dicts import BytesDict
-from pubsub.steps import empty, for_each, sort_sequences
+from pubsub.jetstream.streams.search import counts, last_message, last_sequences
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -30,7 +27,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.commits import Commits
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore, SubjectState
+    from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["Cursor", "Gaps", "first_sequence"]
 
@@ -134,11 +131,8 @@ class Cursor:
         self._searched = 0
         #: the last counted message; later ones are not delivered yet
         self.counted = start - 1
-        #: whether :meth:`_count` is at work, the last message that it counts, and the subjects that
-        #: it has counted
+        #: whether :meth:`_count` is at work, and whether it has to count again then
         self._counting = self._purged = False
-        self._last = 0
-        self._subjects: BytesDict[bytes, None] = BytesDict()
 
     @classmethod
     def begin(cls, config: ConsumerConfig, stream: StreamContext, start: int = 0) -> Steps[Cursor]:
@@ -235,24 +229,14 @@ class Cursor:
 
     def _select_last(self, lasts: LastMessages) -> Steps[None]:
         """Find and count the last message of each subject."""
-        store, found = self._store, array("Q")
-        if store.messages == store.subject_count and self.selected is None:
+        store = self._store
+        if store.messages == store.subject_count:
             # each message is the last one of its subject, as in most buckets
             self.lasts = None
             yield from self._count()
-            return
-
-        def add_subject(subject: bytes, state: SubjectState) -> None:
-            if state.last <= lasts.end:
-                found.append(state.last)
-            elif (older := store.last_message(SubjectFilter([subject]), lasts.end)) is not None:
-                found.append(older.seq)
-
-        yield from each_subject(store, self.selected, add_subject)
-        ordered = array("Q")
-        yield from for_each((yield from sort_sequences(found)), ordered.append)
-        lasts.fill(ordered)
-        self.left += lasts.count(self.seq)
+        else:
+            lasts.fill((yield from last_sequences(store, self.selected, lasts.end)))
+            self.left += lasts.count(self.seq)
 
     def _count(self) -> Steps[None]:
         """Count the messages to deliver in steps."""
@@ -264,30 +248,15 @@ class Cursor:
 
     def _count_selected(self, selected: SubjectFilter) -> Steps[None]:
         store = self._store
-        self._counting, self.left, self._last = True, 0, 0
-        if self.seq <= store.first_seq:
-            self.counted = self._last = store.last_seq
-            yield from each_subject(store, selected, self._count_subject)
-            self._last = 0
-            yield from empty(self._subjects)
-        else:
-            seq = self.seq
-            while seq:
-                found, seq = store.search(selected, seq)
-                self.left += len(found)
-                self.counted = max(seq or store.last_seq + 1, self.seq) - 1
-                if seq:
-                    yield
+        self._counting, self.left = True, 0
+        for count, seq in counts(store, selected, self.seq):
+            self.left += count
+            self.counted = max(seq or store.last_seq + 1, self.seq) - 1
+            if seq:
+                yield
         self._counting = False
         if self._purged:
             self.recount()
-
-    def _count_subject(self, subject: bytes, state: SubjectState) -> None:
-        self._subjects[subject] = None
-        self.left += state.messages
-        if state.last > self._last:
-            # later messages are counted by ``advance``
-            self.left -= self._store.count(SubjectFilter([subject]), self._last + 1)
 
     def recount(self) -> None:
         """Count the messages to deliver at once."""
@@ -336,12 +305,6 @@ class Cursor:
         count at once. No message may say that it is the last one until :meth:`advance` has."""
         return self.counted < self.horizon
 
-    def _has_counted(self, seq: int, subject: bytes) -> bool:
-        """Whether ``left`` includes a message that the filters select."""
-        return self.seq <= seq <= self.counted and (
-            not self._last or seq > self._last or subject in self._subjects
-        )
-
     def removed(self, seq: int, subject: bytes) -> None:
         """A message was removed from the stream."""
         if self.lasts is not None and seq <= self.lasts.end:
@@ -349,7 +312,7 @@ class Cursor:
         elif seq >= self.seq and self.matches(subject):
             self._gaps.add(seq)
             self.horizon = self._store.last_seq
-            if self._has_counted(seq, subject):
+            if seq <= self.counted:
                 self.left -= 1
 
     def _remove_last(self, lasts: LastMessages, seqs: Sequence[int]) -> None:
@@ -376,10 +339,7 @@ class Cursor:
             chosen = {only: subjects().get(only, ())} if only else subjects()
             for subject, own in chosen.items():
                 if self.selected.matches(subject):
-                    # while it counts, the cursor knows the older messages of only some subjects
-                    known = not self._last or subject in self._subjects
-                    first = start if known else max(start, self._last + 1)
-                    self.left -= max(bisect_right(own, self.counted) - bisect_left(own, first), 0)
+                    self.left -= max(bisect_right(own, self.counted) - bisect_left(own, start), 0)
 
     def purged(self) -> None:
         """All messages but a few were removed from the stream."""

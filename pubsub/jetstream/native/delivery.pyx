@@ -6,7 +6,7 @@ code may run during a run. So if a subscriber is in this process, its run has on
 unless it gets its messages in batches, as streams do.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
 from libc.string cimport memcpy
 
 from pubsub.jetstream.native.index_parts cimport BLOCK
@@ -26,7 +26,7 @@ from pubsub.router.native.types cimport (
 )
 
 cdef enum:
-    # The number of messages for other consumers that a run may skip before it ends.
+    # The number of missing messages that a run may skip before it ends.
     PASSED = 65536
     # The pending output in bytes at which a subscriber gets no more messages for now.
     FULL = 2097152
@@ -150,9 +150,6 @@ cdef class CompiledDelivery:
     cdef object outlet
     cdef NativeLink link
     cdef readonly bint full
-    # whether the filter selects a subject, by the number of the subject
-    cdef dict chosen
-    cdef object selected
     # with ``headers_only``: the headers of the current message, and the bytes of the run's payloads
     cdef bytearray headers
     cdef size_t omitted
@@ -254,13 +251,12 @@ cdef class CompiledDelivery:
         self.stored.begin()
         self.consumer_seq = consumer_seq
         self.left = cursor.left
-        self.selected = cursor.selected
         self.cursor = cursor
         self.listed = 0 if cursor.lasts is None else cursor.lasts.end
+        if cursor.selected is not None:
+            self.listed = UINT64_MAX
         self.found = []
         self.at = self.omitted = 0
-        # After a failed commit, the number may stand for another subject.
-        self.chosen = {}
         return 0
 
     cdef bint is_full(self, list targets) except -1:
@@ -276,7 +272,6 @@ cdef class CompiledDelivery:
         :param portion: the number of messages to ask the cursor for.
         """
         cdef uint64_t end = min(visible, seq + PASSED)
-        cdef uint32_t number
         if seq < self.listed:
             if self.at == len(self.found):
                 self.found = self.cursor.upcoming(portion, seq + 1)
@@ -288,21 +283,12 @@ cdef class CompiledDelivery:
             return seq if seq <= visible else 0
         while seq < end:
             seq += 1
-            number = self.stored.subject_at(seq)
-            if number and (self.selected is None or self.is_chosen(number)):
+            if self.stored.subject_at(seq):
                 return seq
             if self.stored.block is None:
                 # continue with the next block
                 seq |= BLOCK - 1
         return 0
-
-    cdef bint is_chosen(self, uint32_t number) except -1:
-        """Whether the filter selects a subject."""
-        known = self.chosen.get(number)
-        if known is None:
-            known = self.selected.matches(self.stored.index._by_number[number].text)
-            self.chosen[number] = known
-        return known is True
 
     cdef int64_t deliver(
         self, uint64_t seq, bytes target, size_t messages
