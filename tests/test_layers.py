@@ -34,7 +34,7 @@ LAYERS = (
     ),
     ("errors",),
     ("values",),
-    ("credentials", "histogram", "steps"),
+    ("credentials", "end_of_turn", "histogram", "steps"),
     ("router_interfaces", "store_interfaces"),
     ("config", "wire"),
     ("interfaces",),

@@ -19,6 +19,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.errors import RequestTimeout
 from pubsub.interfaces import (
     IInternalClient,
@@ -35,7 +36,7 @@ from pubsub.steps import complete, difference, for_each
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
-    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+    from twisted.internet.interfaces import IReactorTime
 
     from pubsub.errors import ClientFault
     from pubsub.steps import Slices, Steps
@@ -106,7 +107,7 @@ class InternalClient:
         #: the sids of :meth:`subscribe_passively`, and whether one of their callbacks runs
         self._passive: dict[bytes, Callable[[bytes, bytes], object]] = {}
         self._is_receiving = False
-        self._flushing: IDelayedCall | None = None
+        self._flushing = EndOfTurnCall(clock, router.flush)
         self._account = account
         # other servers have clients in the same account
         self._inbox = b"_INBOX.%b" % os.urandom(_SECRET).hex().encode()
@@ -153,8 +154,7 @@ class InternalClient:
 
     def flush_later(self) -> None:
         """Flush the messages published through the link at the end of this turn."""
-        if self._flushing is None:
-            self._flushing = self._clock.callLater(0, self._flush)
+        self._flushing.plan()
 
     def flush(self) -> None:
         """Flush the messages published through the link at once, where each microsecond counts.
@@ -210,13 +210,9 @@ class InternalClient:
         self._callbacks.clear()
         self._passive.clear()
         self.link.close()
-        if self._flushing is not None:
+        if self._flushing.is_planned:
             self._flushing.cancel()
-            self._flush()
-
-    def _flush(self) -> None:
-        self._flushing = None
-        self._router.flush()
+            self._router.flush()
 
     # calls from the router (ILinkHandler)
 

@@ -8,15 +8,19 @@ from __future__ import annotations
 import select
 import time
 from collections import OrderedDict, deque
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from twisted.internet.epollreactor import EPollReactor
+from twisted.logger import Logger
 from twisted.python import log
 
 from pubsub.values.links import TURN
 
 __all__ = ["PubSubEPollReactor"]
+
+_log = Logger()
 
 _READING = select.EPOLLIN | select.EPOLLRDHUP
 _ENDED = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
@@ -44,6 +48,9 @@ class PubSubEPollReactor(EPollReactor):
         self.postponed: OrderedDict[int, tuple[Any, int]] = OrderedDict()
         #: the number of open connections that were read as usual in busy turns
         self._passed = 0
+        #: While events are served: the functions to call after them, before any timer. Otherwise
+        #: ``None``, so that functions which plan each other do not keep other events waiting.
+        self.after_events: list[Callable[[], object]] | None = None
         super().__init__()  # type: ignore[no-untyped-call]
 
     def postpone(self, descriptor: int, event: int) -> None:
@@ -77,6 +84,21 @@ class PubSubEPollReactor(EPollReactor):
         super()._remove(*arguments[:4], *map(_with_end, arguments[4:]))  # type: ignore[no-untyped-call]
 
     def doPoll(self, timeout: float | None) -> None:
+        """Wait for events, process them, and make the calls of :attr:`after_events`."""
+        calls = self.after_events = []
+        try:
+            self._poll(timeout)
+        finally:
+            self.after_events = None
+            for call in calls:
+                try:
+                    call()
+                except Exception:  # noqa: BLE001  as for a timer, the other calls are still due
+                    _log.failure("A call at the end of a turn failed")
+
+    doIteration = doPoll
+
+    def _poll(self, timeout: float | None) -> None:
         """Wait for events, and process them; those of ended connections last.
 
         When a network fails, thousands of connections end at once.
@@ -102,8 +124,6 @@ class PubSubEPollReactor(EPollReactor):
                 break
         for descriptor, event in endings:
             self.postpone(descriptor, event)
-
-    doIteration = doPoll
 
     def _serve_open(self, events: list[tuple[int, int]]) -> None:
         """Process the events of open connections. When the time is over, read only a little from

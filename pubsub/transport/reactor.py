@@ -50,10 +50,8 @@ def batching_reactor() -> Any:
     class BatchingEPollReactor(base):  # type: ignore[misc]
         """The same with the router's poll loop."""
 
-        def doPoll(self, timeout: float | None) -> None:
+        def _poll(self, timeout: float | None) -> None:
             poll(self, self._poller.fileno(), timeout, self._selectables)
-
-        doIteration = doPoll
 
         def addReader(self, reader: Any) -> None:
             """Call Twisted's method, unless only the descriptor is new."""

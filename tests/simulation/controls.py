@@ -113,8 +113,8 @@ def write_before_the_commit(simulation: Simulation) -> None:
 
 def answer_an_unknown_outcome_with_an_error(simulation: Simulation) -> None:
     def refuse(commits: Commits) -> None:
-        for waiting in [each for group in commits._under_way for each in group if each.callback]:
-            waiting.failed(StoreFailed("the leadership has ended"))
+        for failed in [each for group in commits._under_way for call, each in group if call]:
+            failed(StoreFailed("the leadership has ended"))
 
     hooks = _only(simulation, "deafness")
     simulation.faults.interval = 3.0

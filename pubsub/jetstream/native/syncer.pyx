@@ -11,7 +11,7 @@ import threading
 from libc.errno cimport EINTR, errno
 from libc.stdlib cimport free, realloc
 
-from twisted.internet.defer import Deferred
+from twisted.logger import Logger
 
 cdef extern from *:
     """
@@ -36,6 +36,8 @@ cdef extern from *:
 cdef extern from "unistd.h" nogil:
     ssize_t read(int, void*, size_t)
     ssize_t write(int, const void*, size_t)
+
+_log = Logger()
 
 # A file to sync, and the result: 0 or an errno.
 cdef struct File:
@@ -101,8 +103,8 @@ cdef class Syncer:
         os.close(self.woken)
         os.close(self.end)
 
-    def sync(self, list descriptors not None):
-        """Sync these files; the Deferred gets an errno for each, or 0.
+    def sync(self, list descriptors not None, ended not None):
+        """Sync these files, then call ``ended`` with a list of an errno for each, or 0.
 
         The previous sync must have ended.
         """
@@ -120,9 +122,8 @@ cdef class Syncer:
         for i in range(count):
             self.files[i].descriptor = descriptors[i]
         self.count = count
-        self.waiting = Deferred()
+        self.waiting = ended
         write(self.wake, b"x", 1)
-        return self.waiting
 
     def stop(self):
         """Stop the thread; no sync may be running."""
@@ -137,10 +138,14 @@ cdef class Syncer:
 
     def doRead(self):
         cdef int i
-        os.read(self.ended, 1)
+        next_byte(self.ended)
         waiting = self.waiting
         self.waiting = None
-        waiting.callback([self.files[i].error for i in range(self.count)])
+        try:
+            waiting([self.files[i].error for i in range(self.count)])
+        except Exception:
+            # the reactor would stop reading the pipe, and no later sync would end
+            _log.failure("The end of a sync failed")
 
     def logPrefix(self):
         return "sync"

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import TYPE_CHECKING, TypeAlias, cast
 
 from twisted.internet.defer import Deferred, fail
 
@@ -42,13 +42,9 @@ _LATER = 0.05
 #: The number of such changes that is committed at once: more would take too long in one turn.
 _MANY = 16_384
 
-
-class _Waiting(NamedTuple):
-    """A function to call after the commit, and one to call if the changes are lost."""
-
-    #: ``None`` if ``failed`` is no answer, but reverts a change: then it cannot wait
-    callback: Callable[[], object] | None
-    failed: Callable[[StoreFailed], object]
+#: A function to call after the commit, and one to call if the changes are lost. The first is
+#: ``None`` if the second is no answer, but reverts a change: then it cannot wait.
+_Waiting: TypeAlias = tuple[Callable[[], object] | None, Callable[[StoreFailed], object]]
 
 
 def _ignore(failure: StoreFailed) -> None:
@@ -160,13 +156,13 @@ class Commits:
         if since is not None and (failure := self.failure_since(since)):
             self._due.add([partial(failed, failure)])
         elif self._changed:
-            self._collecting.append(_Waiting(callback, failed))
+            self._collecting.append((callback, failed))
         elif self._commit is not None and confirmed:
             # a commit that is under way shows only who led before the request arrived
             self.changed()
-            self._collecting.append(_Waiting(callback, failed))
+            self._collecting.append((callback, failed))
         elif self._under_way:
-            self._under_way[-1].append(_Waiting(callback, failed))
+            self._under_way[-1].append((callback, failed))
         elif self._due.busy:
             self._due.add([callback])
         else:
@@ -194,9 +190,9 @@ class Commits:
     def if_lost(self, revert: Callable[[StoreFailed], object]) -> None:
         """Call ``revert`` as soon as changes so far are lost, even if earlier callbacks wait."""
         if self._changed:
-            self._collecting.append(_Waiting(None, revert))
+            self._collecting.append((None, revert))
         elif self._under_way:
-            self._under_way[-1].append(_Waiting(None, revert))
+            self._under_way[-1].append((None, revert))
 
     def failure_since(self, begun: int) -> StoreFailed | None:
         """Why a commit has failed, if one of those after the first ``begun`` ones has.
@@ -227,15 +223,17 @@ class Commits:
         )
 
     def _committed(self, _: object, group: list[_Waiting], number: int) -> None:
-        at = self._position(group)
-        if at > 0:
+        under_way = self._under_way
+        if under_way and under_way[0] is group:
+            under_way.popleft()
+        elif (at := self._position(group)) > 0:
             # A commit without changes can end while earlier ones are under way. What waits for it
             # depends on their changes, too.
-            self._under_way[at - 1] += group
-            del self._under_way[at]
+            under_way[at - 1] += group
+            del under_way[at]
             return
         self.durable = number
-        if self._end(group):
+        if group:
             self._due.add([callback for callback, _ in group if callback])
 
     def _position(self, group: list[_Waiting]) -> int:

@@ -56,16 +56,18 @@ def test_each_file_has_its_result(readers: Readers, syncer: Any, tmp_path: Path)
     results: list[Any] = []
     with (tmp_path / "a").open("wb") as file:
         for descriptors in ([file.fileno()], [file.fileno(), 10**6, file.fileno()], []):
-            syncer.sync(descriptors).addCallback(results.append)
+            syncer.sync(descriptors, results.append)
             readers.read()
     assert results == [[0], [0, errno.EBADF, 0], []]
 
 
 def test_only_one_sync_is_under_way(readers: Readers, syncer: Any) -> None:
-    syncer.sync([])
+    results: list[Any] = []
+    syncer.sync([], results.append)
     with pytest.raises(RuntimeError):
-        syncer.sync([])
+        syncer.sync([], results.append)
     readers.read()
+    assert results == [[]]
 
 
 def test_other_disks_and_clocks_need_python() -> None:

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Sequence
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.histogram import Histogram
 from pubsub.jetstream.store.files.disk import (
     SyncFailed,
@@ -25,7 +27,7 @@ from pubsub.jetstream.store.files.disk import (
 from pubsub.jetstream.store.files.journal import FULL, remove_journal
 from pubsub.jetstream.store.files.reserve import Reserve
 from pubsub.jetstream.store.files.syncing import compiled_syncer
-from pubsub.steps import Slices, report_operation
+from pubsub.steps import NOTICEABLE, Slices, report_operation
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
@@ -130,7 +132,11 @@ class GroupCommit:
         self._began = 0.0
         self.syncs = Histogram()
         self._group: dict[Committed, list[Deferred[None]]] = {}
-        self._soon: IDelayedCall | None = None
+        self._work: Sequence[SyncWork] = ()
+        # streams that commit in the same turn share the sync
+        self._soon = EndOfTurnCall(clock, self._begin)
+        #: begins the next sync when the interval is over
+        self._later: IDelayedCall | None = None
         self._quiet: dict[Committed, None] = {}
         self._settling: IDelayedCall | None = None
         #: the logs whose syncs have failed since the start
@@ -161,22 +167,23 @@ class GroupCommit:
         if not self._interval:
             return self.sync(stream)
         self._waiting.setdefault(stream, [])
-        self._plan(self._interval)
+        self._begin_later()
         return succeed(None)
 
     def sync(self, stream: Committed) -> Deferred[None]:
         """Fires when everything that the stream has written is on disk."""
         done: Deferred[None] = Deferred()
         self._waiting.setdefault(stream, []).append(done)
-        # streams that commit in the same turn share the sync
-        self._plan(0)
+        if not self._syncing:
+            self._soon.plan()
         return done
 
     def refuse(self, stream: Committed) -> Deferred[None]:
         """Fails after the earlier commits have ended, because the stream could not write."""
         done: Deferred[None] = Deferred()
         self._refused.setdefault(stream, []).append(done)
-        self._plan(0)
+        if not self._syncing:
+            self._soon.plan()
         return done
 
     def _settle(self, streams: dict[Committed, None]) -> None:
@@ -194,7 +201,8 @@ class GroupCommit:
         """Stop the timers and the sync thread; all streams are closed."""
         self.slices.stop()
         self.reserve.close()
-        for call in (self._soon, self._settling):
+        self._soon.cancel()
+        for call in (self._later, self._settling):
             if call is not None and call.active():
                 call.cancel()
         if self._syncer is not None:
@@ -266,44 +274,50 @@ class GroupCommit:
         self._ending.append(done)
         return done
 
-    def _plan(self, seconds: float) -> None:
-        if self._syncing:
-            return
-        if self._soon is None:
-            self._soon = self.clock.callLater(seconds, self._begin)
-        elif not seconds:
-            self._soon.reset(0)
+    def _begin_later(self) -> None:
+        if self._later is None and not self._syncing:
+            self._later = self.clock.callLater(self._interval, self._begin)
 
     def _begin(self) -> None:
-        self._soon = None
+        if self._later is not None:
+            if self._later.active():
+                self._later.cancel()
+            self._later = None
         # the end of the last sync may have begun the next one since this call was planned
         if not self._syncing:
             self._sync()
-        self._refuse()
+        if self._refused:
+            self._refuse()
 
     def _sync(self) -> None:
+        """Sync the waiting streams: in the thread without Python if possible."""
         assert not self._syncing
-        group, self._waiting = self._waiting, {}
-        if group:
-            self._syncing = True
-            self._began = self.clock.seconds()
-            work = [stream.log.begin_sync() for stream in group]
-            self._group = group
-            journal = self._journal if len(work) >= MANY and not self.reserve.is_short else None
-            self._sync_work(work, journal).addBoth(self._ended, group)
+        group = self._waiting
+        if not group:
+            return
+        self._group, self._waiting = group, {}
+        self._syncing = True
+        journal = self._journal if len(group) >= MANY and not self.reserve.is_short else None
+        work: list[SyncWork] = []
+        descriptors: list[int | None] = []
+        has_names = False
+        for stream in group:
+            each = stream.log.begin_sync()
+            work.append(each)
+            descriptors += each.paths.values()
+            if each.directories:
+                has_names = True
+        self._work = work
+        self._began = self.clock.seconds()
+        if self._syncer is None or journal is not None or has_names or None in descriptors:
+            synced = self.in_thread(sync_files, self._disk, work, journal)
+            synced.addErrback(_same_error, len(work)).addCallback(self._ended)
+        else:
+            self._syncer.sync(descriptors, self._descriptors_synced)
 
-    def _sync_work(self, work: Sequence[SyncWork], journal: Journal | None) -> Deferred[Any]:
-        """Sync the files in the thread without Python if possible, else with ``sync_files``."""
-        descriptors = [descriptor for each in work for descriptor in each.paths.values()]
-        if (
-            self._syncer is None
-            or journal is not None
-            or None in descriptors
-            or any(each.directories for each in work)
-        ):
-            return self.in_thread(sync_files, self._disk, work, journal)
-        done: Deferred[Any] = self._syncer.sync(descriptors)
-        return done.addCallback(_errors_of, work)
+    def _descriptors_synced(self, numbers: Sequence[int]) -> None:
+        """End a sync of the thread without Python, which has an error number for each file."""
+        self._ended(_errors_of(numbers, self._work) if any(numbers) else ())
 
     def _refuse(self) -> None:
         """Fail the commits that could not be written, of streams without an earlier commit."""
@@ -316,48 +330,70 @@ class GroupCommit:
             for done in waiting:
                 done.errback(failure)
 
-    def _ended(self, results: object, group: dict[Committed, list[Deferred[None]]]) -> None:
+    def _ended(self, errors: Any) -> None:
+        """End the commits of the group. Their clients wait for all that is done here.
+
+        :param errors: the OSError of each stream, or ``None``; may be empty if there is none.
+        """
         self._syncing = False
-        seconds = max(self.clock.seconds() - self._began, 0.0)
-        self.syncs.add(seconds)
-        report_operation("sync of streams", seconds, streams=len(group))
-        self._group = {}
-        failures: dict[Committed, StoreFailed] = {}
-        for at, stream in enumerate(group):
-            directory = stream.log.directory
-            error = _error_of(results, at)
-            if error is None and directory in self._distrusted:
-                error = OSError(None, "an earlier sync has failed")
-            stream.log.end_sync(error is None)
-            if error is not None:
-                failures[stream] = store_failed(f"sync {directory}", error)
-                self.failed.add(directory)
-                self._distrusted.discard(directory)
+        group, self._group, self._work = self._group, {}, ()
+        seconds = self.clock.seconds() - self._began
+        self.syncs.add(seconds if seconds > 0 else 0.0)
+        if seconds >= NOTICEABLE:
+            report_operation("sync of streams", seconds, streams=len(group))
+        failures = self._failures(group, errors) if errors or self._distrusted else {}
+        for stream in group:
+            stream.log.end_sync(stream not in failures)
+            self._quiet[stream] = None
         self._end_journal()
-        self._quiet.update(dict.fromkeys(group))
         if self._settling is None:
             self._settling = self.clock.callLater(SETTLED, self._settle, self._quiet)
             self._quiet = {}
-        for stream, failure in failures.items():
-            # before any callback, which could commit this stream: its next sync would succeed
-            stream.sync_failed(failure)
-        for stream in failures:
-            group[stream] += self._waiting.pop(stream, []) + self._refused.pop(stream, [])
-        if not self._interval or any(self._waiting.values()):
-            # start the next sync before the acknowledgements of this group are sent
-            self._sync()
-        elif self._waiting:
-            self._plan(self._interval)
-        ending, self._ending = self._ending, []
-        for done in ending:
-            done.callback(None)
+        if failures:
+            self._stop_streams(group, failures)
+        if self._waiting:
+            if not self._interval or any(self._waiting.values()):
+                # start the next sync before the acknowledgements of this group are sent
+                self._sync()
+            else:
+                self._begin_later()
+        if self._ending:
+            ending, self._ending = self._ending, []
+            for done in ending:
+                done.callback(None)
         for stream, waiting in group.items():
             for done in waiting:
                 if stream in failures:
                     done.errback(failures[stream])
                 else:
                     done.callback(None)
-        self._refuse()
+        if self._refused:
+            self._refuse()
+
+    def _failures(
+        self, group: Iterable[Committed], errors: Sequence[OSError | None]
+    ) -> dict[Committed, StoreFailed]:
+        """Find and remember the streams whose sync has failed, or cannot be trusted."""
+        failures = {}
+        for stream, found in zip_longest(group, errors):
+            directory, error = stream.log.directory, found
+            if error is None and directory in self._distrusted:
+                error = OSError(None, "an earlier sync has failed")
+            if error is not None:
+                failures[stream] = store_failed(f"sync {directory}", error)
+                self.failed.add(directory)
+                self._distrusted.discard(directory)
+        return failures
+
+    def _stop_streams(
+        self, group: dict[Committed, list[Deferred[None]]], failures: dict[Committed, StoreFailed]
+    ) -> None:
+        """Stop the streams whose sync has failed, and add their later commits to the group."""
+        for stream, failure in failures.items():
+            # before any callback, which could commit this stream: its next sync would succeed
+            stream.sync_failed(failure)
+        for stream in failures:
+            group[stream] += self._waiting.pop(stream, []) + self._refused.pop(stream, [])
 
 
 def _journal_ended(result: object, waiting: list[Deferred[None]]) -> None:
@@ -373,17 +409,12 @@ def _journal_ended(result: object, waiting: list[Deferred[None]]) -> None:
 
 def _errors_of(numbers: Sequence[int], group: Sequence[SyncWork]) -> list[OSError | None]:
     """The first error of each stream, from the error numbers of all files."""
-    if not any(numbers):
-        return [None] * len(group)
     each = iter(numbers)
     found = [[next(each) for _ in work.paths] for work in group]
     first = [next(filter(None, errors), 0) for errors in found]
     return [OSError(number, os.strerror(number)) if number else None for number in first]
 
 
-def _error_of(results: object, at: int) -> OSError | None:
-    if isinstance(results, Failure):
-        return OSError(None, results.getErrorMessage())
-    assert isinstance(results, list)
-    error: OSError | None = results[at]
-    return error
+def _same_error(failure: Failure, streams: int) -> list[OSError]:
+    """The error of each stream if the thread itself has failed."""
+    return [OSError(None, failure.getErrorMessage())] * streams

@@ -357,7 +357,7 @@ def test_sync_that_is_asked_for_at_the_end_of_another_one_runs_alone() -> None:
     def sync_twice(_: None) -> None:
         group.sync(stream)
         files.clock.callLater(0, group.sync, stream)
-        group._soon.delay(0.001)
+        group._soon._timer.delay(0.001)
 
     group.forget_journal().addCallback(sync_twice)
     steps(files, 1)

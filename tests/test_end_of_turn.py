@@ -1,0 +1,98 @@
+"""Calls after the events of a turn."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+from twisted.internet.task import Clock
+
+from pubsub.end_of_turn import EndOfTurnCall
+from pubsub.transport.reactor import batching_reactor, python_reactor
+from tests.router.recording import native_backend
+
+
+class Event:
+    """A descriptor that is readable once."""
+
+    has_log_prefix = False
+
+    def __init__(self, reactor: Any, act: Callable[[], object]) -> None:
+        self._reactor, self._act = reactor, act
+        self._socket, other = socket.socketpair()
+        self.fileno = self._socket.fileno
+        self._other = other
+        other.send(b"x")
+        reactor.addReader(self)
+
+    def doRead(self) -> None:
+        self._reactor.removeReader(self)
+        self._socket.close()
+        self._other.close()
+        self._act()
+
+
+@pytest.fixture(params=[python_reactor, batching_reactor])
+def reactor(request: pytest.FixtureRequest) -> Iterator[Any]:
+    if request.param is batching_reactor:
+        native_backend()
+    made = request.param()()
+    yield made
+    made.waker.connectionLost(None)
+    made._poller.close()
+
+
+def test_all_events_of_a_turn_share_one_call_without_a_timer(reactor: Any) -> None:
+    order: list[str] = []
+    call = EndOfTurnCall(reactor, lambda: order.append("call"))
+
+    def plan() -> None:
+        order.append("event")
+        call.plan()
+        assert not reactor.getDelayedCalls()
+
+    for _ in range(2):
+        Event(reactor, plan)
+        Event(reactor, plan)
+        reactor.doPoll(0)
+    assert order == ["event", "event", "call"] * 2
+
+
+def test_call_that_plans_itself_lets_the_reactor_go_on(reactor: Any) -> None:
+    calls: list[None] = []
+
+    def again() -> None:
+        calls.append(None)
+        call.plan()
+
+    call = EndOfTurnCall(reactor, again)
+    Event(reactor, call.plan)
+    reactor.doPoll(0)
+    assert (len(calls), len(reactor.getDelayedCalls())) == (1, 1)
+
+
+def test_failed_call_does_not_prevent_the_others(reactor: Any, logged_failures: Any) -> None:
+    order: list[str] = []
+    failing = EndOfTurnCall(reactor, lambda: 1 / 0)
+    cancelled = EndOfTurnCall(reactor, lambda: order.append("cancelled"))
+    last = EndOfTurnCall(reactor, lambda: order.append("last"))
+    Event(reactor, lambda: [act() for act in (failing.plan, cancelled.plan, last.plan)])
+    Event(reactor, lambda: [act() for act in (cancelled.plan, cancelled.cancel)])
+    reactor.doPoll(0)
+    assert order == ["last"]
+    assert logged_failures.flush(ZeroDivisionError)
+
+
+def test_other_reactors_use_a_timer() -> None:
+    clock = Clock()
+    calls: list[None] = []
+    call = EndOfTurnCall(clock, lambda: calls.append(None))
+    call.plan()
+    call.plan()
+    assert not calls
+    clock.advance(0)
+    call.plan()
+    call.cancel()
+    assert (len(calls), clock.getDelayedCalls()) == (1, [])
