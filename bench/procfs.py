@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-__all__ = ["ProcessStat", "Sample", "parse_stat", "parse_status", "sample", "total"]
+__all__ = ["ProcessStat", "Sample", "cpu_time", "parse_stat", "parse_status", "sample", "total"]
 
 _TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -30,6 +31,16 @@ class Sample:
     cpu_seconds: float
     rss: int
     hwm: int
+
+
+def cpu_time(pid: int) -> float:
+    """Return the CPU time of all threads of one process in seconds, exact to a nanosecond.
+    ``/proc`` counts in hundredths of a second.
+
+    :raises OSError: the process has ended.
+    """
+    # the result of clock_getcpuclockid(3) on Linux, which Python does not offer
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def total(samples: Sequence[Sample]) -> Sample:

@@ -37,6 +37,10 @@ class Plan:
     measure: Callable[[str, str], Figures]
     #: see :class:`bench.publishing.Conditions`
     seconds: float | None = None
+    #: the most rounds of the rows that take too long for all
+    most_rounds: Mapping[str, int] = field(default_factory=dict)
+    #: is called after the last run, also after an error
+    close: Callable[[], None] = lambda: None
 
 
 def plan_for(
@@ -59,10 +63,16 @@ class Rounds:
     conditions: Conditions
     labels: Mapping[str, str]
     runs: dict[str, dict[str, list[Figures]]] = field(default_factory=dict)
+    #: see :class:`Plan`
+    most_rounds: Mapping[str, int] = field(default_factory=dict)
+
+    def rounds(self, row: str) -> int:
+        """Return the number of rounds that a row needs."""
+        return min(self.conditions.rounds, self.most_rounds.get(row, self.conditions.rounds))
 
     def is_complete(self, row: str, key: str) -> bool:
         """Whether a server has all rounds of a row."""
-        return len(self.runs[row].get(key, ())) == self.conditions.rounds
+        return len(self.runs[row].get(key, ())) == self.rounds(row)
 
     def values(self, row: str, key: str, metric: str) -> list[float]:
         """Return a metric of each round; nothing if a round is missing."""
@@ -112,6 +122,7 @@ def add_round_options(parser: argparse.ArgumentParser) -> None:
     add("--rounds", type=_count, metavar="N", default=MIN_ROUNDS, help="(default: %(default)s)")
     add("--publish", action="store_true", help="save each run, and write the manual's tables")
     add("--resume", action="store_true", help="begin with the saved runs, and add the missing ones")
+    add("--again", metavar="ROW", nargs="+", default=[], help="resume, and replace these rows")
     add("--replay", action="store_true", help="measure nothing: use the saved runs")
 
 
@@ -155,7 +166,7 @@ class Benchmark:
 
     def _load(self) -> Rounds:
         saved = json.loads(self._file.read_text(encoding="utf-8"))
-        return Rounds(Conditions(**saved["conditions"]), saved["labels"], saved["runs"])
+        return Rounds(**{**saved, "conditions": Conditions(**saved["conditions"])})
 
     def _save(self, found: Rounds) -> None:
         unfinished = self._file.with_suffix(".tmp")
@@ -165,17 +176,24 @@ class Benchmark:
     def _measure(self, options: argparse.Namespace, argv: Sequence[str] | None) -> Rounds:
         plan = self.plan(options)
         words = [word for word in (sys.argv[1:] if argv is None else argv) if word != "--resume"]
+        if "--again" in words:
+            at = words.index("--again")
+            del words[at : at + 1 + len(options.again)]
         command = shlex.join(["python", "-m", f"bench.{self.name}", *words])
         conditions = Conditions(
             command, one_line(describe()), list(plan.versions), options.rounds, plan.seconds
         )
         if options.publish:
             conditions.check()
-        found = Rounds(conditions, plan.labels, {row: {} for row in plan.rows})
-        if options.resume:
+        found = Rounds(conditions, plan.labels, {row: {} for row in plan.rows}, plan.most_rounds)
+        if options.resume or options.again:
             found = self._load()
             if found.conditions != conditions:
                 raise ValueError(f"the saved runs have other conditions: {found.conditions.text()}")
+        for row in options.again:
+            if row not in plan.rows:
+                raise ValueError(f"there is no row {row!r}, only: {'; '.join(plan.rows)}")
+            found.runs[row] = {}
         # the same as Ctrl-C, so that the servers are stopped, too
         before = signal.signal(signal.SIGTERM, signal.default_int_handler)
         try:
@@ -184,13 +202,15 @@ class Benchmark:
         except KeyboardInterrupt:
             print("\ninterrupted: what was measured is kept", file=sys.stderr)
         finally:
+            plan.close()
             signal.signal(signal.SIGTERM, before)
         return found
 
     def _take_turns(self, plan: Plan, row: str, found: Rounds, *, save: bool) -> None:
         """Measure a row, in another order each round. A server that fails gets no further round."""
         keys = list(plan.labels)
-        for number in range(found.conditions.rounds):
+        place = f"[{plan.rows.index(row) + 1}/{len(plan.rows)}]"
+        for number in range(found.rounds(row)):
             first = number % len(keys)
             for key in (*keys[first:], *keys[:first]):
                 runs = found.runs[row].setdefault(key, [])
@@ -202,6 +222,6 @@ class Benchmark:
                     print(f"FAILED: {row} on {plan.labels[key]}: {error}", file=sys.stderr)
                     continue
                 shown = {name: round(value, 3) for name, value in runs[-1].items()}
-                print(f"{number + 1} {plan.labels[key]}, {row}: {shown}", file=sys.stderr)
+                print(f"{place} {number + 1} {plan.labels[key]}, {row}: {shown}", file=sys.stderr)
                 if save:
                     self._save(found)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import time
 from collections.abc import Callable, Iterable
@@ -53,22 +54,25 @@ class Row:
 class Requester:
     """A client that sends requests and waits for their answers."""
 
+    #: the subject of the answers
+    inbox = _INBOX
+
     def __init__(self, instance: RunningServer) -> None:
-        self._client = Client(instance.port, instance.server.label)
-        self._client.send(f"SUB {_INBOX} 1\r\n".encode())
+        self.client = Client(instance.port, instance.server.label)
+        self.client.send(f"SUB {_INBOX} 1\r\n".encode())
 
     def publish(self, lines: bytes, subject: str, payload: bytes = b"") -> None:
         """Send lines, followed by a message whose answer :meth:`answer` returns."""
         head = f"PUB {subject} {_INBOX} {len(payload)}\r\n".encode()
-        self._client.send(b"".join((lines, head, payload, b"\r\n")))
+        self.client.send(b"".join((lines, head, payload, b"\r\n")))
 
     def answer(self) -> Any:
         """Return the next answer.
 
         :raises Failure: there is no answer, or it is an error.
         """
-        messages = self._client.messages
-        wait_for([self._client], lambda: bool(messages), _PATIENCE, "no answer of JetStream")
+        messages = self.client.messages
+        wait_for([self.client], lambda: bool(messages), _PATIENCE, "no answer of JetStream")
         found = json.loads(messages.pop(0).payload or b'{"error":"there is no JetStream"}')
         if "error" in found:
             raise Failure(f"JetStream: {found['error']}")
@@ -79,14 +83,27 @@ class Requester:
         self.publish(b"", f"$JS.API.{api}", json.dumps(fields).encode() if fields else b"")
         return self.answer()
 
-    def request_all(self, requests: Iterable[tuple[str, object]]) -> None:
-        """Send several requests at once, and wait for their answers."""
+    def request_all(self, requests: Iterable[tuple[str, object]]) -> list[Any]:
+        """Send several requests at once, and return their answers as they arrive."""
         sent = [
-            self.publish(b"", f"$JS.API.{api}", json.dumps(request).encode())
+            self.publish(b"", f"$JS.API.{api}", json.dumps(request).encode() if request else b"")
             for api, request in requests
         ]
-        for _ in sent:
-            self.answer()
+        return [self.answer() for _ in sent]
+
+    def store(self, subjects: Iterable[bytes]) -> int:
+        """Publish a message to each subject, and return the sequence of the last one."""
+        tail = b" %d\r\n%s\r\n" % (len(_PAYLOAD), _PAYLOAD)
+        left, waiting = iter(subjects), 0
+        while window := list(itertools.islice(left, _WINDOW)):
+            last = window.pop().decode()
+            lines = b"PUB " + (tail + b"PUB ").join(window) + tail if window else b""
+            self.publish(lines, last, _PAYLOAD)
+            waiting += 1
+            if waiting > 1:
+                self.answer()
+                waiting -= 1
+        return int(self.answer()["seq"])
 
     def add_stream(self, name: str) -> None:
         """Create a stream in files with the subjects ``NAME.>``."""
@@ -95,25 +112,13 @@ class Requester:
 
     def close(self) -> None:
         """Close the connection."""
-        self._client.close()
+        self.client.close()
 
 
 def _messages(subjects: int) -> Callable[[Requester, int], str]:
     def fill(requester: Requester, count: int) -> str:
         requester.add_stream("S")
-        left, waiting = count, 0
-        while left:
-            window = min(left, _WINDOW)
-            head = b" %d\r\n%s\r\n" % (len(_PAYLOAD), _PAYLOAD)
-            numbers = ((left - at) % subjects for at in range(1, window))
-            lines = b"".join(b"PUB S.%d%s" % (number, head) for number in numbers)
-            requester.publish(lines, "S.0", _PAYLOAD)
-            left -= window
-            waiting += 1
-            if waiting > 1:
-                requester.answer()
-                waiting -= 1
-        if requester.answer()["seq"] != count:
+        if requester.store(b"S.%d" % (number % subjects) for number in range(count)) != count:
             raise Failure("messages were lost")
         return "S"
 

@@ -1,0 +1,1 @@
+"""Costs at two sizes, one ten times the other: ``python -m bench.growth``."""

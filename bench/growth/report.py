@@ -1,0 +1,119 @@
+"""The table of the results, with a verdict for each row."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from bench.growth.rows import RATE, ROWS, Row
+from bench.report import table, times
+from bench.rounds import Rounds
+
+__all__ = ["MOST_OF_PEER", "Result", "render", "results"]
+
+#: The most that the large size may cost, as a multiple of the small one, by ``Row.touches_all``.
+#: The ideals are 1 and 10; the rest allows for noise and for the processor's caches.
+_MOST_GROWTH = {False: 2.0, True: 15.0}
+#: The most that a row may cost, as a multiple of the peer's cost.
+MOST_OF_PEER = 2.0
+
+
+@dataclass(frozen=True)
+class Result:
+    """The medians of a row, by the names of the sizes. A server that failed has none."""
+
+    row: Row
+    rounds: int
+    sizes: dict[str, float]
+    ours: dict[str, float]
+    #: of the first peer
+    theirs: dict[str, float]
+
+    @property
+    def heading(self) -> str:
+        """What the server holds."""
+        counts = " / ".join(f"{size:,.0f}" for size in self.sizes.values() if size)
+        return f"{counts} {self.row.content.noun}".strip()
+
+    @property
+    def growth(self) -> float | None:
+        """Our large figure divided by the small one."""
+        return self.ours["large"] / self.ours["small"] if "small" in self.ours else None
+
+    @property
+    def ratios(self) -> dict[str, float]:
+        """Our figures divided by the peer's."""
+        return {size: own / self.theirs[size] for size, own in self.ours.items() if self.theirs}
+
+    def misses(self) -> list[str]:
+        """Name the targets that the row misses."""
+        if not self.ours:
+            return ["failed"]
+        if self.row.unit == RATE:
+            return ["slower" for ratio in self.ratios.values() if ratio < 1]
+        missed = ["grows"] if (self.growth or 0) > _MOST_GROWTH[self.row.touches_all] else []
+        above = [size for size, ratio in self.ratios.items() if ratio > MOST_OF_PEER]
+        if above:
+            where = "" if len(above) > 1 else f" when {above[0]}"
+            missed.append(f"above {MOST_OF_PEER:g}×{where}")
+        return missed
+
+    def verdict(self) -> str:
+        """Return the misses, or else whether this server is ahead at each size."""
+        if missed := self.misses():
+            return f"**{', '.join(missed)}**"
+        ahead = [(ratio > 1) == (self.row.unit == RATE) for ratio in self.ratios.values()]
+        return "ahead" if ahead and all(ahead) else "met"
+
+
+def results(found: Rounds) -> list[Result]:
+    """Return the rows that are complete on some server."""
+    ours, *peers = found.labels
+
+    def medians(row: Row, keys: list[str], prefix: str = "") -> dict[str, float]:
+        return {
+            size: figures.median
+            for key in keys
+            for size in row.content.sizes(1)
+            if (figures := found.spread(row.name, key, prefix + size))
+        }
+
+    return [
+        Result(
+            row,
+            found.rounds(row.name),
+            medians(row, [ours, *peers], "n "),
+            medians(row, [ours]),
+            medians(row, peers[:1]),
+        )
+        for row in ROWS
+        if row.name in found.rows()
+    ]
+
+
+def _figures(medians: dict[str, float], unit: str) -> str:
+    texts = [f"{value:,.0f}" if value >= 100 else f"{value:.3g}" for value in medians.values()]
+    return f"{' / '.join(texts)} {unit}" if texts else "–"
+
+
+def render(found: Rounds) -> str:
+    """Return the table."""
+    ours, peer = [*found.labels.values(), "peer"][:2]
+    lines, heading = [], ""
+    for each in results(found):
+        if each.heading != heading:
+            heading = each.heading
+            lines.append([f"**{heading}**", *[""] * 6])
+        title = each.row.title.replace("*.key", "``*.key``")
+        needed = 10 if each.row.touches_all else 1
+        lines.append(
+            [
+                f"{title} (``{each.row.name}``)",
+                _figures(each.ours, each.row.unit),
+                _figures(each.theirs, each.row.unit),
+                " / ".join(map(times, each.ratios.values())) or "–",
+                f"{each.growth:.1f}× ({needed}×)" if each.growth else "–",
+                str(each.rounds),
+                each.verdict(),
+            ]
+        )
+    return table(["", ours, peer, "ratio", "growth (of the job)", "rounds", "verdict"], lines)
