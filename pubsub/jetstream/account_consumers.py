@@ -78,9 +78,7 @@ class AccountConsumers:
         if record.pin and stream.replication is not None:
             consumer.sender.pinned.restore(*record.pin)
             consumer.wake()
-        if progress.pending or progress.counts:
-            # a crash or a backup can come between a removal and its notice to the consumer
-            yield from consumer.purged()
+        yield from consumer.resume()
         return consumer
 
     def _in_memory(self) -> MemoryConsumer:

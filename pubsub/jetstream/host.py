@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_acks
@@ -25,12 +26,14 @@ from pubsub.steps import for_each
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.consumers.config import ConsumerConfig
     from pubsub.jetstream.consumers.cursor import Cursor
     from pubsub.jetstream.consumers.inbox import ConsumerInbox
     from pubsub.jetstream.consumers.progress import Progress
-    from pubsub.jetstream.interfaces import IAdvisories
+    from pubsub.jetstream.interfaces import IAdvisories, IStreamReader
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.origins.stream import StreamOrigins
     from pubsub.jetstream.streams.config import StreamConfig
@@ -57,6 +60,7 @@ class HostedStream:
     :param sink: receives the messages that are published to the stream's subjects.
     :param inbox: receives the messages for consumers: requests and acknowledgements.
     :param origins: copies the messages of other streams.
+    :ivar listed_consumers: the sorted names of the consumers without those of mirrors and sources.
     """
 
     def __init__(
@@ -70,6 +74,9 @@ class HostedStream:
     ) -> None:
         self.stream = stream
         self.consumers: dict[str, Consumer] = {}
+        self.listed_consumers: list[str] = []
+        #: the number of consumers to which limits apply
+        self._limited = 0
         self._client = client
         self._sink = sink
         self._inbox = inbox
@@ -185,15 +192,15 @@ class HostedStream:
         """
         stream = self.stream.config
         if not config.is_for_copies:
-            counted = [c for c in self.consumers.values() if not c.config.is_for_copies]
             replicas = consumer_tier(config, stream, limits)
             most, of_tier = stream.max_consumers, limits.tier(replicas).max_consumers
             if most <= 0 and of_tier <= 0:
                 most = server_limits.default_max_consumers
-            alike = counted
-            if limits.tiers and 0 < of_tier <= len(counted):
-                alike = [c for c in counted if consumer_tier(c.config, stream, limits) == replicas]
-            if 0 < most <= len(counted) or 0 < of_tier <= len(alike):
+            alike = self._limited
+            if limits.tiers and 0 < of_tier <= alike:
+                counted = (c.config for c in self.consumers.values() if not c.config.is_for_copies)
+                alike = sum(consumer_tier(each, stream, limits) == replicas for each in counted)
+            if 0 < most <= self._limited or 0 < of_tier <= alike:
                 raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
         if stream.retention != WORK_QUEUE or config.is_for_copies:
             return
@@ -209,16 +216,20 @@ class HostedStream:
         :param name: an existing consumer that gets this configuration.
         :raises ApiError: two would.
         """
-        others: PatternTree[str] = PatternTree()
-        for other, consumer in list(self.consumers.items()):
-            if other != name and not consumer.config.is_for_copies:
-                if not config.filters:
-                    raise ApiError(errors.CONSUMER_WORK_QUEUE_MULTIPLE_UNFILTERED)
-                filters = consumer.config.filters or (">",)
-                yield from for_each(filters, partial(others.add, owner=other))
+        selection, own = self.stream.context.filters, self.consumers.get(name)
+
+        def is_rival(reader: IStreamReader) -> bool:
+            return reader is not own and not reader.config.is_for_copies
+
+        if not config.filters and any(map(is_rival, selection.readers)):
+            raise ApiError(errors.CONSUMER_WORK_QUEUE_MULTIPLE_UNFILTERED)
+        unindexed: PatternTree[int] = PatternTree()
+        for reader in [*filter(is_rival, selection.everything.readers)]:
+            yield from for_each(reader.config.filters or (">",), partial(unindexed.add, owner=0))
 
         def check(subject: str) -> None:
-            if any(True for _ in others.overlapping(subject)):
+            rivals = (any(map(is_rival, each.readers)) for each in selection.overlapping(subject))
+            if any(rivals) or any(True for _ in unindexed.overlapping(subject)):
                 raise ApiError(errors.CONSUMER_WORK_QUEUE_CONSUMER_NOT_UNIQUE)
 
         yield from for_each(config.filters, check)
@@ -248,6 +259,9 @@ class HostedStream:
             progress,
         )
         self.consumers[name] = consumer
+        self._limited += not config.is_for_copies
+        if not config.direct:
+            insort(self.listed_consumers, name)
         if self.stream.context.replication is not None:
             consumer.sender.pulls.added = self.pullers.add
         self._subscribe(consumer)
@@ -294,7 +308,8 @@ class HostedStream:
             if found or not after:
                 break
             yield
-        for consumer in list(self.consumers.values()):
+        readers = stream.filters.readers_for(subject) if purged else [*stream.readers.values()]
+        for consumer in cast("Iterable[Consumer]", readers):
             is_affected, is_within = not purged, bool(purged)
             for own, pause in in_parts(consumer.config.filters or (">",)) if purged else ():
                 is_affected = is_affected or overlaps(own.encode(), purged)
@@ -307,15 +322,14 @@ class HostedStream:
                 yield from consumer.skip_to(kept if is_within else store.first_seq)
             yield
 
-    @property
-    def listed_consumers(self) -> list[str]:
-        """The sorted names of the consumers without those of mirrors and sources."""
-        return sorted(name for name, each in self.consumers.items() if not each.config.direct)
-
     def remove_consumer(self, name: str, *, with_stream: bool = False) -> None:
         """Delete an existing consumer; see :meth:`Consumer.destroy`."""
         _leave(self._inbox, self._sids.pop(name))
-        self.consumers.pop(name).destroy(with_stream=with_stream)
+        consumer = self.consumers.pop(name)
+        self._limited -= not consumer.config.is_for_copies
+        if not consumer.config.direct:
+            del self.listed_consumers[bisect_left(self.listed_consumers, name)]
+        consumer.destroy(with_stream=with_stream)
 
     def _revert(self) -> None:
         """Delete consumers that the store failed to keep; their clients got an error answer."""

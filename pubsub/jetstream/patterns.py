@@ -68,6 +68,27 @@ class PatternTree(Generic[Owner]):
         be found several times."""
         return _overlapping(self._root, pattern.split("."), 0)
 
+    def matching(self, subject: str) -> list[Owner]:
+        """Find the owners of the subjects that match a message, in whose subject no token is a
+        wildcard. An empty token matches wildcards."""
+        found: list[Owner] = []
+        nodes = [self._root]
+        for token in subject.split("."):
+            below = []
+            for node in nodes:
+                if _REST in node:
+                    found += node[_REST][_OWNERS]
+                if _ANY in node:
+                    below.append(node[_ANY])
+                if token in node and token not in (_OWNERS, _ANY, _REST):
+                    below.append(node[token])
+            if not below:
+                return found
+            nodes = below
+        for node in nodes:
+            found += node.get(_OWNERS, ())
+        return found
+
     def covering(self, pattern: str) -> Iterator[Owner]:
         """Find the owners of the subjects that match everything that this one matches."""
         return _covering(self._root, pattern.split("."), 0)

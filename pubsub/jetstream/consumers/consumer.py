@@ -61,6 +61,8 @@ __all__ = ["Consumer"]
 _SECOND = 1_000_000_000
 #: The most overdue messages to handle before the reactor runs other work.
 _AT_ONCE = 256
+#: The number of parts of the stream that are counted at once when the state is read.
+_PARTS = 4
 #: The fields that decide when, and whether, pending messages are delivered again.
 _FOR_PENDING = ("ack_wait", "backoff", "max_deliver", "deliver_subject")
 #: The most seconds of a timer. Reactors cannot wait for years, which a client can ask for.
@@ -126,9 +128,19 @@ class Consumer:
         #: whether the end of the pause has to be announced
         self._was_paused = self.sender.is_paused
         self._timer: IDelayedCall | None = None
+        #: whether the stream assumes that a client waits for new messages
+        self._waits = True
         stream.add_reader(name, self, listed=not config.direct)
+        self._removed.select()
         # clients subscribe to the deliver subject before they create the consumer
         self._plan(soon=config.is_push)
+
+    def resume(self) -> Steps[None]:
+        """Complete the start of a stored consumer, in steps."""
+        self._removed.resume()
+        if self._progress.pending or self._progress.counts:
+            # a crash or a backup can come between a removal and its notice to the consumer
+            yield from self.purged()
 
     def wake(self) -> None:
         """Deliver all messages that can be delivered."""
@@ -144,6 +156,10 @@ class Consumer:
         self._timer = None
         if self._closed:
             return
+        if self._stream.filters.is_used or not self._waits:
+            push = self.sender.push
+            self._waits = push.active if push is not None else bool(self.sender.pulls)
+            self._stream.filters.set_waiting(self, self._waits)
         now = self._seconds()
         times = [self._progress.next_deadline(), *self.sender.due_times(now, soon)]
         times.append(None if self.sender.unanswered else self._inactivity.deadline())
@@ -335,7 +351,7 @@ class Consumer:
             return start
         if start > self._progress.floor[1] + 1 or self._progress.counts:
             # the consumer does not need the messages before its new start any more
-            self._retention.release()
+            self._retention.release(self.sender.cursor.selected, self._removed.first_kept)
             self._progress.skipped = start - 1
         self._progress.skipped = min(self._progress.skipped, start - 1)
         self._progress.free(self._stream.account.slices)
@@ -431,16 +447,18 @@ class Consumer:
         self.sender.wait_for_answer()
         before = self.config
         if before.filters != config.filters:
-            sender = self.sender
+            sender, selected = self.sender, self.sender.cursor.selected
             yield from sender.move(sender.cursor.with_filters(config, self._progress.next_seq))
             if self._closed:
                 return
-            self._retention.release()
+            self._retention.release(selected, self._removed.first_kept)
             if not sender.cursor.snapshot and sender.cursor.seq > self._progress.next_seq:
                 # after a restart, the new filters must not apply to what the old ones have passed
                 self._progress.skip_to(sender.cursor.seq)
             self._progress.skipped = self._progress.next_seq - 1
         self.config = self._dead_letters.config = config
+        if before.filters != config.filters:
+            self._removed.select()
         self.sender.configure(config)
         self._inactivity.configure(config)
         if before.pause_until != config.pause_until:
@@ -450,6 +468,8 @@ class Consumer:
             self._stream.commits.changed()
         if any(getattr(before, name) != getattr(config, name) for name in _FOR_PENDING):
             yield from self._update_pending(before.deliver_subject != config.deliver_subject)
+        if before.filters != config.filters:
+            yield from self._removed.drop_missing()
 
     def _update_pending(self, has_moved: bool) -> Steps[None]:
         """Apply the configuration to the pending messages, in steps.
@@ -476,6 +496,10 @@ class Consumer:
 
     def state(self) -> dict[str, Any]:
         """The part of ``ConsumerInfo`` that changes with the messages."""
+        if not self.sender.is_busy:
+            # the stream tells a consumer without clients only of some new messages
+            self._removed.update(self.sender.cursor)
+            any(self.sender.cursor.advance(self._stream.visible) for _ in range(_PARTS))
         return {
             "delivered": render_progress(*self._progress.last(), self.sender.last_delivered),
             "ack_floor": render_progress(*self._progress.floor, self._last_acked),
@@ -515,13 +539,14 @@ class Consumer:
     def destroy(self, *, with_stream: bool = False) -> None:
         """Delete the consumer; ``with_stream`` if the store will delete both at once."""
         self._close()
+        first_kept = self._removed.first_kept
         self._progress.free(self._stream.account.slices)
         self.sender.pulls.end_all(409, "Consumer Deleted")
         if not (with_stream and self.config.is_stored):
             self.store.destroy()
         if not with_stream:
             self._stream.commits.changed()
-            self._retention.release()
+            self._retention.release(self.sender.cursor.selected, first_kept)
 
     def _close(self) -> None:
         self._stream.remove_reader(self.name)

@@ -33,6 +33,8 @@ __all__ = ["Cursor", "Gaps", "first_sequence"]
 
 #: The number of parts of the stream that :meth:`Cursor.peek` searches: some milliseconds.
 _PARTS = 8
+#: The most messages that are counted with one search.
+_COUNTED = 4096
 
 
 def first_sequence(config: ConsumerConfig, store: IStreamStore) -> Steps[int]:
@@ -116,7 +118,7 @@ class Cursor:
         self._stream = stream
         self._store = stream.store
         self._notices = stream.notices
-        self._notices.add_observer(self)
+        self._notices.add_observer(self, config.filters)
         self.lasts: LastMessages | None = None
         self._gaps = Gaps(stream.commits)
         if not stream.commits.idle:
@@ -292,7 +294,7 @@ class Cursor:
                 self.counted = visible
                 return True
         for _ in range(_PARTS if self.horizon >= first else 1):
-            found, after = store.search(self.selected, self.counted + 1)
+            found, after = self._find(self.counted + 1, _COUNTED)
             self.left += bisect_right(found, visible)
             self.counted = min(after - 1, visible) if after else visible
             if self.counted == visible:
@@ -395,15 +397,20 @@ class Cursor:
         if self.selected is None:
             seq = store.next_seq(None, seq)
             return seq if seq <= visible else 0
+        if seq > visible:
+            return 0
         subject = store.subject_of(seq)
         if not subject or not self.selected.matches(subject):
             seq = self._search(seq, visible)
         return seq if seq <= visible else 0
 
+    def _find(self, seq: int, most: int) -> tuple[Sequence[int], int]:
+        return self._stream.arrivals.search(self, self.selected, seq, most)
+
     def _search(self, seq: int, visible: int) -> int:
         """Search a part of the stream for the next message."""
         for _ in range(_PARTS):
-            found, after = self._store.search(self.selected, seq, 1)
+            found, after = self._find(seq, 1)
             if found or not after:
                 self._searched = min(found[0] if found else visible + 1, visible + 1)
                 return found[0] if found else 0
@@ -426,7 +433,7 @@ class Cursor:
             if self.lasts is not None and seq <= self.lasts.end:
                 found, seq = self.lasts.search(seq, most - len(seqs))
             else:
-                found, seq = self._store.search(self.selected, seq, most - len(seqs))
+                found, seq = self._find(seq, most - len(seqs))
             seqs += found[: bisect_right(found, self.counted)]
         return seqs
 

@@ -8,6 +8,9 @@ otherwise the message is removed later.
 
 If bytes on the disk were damaged, acknowledgements or deliveries may be missing. Then the consumer
 delivers all messages again that it may have to.
+
+The stream notifies a consumer only of messages that its filters select. So a consumer that has
+unacknowledged messages from earlier filters asks for all notifications until these are gone.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.steps import Collected
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from twisted.internet.interfaces import IDelayedCall
 
@@ -66,12 +69,51 @@ class RemovedMessages:
         #: what lost commits had removed
         self._again: list[Dropped] = []
         self._timer: IDelayedCall | None = None
-        if stream.store.first_seq < progress.next_seq:
-            # the server may have stopped before it removed acknowledged messages
-            self._plan()
-
+        #: the number of searches for acknowledged messages that have not ended
+        self._searches = 0
+        #: up to this sequence, the progress may have messages that the filters do not select
+        self._foreign = 0
         if progress.damaged:
             stream.work.run(self._deliver_again)
+
+    def resume(self) -> None:
+        """The consumer was stored. The server may have stopped before it removed acknowledged
+        messages."""
+        if self._stream.store.first_seq < self._progress.next_seq:
+            self._plan()
+
+    def select(self) -> None:
+        """The consumer begins, or has other filters. If it has unacknowledged messages,
+        :meth:`drop_missing` has to follow."""
+        progress = self._progress
+        is_doubtful = (progress.pending or progress.counts) and self._selected() is not None
+        self._set_foreign(progress.next_seq - 1 if is_doubtful else 0)
+
+    def _set_foreign(self, seq: int) -> None:
+        self._foreign = seq
+        self._stream.select(self._reader, () if seq else self._reader.config.filters)
+
+    def _check_foreign(self) -> None:
+        progress = self._progress
+        if not any(
+            0 < each.first() <= self._foreign for each in (progress.pending, progress.counts)
+        ):
+            self._set_foreign(0)
+
+    def _last_foreign(self, seqs: Iterable[int]) -> int:
+        """The last one of some existing messages that the filters do not select; 0 for none."""
+        selected, subject_of = self._selected(), self._stream.store.subject_of
+        if selected is None:
+            return 0
+        return max((seq for seq in seqs if not selected.matches(subject_of(seq))), default=0)
+
+    @property
+    def first_kept(self) -> int:
+        """The stream keeps no message below this sequence because of the consumer."""
+        if self._searches:
+            return 0
+        after = self._progress.floor[1] + 1
+        return min(self._progress.counts.first() or after, after)
 
     def _deliver_again(self) -> Steps[None]:
         """Deliver the messages again that the consumer may not have acknowledged, in steps."""
@@ -91,6 +133,8 @@ class RemovedMessages:
         if (notices := self._stream.notices).backlog:
             cursor.update()
             notices.update_reader(self._reader)
+        if self._foreign:
+            self._check_foreign()
 
     def drop(self, seqs: Sequence[int]) -> Sequence[Dropped]:
         """Forget messages that were removed from the stream; return what was known of them."""
@@ -108,12 +152,17 @@ class RemovedMessages:
     def drop_missing(self) -> Steps[None]:
         """Forget messages that are not in the stream any more, in steps."""
         subject_of, known = self._stream.store.subject_of, self._progress.known()
-        while part := [*islice(known, _TOGETHER)]:
-            # a message can be both pending and redelivered
-            self.drop([seq for seq in sorted({*part}) if not subject_of(seq)])
+        foreign, begun = 0, self._stream.commits.begun
+        while part := {*islice(known, _TOGETHER)}:
+            missing = {seq for seq in part if not subject_of(seq)}
+            self.drop(sorted(missing))
             # this removes their deadlines
             self._progress.next_deadline()
+            if self._foreign:
+                foreign = max(foreign, self._last_foreign(part - missing))
             yield
+        if self._foreign and not self._stream.commits.failure_since(begun):
+            self._set_foreign(foreign)
 
     def reverted(self, position: int) -> None:
         """The store has lost changes: removed messages may exist again.
@@ -128,10 +177,13 @@ class RemovedMessages:
             progress.rewind(position)
         if back or has_returned or not progress.is_kept:
             progress.remember(back)
+        if (foreign := self._last_foreign(each.seq for each in back)) > self._foreign:
+            self._set_foreign(foreign)
         self._plan()
 
     def _plan(self) -> None:
         if self._timer is None and self._retention.follows_consumers:
+            self._searches += 1
             self._timer = self._stream.clock.callLater(_RETRY, self._begin)
 
     def _begin(self) -> None:
@@ -151,6 +203,7 @@ class RemovedMessages:
                 if each < progress.next_seq and not progress.count(each):
                     self._retention.acknowledged(each)
             yield
+        self._searches -= 1
 
     def close(self) -> None:
         """Cancel the timer."""

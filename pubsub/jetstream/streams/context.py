@@ -8,11 +8,12 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import omit_empty
+from pubsub.jetstream.streams.arrivals import Arrivals
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.ids import MessageIds
 from pubsub.jetstream.streams.notices import Notices
+from pubsub.jetstream.streams.selection import Selection
 from pubsub.jetstream.streams.work import StreamWork
-from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -30,9 +31,6 @@ __all__ = ["BY_INTEREST", "BY_LIMITS", "BY_REQUEST", "StreamContext"]
 BY_LIMITS = BY_REQUEST = "Unacknowledged message was deleted"
 #: All consumers have acknowledged the message.
 BY_INTEREST = ""
-
-#: The largest number of consumers that are notified at once.
-_READERS = 16
 
 
 class StreamContext:
@@ -68,12 +66,14 @@ class StreamContext:
         self._unlisted: set[str] = set()
         #: increases whenever consumers may select other subjects than before
         self.selection = 0
-        self.notices = Notices(account.slices)
+        self.filters = Selection()
+        self.arrivals = Arrivals(self, self.filters)
+        self.notices = Notices(account.slices, self.filters, self.arrivals)
         self.work = StreamWork(account.slices)
         #: The last durable sequence: consumers may deliver messages up to here. It rises only when
         #: the commit of these messages and all earlier commits have ended.
         self.visible = store.last_seq
-        self.closed = self._announcing = False
+        self.closed = False
         #: whether :meth:`_announce_purge` is waiting to begin
         self._purged = False
         #: the size of the stream as its account knows it
@@ -87,16 +87,25 @@ class StreamContext:
         self.count()
 
     def add_reader(self, name: str, reader: IStreamReader, *, listed: bool = True) -> None:
-        """Add a consumer.
+        """Add a consumer, which is notified of all messages until :meth:`select`.
 
         :param listed: whether lists and counts include it. Those of mirrors and sources are left
             out.
         """
         self.readers[name] = reader
-        self.notices.add_reader(reader)
+        was_used = self.filters.is_used
+        self.notices.add_reader(reader, ())
         self.selection += 1
+        if self.filters.is_used and not was_used:
+            self.arrivals.restart()
         if not listed:
             self._unlisted.add(name)
+
+    def select(self, reader: IStreamReader, filters: Sequence[str]) -> None:
+        """Notify a consumer only of the messages that these filters select; of all for none."""
+        if reader in self.filters.readers:
+            self.notices.add_reader(reader, filters)
+            self.arrivals.joined(reader)
 
     def remove_reader(self, name: str) -> None:
         """Remove a consumer, if it was not removed already."""
@@ -142,25 +151,8 @@ class StreamContext:
         # a later commit may have failed while this call waited, and has set what is visible
         if not self.commits.failure_since(begun):
             self.visible = seq
-        if self.readers and not self._announcing:
-            self._announcing = True
-            self.account.slices.begin(self._announce())
-
-    def _announce(self) -> Steps[None]:
-        """Notify the consumers of new messages, in steps."""
-        shown, seconds = 0, self.clock.seconds
-        end = seconds() + TURN / 3
-        try:
-            while shown != self.visible:
-                shown = self.visible
-                for number, reader in enumerate(list(self.readers.values()), 1):
-                    while not reader.added():
-                        yield
-                    if number % _READERS == 0 or (number < len(self.readers) and seconds() >= end):
-                        yield
-                        end = seconds() + TURN / 3
-        finally:
-            self._announcing = False
+        if self.readers:
+            self.arrivals.announce()
 
     def _warn_watchers(self, seqs: Sequence[int]) -> None:
         # a copy, since the garbage collector can end a reader at any time

@@ -1,25 +1,24 @@
 """Notifies the consumers of a stream that messages were removed.
 
-Each consumer has to look at each removed message: a thousand watchers of a bucket and a thousand
-replaced values are seconds of work. So a stream with many consumers appends its removals to a
-backlog, which the consumers read in steps. A consumer reads its part at once before it delivers
-or answers a request for its info; only monitoring pages can show older counts. Publishers, purges,
-requests to delete a message and the removal of acknowledged messages wait while the backlog is
-long, which keeps that part short.
-
-Two kinds of objects are notified. An *observer* is the cursor of a consumer, which counts the
-undelivered messages, or the stream's scheduler. A *reader* is the consumer itself, which keeps the
-unacknowledged messages.
+A stream with many consumers notifies only those that select a message
+(:mod:`~pubsub.jetstream.streams.selection`). These can still be many: a thousand watchers of a
+bucket and a thousand replaced values are seconds of work. Such removals go to a backlog, which the
+consumers read in steps. A consumer reads its part at once before it delivers or tells its state.
+Publishers, purges, requests to delete a message and the removal of acknowledged messages wait while
+the backlog is long, which keeps that part short.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IStreamObserver, IStreamReader
+    from pubsub.jetstream.streams.arrivals import Arrivals
+    from pubsub.jetstream.streams.selection import Pattern, Selection
     from pubsub.router_interfaces import Batch
     from pubsub.steps import Slices, Steps
 
@@ -29,11 +28,13 @@ __all__ = ["Notices", "Subjects"]
 
 #: The sequences of removed messages, by their subjects.
 Subjects = Mapping[bytes, Sequence[int]]
-_Recipient = TypeVar("_Recipient")
+_Recipient = TypeVar("_Recipient", "IStreamObserver", "IStreamReader")
 
 #: Consumers are notified at once if their number times that of the messages is at most this. A
 #: removal counts as ``_EACH`` more messages, because one turn can have hundreds of small ones.
 _AT_ONCE, _EACH = 8192, 256
+#: With more consumers than that, the number of them that are notified at once.
+_SELECTING = 4
 #: The number of messages at which the backlog is long, and the number of removals. A removal takes
 #: 20 microseconds of a consumer that waits for the acknowledgement of the message.
 _LONG, _MANY = 512, 128
@@ -48,9 +49,25 @@ class _Removal(NamedTuple):
     seqs: Sequence[int]
     subjects: Subjects
     reason: str
+    #: the messages that match each pattern; ``None`` if all consumers get all
+    parts: Mapping[Pattern, _Removal] | None = None
 
     def by_subject(self) -> Subjects:
         return self.subjects
+
+    def part_for(self, patterns: Sequence[Pattern]) -> _Removal | None:
+        """The messages that match one of some patterns; ``None`` if there are none."""
+        if self.parts is None:
+            return self
+        found = [*filter(None, map(self.parts.get, patterns))]
+        if len(found) < 2:
+            return found[0] if found else None
+        subjects = dict(chain.from_iterable(each.subjects.items() for each in found))
+        return _of_subjects(subjects, self.reason)
+
+
+def _of_subjects(subjects: Subjects, reason: str) -> _Removal:
+    return _Removal(sorted(chain.from_iterable(subjects.values())), subjects, reason)
 
 
 _PURGE = _Removal((), {}, "")
@@ -65,12 +82,13 @@ class Notices:
     :ivar backlog: the removals that some have not seen; empty if all are up to date.
     """
 
-    def __init__(self, slices: Slices) -> None:
-        self._slices = slices
+    def __init__(self, slices: Slices, selection: Selection, arrivals: Arrivals) -> None:
+        self._slices, self._selection, self._arrivals = slices, selection, arrivals
         self.backlog: list[_Removal] = []
         #: the number of the first removal in the backlog, and the messages of all
         self._first = self._size = 0
-        #: the number of the first removal that each has not seen
+        #: The number of the first removal that each has not seen. If that is not in the backlog
+        #: any more, the missing ones did not concern it.
         self._observers: dict[IStreamObserver, int] = {}
         self._readers: dict[IStreamReader, int] = {}
         self._prompt: dict[IStreamObserver, None] = {}
@@ -83,27 +101,35 @@ class Notices:
 
     # recipients
 
-    def add_observer(self, observer: IStreamObserver, *, prompt: bool = False) -> None:
+    def add_observer(
+        self, observer: IStreamObserver, filters: Sequence[str] = (), *, prompt: bool = False
+    ) -> None:
         """Notify an observer of later removals.
 
+        :param filters: select the messages that concern it; none for all. It may get others, too.
         :param prompt: notify it at once of each. Only a few observers may need this.
         """
         self._observers[observer] = self.end
+        self._selection.add_observer(observer, filters)
         if prompt:
             self._prompt[observer] = None
 
     def remove_observer(self, observer: IStreamObserver) -> None:
         """End the notifications of an observer, if they have not ended already."""
         self._observers.pop(observer, None)
+        self._selection.remove_observer(observer)
         self._prompt.pop(observer, None)
 
-    def add_reader(self, reader: IStreamReader) -> None:
-        """Notify a consumer of later removals."""
+    def add_reader(self, reader: IStreamReader, filters: Sequence[str]) -> None:
+        """Notify a consumer of later removals, or replace its filters; see :meth:`add_observer`."""
+        self.update_reader(reader)
         self._readers[reader] = self.end
+        self._selection.add_reader(reader, filters)
 
     def remove_reader(self, reader: IStreamReader) -> None:
         """End the notifications of a consumer."""
         del self._readers[reader]
+        self._selection.remove_reader(reader)
 
     @contextmanager
     def promptly(self, observer: IStreamObserver) -> Iterator[None]:
@@ -118,15 +144,15 @@ class Notices:
     # changes of the stream
 
     def defers(self, messages: int) -> bool:
-        """Whether a removal of so many messages goes to the backlog."""
+        """Whether a removal of so many messages can go to the backlog."""
         consumers = len(self._readers)
         return bool(self.backlog) or (consumers > 1 and consumers * (messages + _EACH) > _AT_ONCE)
 
     def removed(self, seq: int, subject: bytes, reason: str) -> None:
         """One message was removed."""
         seqs = (seq,)
-        if self.defers(1):
-            self._append(_Removal(seqs, {subject: seqs}, reason))
+        if self._selection.is_used or self.defers(1):
+            self._publish(_Removal(seqs, {subject: seqs}, reason))
             return
         for observer in self._observers:
             observer.removed(seq, subject)
@@ -144,17 +170,67 @@ class Notices:
 
         :param subjects: reads their subjects from the store, which only works before ``remove``.
         """
-        if self.defers(len(seqs)):
-            wanted = any(observer.needs_subjects for observer in self._observers)
+        selection = self._selection
+        if selection.is_used or self.defers(len(seqs)):
+            wanted = selection or any(each.needs_subjects for each in self._observers)
             removal = _Removal(tuple(seqs), subjects() if wanted else {}, reason)
             remove()
-            self._append(removal)
+            self._publish(removal)
             return
         for observer in self._observers:
             observer.removing(seqs, subjects)
         remove()
         for reader in list(self._readers):
             reader.removed(seqs, reason)
+
+    def _publish(self, removal: _Removal) -> None:
+        """Pass a removal to the consumers that select its messages, at once or by the backlog."""
+        if not self._selection.is_used:
+            self._append(removal)
+            return
+        parts = self._divide(removal)
+        removal = _Removal(removal.seqs, removal.subjects, removal.reason, parts)
+        members = sum(len(each.observers) + len(each.readers) for each in parts)
+        if members and (self.backlog or (members > 2 * _SELECTING and self.defers(_size(removal)))):
+            self._append(removal)
+            return
+        patterns = self._selection.patterns
+        observers, readers = self._recipients([removal])
+        for observer in observers:
+            if part := removal.part_for(patterns.get(observer, ())):
+                observer.removing(part.seqs, part.by_subject)
+        for reader in readers:
+            if part := removal.part_for(patterns.get(reader, ())):
+                reader.removed(part.seqs, part.reason)
+
+    def _divide(self, removal: _Removal) -> Mapping[Pattern, _Removal]:
+        """Find the messages of each pattern, and take them out of its list."""
+        selection = self._selection
+        found: dict[Pattern, dict[bytes, Sequence[int]]] = {}
+        for subject, seqs in removal.subjects.items() if selection else ():
+            for pattern in selection.matching(subject):
+                found.setdefault(pattern, {})[subject] = seqs
+        parts = {selection.everything: removal}
+        for pattern, subjects in found.items():
+            part = parts[pattern] = _of_subjects(subjects, removal.reason)
+            self._arrivals.removed(pattern, part.seqs)
+        return parts
+
+    def _recipients(
+        self, removals: Sequence[_Removal]
+    ) -> tuple[Collection[IStreamObserver], Collection[IStreamReader]]:
+        """Those whom some removals concern."""
+        patterns: dict[Pattern, object] = {}
+        for removal in removals:
+            if removal.parts is None:
+                return [*self._observers], [*self._readers]
+            patterns.update(removal.parts)
+        observers: dict[IStreamObserver, None] = {}
+        readers: dict[IStreamReader, None] = {}
+        for pattern in patterns:
+            observers.update(pattern.observers)
+            readers.update(pattern.readers)
+        return observers, readers
 
     def purged(self) -> None:
         """All messages but a few were removed. This concerns only the observers."""
@@ -169,6 +245,7 @@ class Notices:
 
         :param exists: whether the store has the message with a sequence.
         """
+        self._arrivals.restart()
         for observer in self._observers:
             self.update_observer(observer)
         # a consumer must not forget that it waits for the acknowledgements of these messages
@@ -252,29 +329,33 @@ class Notices:
         self, positions: dict[_Recipient, int], recipient: _Recipient, end: int = 0
     ) -> list[_Removal]:
         """Return the removals that a recipient has not seen, and count them as seen."""
-        first, end = positions.get(recipient, self.end), end or self.end
+        first, end = max(positions.get(recipient, self.end), self._first), end or self.end
         if first >= end:
             return []
         positions[recipient] = end
-        return self.backlog[first - self._first : end - self._first]
+        patterns = self._selection.patterns[recipient]
+        unseen = self.backlog[first - self._first : end - self._first]
+        return [part for each in unseen if (part := each.part_for(patterns))]
 
     def _pass_oldest(self) -> None:
         end = self._first + 1
-        for observer in self._observers:
+        observers, readers = self._recipients(self.backlog[:1])
+        for observer in observers:
             self.update_observer(observer, end)
-        for reader in list(self._readers):
+        for reader in readers:
             self.update_reader(reader, end)
         self._forget(end)
 
     def _pass_all(self) -> Steps[None]:
-        """Pass the present backlog to all consumers, in steps."""
+        """Pass the present backlog to the consumers that it concerns, in steps."""
         end = self.end
-        for observer in list(self._observers):
+        observers, readers = self._recipients(self.backlog)
+        for observer in observers:
             if self.has_passed(end):
                 return
             self.update_observer(observer)
             yield
-        for reader in list(self._readers):
+        for reader in readers:
             if self.has_passed(end):
                 return
             self.update_reader(reader)
@@ -301,4 +382,4 @@ def _size(removal: _Removal) -> int:
 def _still_missing(removal: _Removal, exists: Callable[[int], object]) -> _Removal:
     if removal is _PURGE:
         return removal
-    return removal._replace(seqs=[seq for seq in removal.seqs if not exists(seq)])
+    return removal._replace(seqs=[seq for seq in removal.seqs if not exists(seq)], parts=None)

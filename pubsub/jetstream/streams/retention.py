@@ -21,7 +21,6 @@ from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.rollups import Rollups
 from pubsub.jetstream.streams.search import each_subject
-from pubsub.jetstream.streams.selection import Selection
 from pubsub.jetstream.streams.space import stored_size
 from pubsub.router.subjects import has_wildcard
 from pubsub.values.links import TURN
@@ -48,6 +47,8 @@ _SEVERAL = 4
 _ASKING = TURN / 2
 #: Up to this many sequences for each acknowledged one, it is faster to list the whole range.
 _SPARSE = 8
+#: The number of filters whose messages are examined separately after their consumers have ended.
+_RELEASED = 64
 #: The record of a replicated stream that may have messages which no consumer needs. A new leader
 #: would otherwise have to examine all messages.
 _RELEASING = "server.releasing"
@@ -66,11 +67,12 @@ class Retention:
         #: subjects that still have too many messages
         self._crowded: dict[bytes, None] = {}
         #: whether messages are removed in steps, or will be
-        self._trimming = self._releasing = False
+        self._trimming = False
+        #: filters of earlier consumers, each with the first message that remains to be examined
+        self._released: dict[SubjectFilter | None, int] = {}
         #: whether the stream does not have all its consumers yet
         self._is_postponed = False
         self._record: IConsumerStore | None = None
-        self._selection = Selection(stream)
         self.rollups = Rollups(stream)
         #: acknowledged messages that are examined later, since other consumers may need them
         self._acknowledged = array("Q")
@@ -330,10 +332,11 @@ class Retention:
         if not is_planned:
             self._stream.work.run(self._examine_acknowledged)
 
-    def _remove_if_unneeded(self, seqs: list[int]) -> list[int]:
+    def _remove_if_unneeded(self, seqs: list[int], *, awaited: bool = False) -> list[int]:
         """Remove the messages that no consumer needs; return those for which there was no time.
 
         :param seqs: in the order of the stream, and each only once.
+        :param awaited: whether a client waits for the removal.
         """
         subject_of, seconds = self._stream.store.subject_of, self._stream.clock.seconds
         done, rest, end = [], iter(seqs), seconds() + _ASKING
@@ -342,11 +345,11 @@ class Retention:
                 done.append(seq)
             if seconds() >= end:
                 break
-        self._remove_done(done)
+        self._remove_done(done, awaited=awaited)
         return [*rest]
 
-    def _remove_done(self, seqs: Sequence[int]) -> None:
-        self._stream.remove_all(seqs, BY_INTEREST, self._remover(), awaited=False)
+    def _remove_done(self, seqs: Sequence[int], *, awaited: bool = False) -> None:
+        self._stream.remove_all(seqs, BY_INTEREST, self._remover(), awaited=awaited)
         self._stream.count()
 
     def _examine_acknowledged(self) -> Steps[None]:
@@ -364,16 +367,25 @@ class Retention:
         store = self._stream.store
         return partial(store.remove_each, firsts=False) if _removes_each(store) else None
 
-    def release(self) -> None:
+    def release(self, selected: SubjectFilter | None, first: int) -> None:
         """Remove messages that no consumer needs, after a consumer was deleted or selects fewer.
 
         This is done in steps, which later requests wait for.
+
+        :param selected: the filter that the consumer had.
+        :param first: the first message that it may have needed.
         """
         self._stream.selection += 1
-        if self._stream.config.retention == INTEREST and not self._releasing:
-            self._releasing = True
+        if self._stream.config.retention != INTEREST:
+            return
+        released = self._released
+        is_planned = bool(released)
+        released[selected] = min(released.get(selected, first), first)
+        if len(released) > _RELEASED:
+            self._released = {None: min(released.values())}
+        if not is_planned:
             self._begin_release()
-            self._stream.work.run(self.remove_unneeded)
+            self._stream.work.run(self._remove_released)
 
     def _begin_release(self) -> None:
         stream = self._stream
@@ -389,33 +401,37 @@ class Retention:
 
     def remove_unneeded(self) -> Steps[None]:
         """Remove the messages that no consumer needs, in steps."""
-        self._releasing = False
-        stream = self._stream
-        if stream.config.retention == INTEREST and not stream.closed:
+        self._released = {None: 0}
+        return self._remove_released()
+
+    def _remove_released(self) -> Steps[None]:
+        stream, released, self._released = self._stream, self._released, {}
+        if released and stream.config.retention == INTEREST and not stream.closed:
             self._begin_release()
-            yield from self._remove_unneeded()
-        if self._record is not None and not self._releasing and not stream.closed:
+            for selected, first in released.items():
+                yield from self._remove_unneeded(selected, first)
+        if self._record is not None and not self._released and not stream.closed:
             self._record.destroy()
             self._record = None
             stream.commits.touched()
 
-    def _remove_unneeded(self) -> Steps[None]:
-        stream = self._stream
-        if not stream.readers:
-            yield from remove_selected(stream, None, stream.store.last_seq + 1)
+    def _remove_unneeded(self, selected: SubjectFilter | None, first: int) -> Steps[None]:
+        stream, store = self._stream, self._stream.store
+        if not stream.readers and not stream.closed:
+            yield from remove_selected(stream, None, store.last_seq + 1)
             return
-        store = stream.store
-        seq = store.first_seq
+        seq = max(first, store.first_seq)
         while seq and not stream.closed:
-            found, seq = store.search(None, seq, max(_SINGLE // len(stream.readers), 1))
-            stream.remove_all(
-                [each for each in found if not self._is_needed(each, store.subject_of(each))]
-            )
-            yield
-        stream.count()
+            found, seq = store.search(selected, seq, _SINGLE)
+            rest = [*found]
+            while rest and not stream.closed:
+                rest = self._remove_if_unneeded(rest, awaited=True)
+                yield from stream.notices.pause()
+            if seq and not found:
+                yield
 
     def _is_needed(self, seq: int, subject: bytes) -> bool:
-        return any(reader.needs(seq, subject) for reader in self._selection.candidates(subject))
+        return any(each.needs(seq, subject) for each in self._stream.filters.candidates(subject))
 
 
 def _removes_each(store: IStreamStore) -> TypeGuard[IndexedStream]:

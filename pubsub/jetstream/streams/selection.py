@@ -1,75 +1,177 @@
-"""Finds the consumers of a stream that may select a subject, without asking all of them."""
+"""An index from subjects to the consumers of a stream that select them.
+
+Consumers with the same filter share a :class:`Pattern`. A subject matches few patterns, however
+many consumers there are, so the work for a message begins with those.
+
+There are two kinds of members. An *observer* is the cursor of a consumer, which counts the
+undelivered messages, or the stream's scheduler. A *reader* is the consumer itself, which delivers
+messages and keeps the unacknowledged ones.
+"""
 
 from __future__ import annotations
 
-from itertools import chain
+from array import array
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.patterns import PatternTree
 from pubsub.router.subjects import is_valid_pattern
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
-    from pubsub.jetstream.interfaces import IStreamReader
-    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.jetstream.interfaces import IStreamObserver, IStreamReader
 
-__all__ = ["Selection"]
+__all__ = ["Pattern", "Selection"]
 
-#: Up to this number of consumers, it is faster to ask each.
-_FEW = 8
-#: The number of filters of a consumer, and their characters, up to which they are indexed.
-_FILTERS, _CHARACTERS = 4, 256
-#: The number of consumers that are added to the index at once: about a millisecond.
-_AT_ONCE = 128
+#: Up to this number of consumers, it is faster to ask each than to look up each subject.
+FEW = 8
+#: The number of filters of a consumer, and their characters, up to which they are indexed: this
+#: takes two milliseconds. A consumer with more is asked about every message.
+_FILTERS, _CHARACTERS = 256, 16_384
+
+
+class Pattern:
+    """A filter, and the consumers that have it.
+
+    :ivar waiting: the readers that have a client for a new message.
+    :ivar recent: the sequences of the stored messages that match and come after ``since``, as far
+        as :class:`~pubsub.jetstream.streams.arrivals.Arrivals` has read the stream.
+    :ivar uncounted: about the number of matching messages since all readers were notified.
+    """
+
+    __slots__ = ("observers", "readers", "recent", "since", "text", "uncounted", "waiting")
+
+    def __init__(self, text: str, since: int) -> None:
+        self.text = text
+        self.observers: dict[IStreamObserver, None] = {}
+        self.readers: dict[IStreamReader, None] = {}
+        self.waiting: dict[IStreamReader, None] = {}
+        self.recent = array("Q")
+        self.since = since
+        self.uncounted = 0
 
 
 class Selection:
-    """An index of the filters of one stream's consumers, which is updated when it is used."""
+    """The filters of one stream's consumers.
 
-    def __init__(self, stream: StreamContext) -> None:
-        self._stream = stream
-        #: the value of ``StreamContext.selection`` for which the index is valid
-        self._valid_for = -1
-        self._tree: PatternTree[IStreamReader] = PatternTree()
-        self._indexed: dict[IStreamReader, tuple[str, ...]] = {}
-        #: consumers without filters, with too many, or that the next call adds to the index
-        self._others: list[IStreamReader] = []
+    :ivar everything: has the members without filters, and those whose filters are not indexed.
+    :ivar patterns: those of each member: only ``everything``, or only other ones.
+    :ivar is_used: whether there are so many consumers that subjects have to be looked up.
+    :ivar indexed: the last sequence that ``recent`` of the patterns covers while ``is_used``.
+    """
 
-    def candidates(self, subject: bytes) -> Iterable[IStreamReader]:
-        """The consumers that select a subject, and maybe others. Some may occur several times."""
-        readers = self._stream.readers
-        # the origin of a mirror can send any subject
-        if len(readers) <= _FEW or not is_valid_pattern(subject):
-            return readers.values()
-        if self._valid_for != self._stream.selection:
-            self._update()
-        return chain(self._others, self._tree.overlapping(subject.decode(errors="replace")))
+    def __init__(self) -> None:
+        self.everything = Pattern(">", 0)
+        self.patterns: dict[IStreamObserver | IStreamReader, tuple[Pattern, ...]] = {}
+        self.readers: dict[IStreamReader, None] = {}
+        self.is_used = False
+        self.indexed = 0
+        self._by_text: dict[str, Pattern] = {}
+        self._tree: PatternTree[Pattern] = PatternTree()
 
-    def _update(self) -> None:
-        current = {reader: reader.config.filters for reader in self._stream.readers.values()}
-        for reader in [each for each, known in self._indexed.items() if current.get(each) != known]:
-            for pattern in {*self._indexed.pop(reader)}:
-                self._tree.remove(pattern, reader)
-        self._others, left = [], _AT_ONCE
-        for reader, filters in current.items():
-            if reader in self._indexed:
-                continue
-            if left and _is_simple(filters):
-                left -= 1
-                self._indexed[reader] = filters
-                for pattern in filters:
-                    self._tree.add(pattern, reader)
+    def __iter__(self) -> Iterator[Pattern]:
+        """The patterns besides ``everything``."""
+        return iter(self._by_text.values())
+
+    def __len__(self) -> int:
+        return len(self._by_text)
+
+    # members
+
+    def add_observer(self, observer: IStreamObserver, filters: Sequence[str]) -> None:
+        """Add an observer, or replace its filters."""
+        self.remove_observer(observer)
+        for pattern in self._join(observer, filters):
+            pattern.observers[observer] = None
+
+    def remove_observer(self, observer: IStreamObserver) -> None:
+        """Remove an observer, if it was not removed already."""
+        for pattern in self.patterns.pop(observer, ()):
+            del pattern.observers[observer]
+            self._drop_if_unused(pattern)
+
+    def add_reader(self, reader: IStreamReader, filters: Sequence[str]) -> None:
+        """Add a reader that is waiting, or replace its filters."""
+        self.remove_reader(reader)
+        for pattern in self._join(reader, filters):
+            pattern.readers[reader] = pattern.waiting[reader] = None
+        self.readers[reader] = None
+        self.is_used = len(self.readers) > FEW
+
+    def remove_reader(self, reader: IStreamReader) -> None:
+        """Remove a reader, if it was not removed already."""
+        for pattern in self.patterns.pop(reader, ()):
+            del pattern.readers[reader]
+            pattern.waiting.pop(reader, None)
+            self._drop_if_unused(pattern)
+        self.readers.pop(reader, None)
+        self.is_used = len(self.readers) > FEW
+
+    def set_waiting(self, reader: IStreamReader, waits: bool) -> None:
+        """Record whether a reader has a client for a new message."""
+        patterns = self.patterns[reader]
+        for pattern in patterns if waits != (reader in patterns[0].waiting) else ():
+            if waits:
+                pattern.waiting[reader] = None
             else:
-                self._others.append(reader)
-        if left:
-            self._valid_for = self._stream.selection
+                del pattern.waiting[reader]
+
+    def _join(
+        self, member: IStreamObserver | IStreamReader, filters: Sequence[str]
+    ) -> tuple[Pattern, ...]:
+        texts = dict.fromkeys(map(_key, filters)) if _is_indexed(filters) else ()
+        patterns = self.patterns[member] = tuple(map(self._pattern, texts)) or (self.everything,)
+        return patterns
+
+    def _pattern(self, text: str) -> Pattern:
+        pattern = self._by_text.get(text)
+        if pattern is None:
+            pattern = self._by_text[text] = Pattern(text, self.indexed)
+            self._tree.add(text, pattern)
+        return pattern
+
+    def _drop_if_unused(self, pattern: Pattern) -> None:
+        if not (pattern.observers or pattern.readers or pattern is self.everything):
+            del self._by_text[pattern.text]
+            self._tree.remove(pattern.text, pattern)
+
+    # look-ups
+
+    def matching(self, subject: bytes) -> Sequence[Pattern]:
+        """The patterns besides ``everything`` that match the subject of a message. If that is no
+        valid literal subject, there may be others, too."""
+        return self._tree.matching(subject.decode("latin-1"))
+
+    def candidates(self, subject: bytes) -> Iterator[IStreamReader]:
+        """The readers that select a subject, and maybe others. Some may occur several times."""
+        if not self.is_used:
+            yield from self.readers
+            return
+        for pattern in (*self.matching(subject), self.everything):
+            yield from pattern.readers
+
+    def overlapping(self, text: str) -> Iterable[Pattern]:
+        """The patterns besides ``everything`` that can match the same message as a valid filter."""
+        return self._tree.overlapping(_key(text))
+
+    def readers_for(self, text: str) -> Collection[IStreamReader]:
+        """The readers that can select the same message as a filter, and maybe others."""
+        if not is_valid_pattern(text.encode()):
+            return [*self.readers]
+        found = dict(self.everything.readers)
+        for pattern in self.overlapping(text):
+            found.update(pattern.readers)
+        return found
 
 
-def _is_simple(filters: tuple[str, ...]) -> bool:
-    """Whether to index these filters."""
+def _key(text: str) -> str:
+    """A filter with one character for each byte, as subjects need not be UTF-8."""
+    return text if text.isascii() else text.encode().decode("latin-1")
+
+
+def _is_indexed(filters: Sequence[str]) -> bool:
     return (
-        0 < len(filters) <= _FILTERS
+        len(filters) <= _FILTERS
         and sum(map(len, filters)) <= _CHARACTERS
-        and all(each and each.isascii() for each in filters)
+        and all(each != ">" and is_valid_pattern(each.encode()) for each in filters)
     )

@@ -66,7 +66,7 @@ def test_the_messages_of_a_deleted_consumer_are_removed_by_the_next_leader(
         client.consumer(name, filter_subject=f"S.{name}")
         client.publish(f"S.{name}")
     retention = world.replica(world.leader()).hosted.stream.retention
-    monkeypatch.setattr(retention, "remove_unneeded", lambda: None)
+    monkeypatch.setattr(retention, "_remove_released", lambda: None)
     assert client.request("CONSUMER.DELETE.S.a")["success"]
     assert world.state()["messages"] == 2
     world.crash()

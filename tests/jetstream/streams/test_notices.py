@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from pubsub import steps
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.cursor import Cursor
-from pubsub.jetstream.streams import context, notices
+from pubsub.jetstream.streams import arrivals, notices, search
 from pubsub.jetstream.streams.context import StreamContext
 from pubsub.jetstream.streams.notices import Notices
 from tests.jetstream.consumers.test_removed import Full, numbers
@@ -110,7 +110,7 @@ def crowded(world: World, monkeypatch: pytest.MonkeyPatch) -> World:
         world.publish(f"S.{number}")
     for number in range(MANY):
         world.consumer(f"c{number}", filter_subject="S.*", deliver_policy="last_per_subject")
-    for module in (steps, context):
+    for module in (steps, arrivals):
         monkeypatch.setattr(module, "TURN", 0.0)
     return world
 
@@ -215,7 +215,7 @@ def test_acknowledged_messages_are_removed_together_while_the_backlog_is_long(
     world.stream(retention="interest")
     world.consumer(filter_subject="S.a", ack_policy=policy)
     for number in range(MANY):
-        world.consumer(f"c{number}", filter_subject="S.b")
+        world.consumer(f"c{number}", deliver_policy="by_start_sequence", opt_start_seq=99)
     for _ in range(20):
         world.publish("S.a")
     monkeypatch.setattr(notices, "_MANY", 2)
@@ -335,7 +335,20 @@ def test_message_that_was_never_counted_is_not_subtracted(
 def test_cursor_that_is_being_created_follows_removals(
     world: World, monkeypatch: pytest.MonkeyPatch, policy: str, left: int
 ) -> None:
-    """The first subject has been counted when its message is removed, the last one has not."""
+    """The first message has been found when it is removed; the last one has not been counted."""
+
+    def counts(store: Any, selected: Any, seq: int) -> Any:
+        while seq:
+            found, seq = store.search(selected, seq, 150)
+            yield len(found), seq
+
+    def last_sequences(*arguments: Any) -> steps.Steps[Any]:
+        found = steps.complete(search.last_sequences(*arguments))
+        yield
+        return found
+
+    monkeypatch.setattr("pubsub.jetstream.consumers.cursor.counts", counts)
+    monkeypatch.setattr("pubsub.jetstream.consumers.cursor.last_sequences", last_sequences)
     stream = _lagging(world, monkeypatch)
     if policy != "all":
         stream.remove(100)

@@ -129,13 +129,14 @@ def test_message_stays_for_the_only_consumer_that_is_left(
     assert (messages(world), deleted[0].json["success"]) == (5, True)
 
 
-def test_consumers_that_are_not_indexed_yet_are_asked(
+def test_consumer_with_too_many_filters_for_the_index_is_asked(
     queues: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(selection, "_AT_ONCE", 1)
-    for number in reversed(range(MANY)):
-        queues.publish(f"S.{number}.a")
-    assert messages(queues) == MANY
+    monkeypatch.setattr(selection, "_FILTERS", 1)
+    queues.consumer("both", filter_subjects=["S.x", "S.y"])
+    for subject in ("S.y", "S.z"):
+        queues.publish(subject)
+    assert messages(queues) == 1
 
 
 def test_acknowledged_messages_that_were_not_examined_are_removed_after_a_restart(
@@ -168,7 +169,10 @@ def test_copied_message_may_have_an_invalid_subject(queues: World, subject: byte
     queues.consumer("short", filter_subject="S.x")
     queues.consumer("all")
     stream = queues.jetstream.accounts["A"].streams["S"].stream
-    readers = stream.context.readers
-    assert {*selection.Selection(stream.context).candidates(subject)} == {*readers.values()}
+    queues.consumer("wide", filter_subject="S.x.>")
     stream.copies.store(subject, b"", b"", queues.now())
+    stream.context.appended()
+    queues.advance()
     assert messages(queues) == 1
+    infos = [queues.request(f"CONSUMER.INFO.S.{name}") for name in ("short", "all", "wide")]
+    assert [info["num_pending"] for info in infos] == [0, 1, 0]
