@@ -38,6 +38,7 @@ struct control {
     int32_t failing_writes;
     int32_t ignored_syncs; /* syncs do nothing, and succeed */
     int32_t delay;         /* the maximum duration of a sync in microseconds */
+    int32_t stalled;       /* 1: syncs do not end; the recorder makes it 2 when one waits */
     int32_t calls_left;    /* kill the process before this call; 0 for never */
     char fatal[32];        /* count only calls for paths that contain this text */
 };
@@ -256,6 +257,8 @@ static int sync_file(uint32_t number)
     pthread_mutex_unlock(&lock);
     if (control->delay)
         usleep(rand() % control->delay);
+    while (__sync_val_compare_and_swap(&control->stalled, 1, 2))
+        usleep(1000);
     pthread_mutex_lock(&lock);
     /* sync(2) reports no errors; a later sync of the file does */
     failed = number && control->failing_syncs > 0;

@@ -40,6 +40,7 @@ class Control(ctypes.Structure):
         ("failing_writes", ctypes.c_int32),
         ("ignored_syncs", ctypes.c_int32),
         ("delay", ctypes.c_int32),
+        ("stalled", ctypes.c_int32),
         ("calls_left", ctypes.c_int32),
         ("fatal", ctypes.c_char * 32),
     )
