@@ -12,8 +12,10 @@ from twisted.internet.task import Clock
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.jetstream.streams.arrivals import Arrivals
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.notices import Notices
+from pubsub.jetstream.streams.selection import Selection
 from pubsub.store_interfaces import StoreFailed
 from tests.finished import finished
 from tests.jetstream.store.stores import Files
@@ -42,11 +44,13 @@ def _cursor(stream: MemoryStream, slices: Any = None, **config: Any) -> Cursor:
     commits = Commits(stream, Clock(), slices, lambda failure: None)
     context: Any = SimpleNamespace(
         store=stream,
-        notices=Notices(slices),
         visible=stream.last_seq,
         account=account,
         commits=commits,
     )
+    selection = Selection()
+    context.arrivals = Arrivals(context, selection)
+    context.notices = Notices(slices, selection, context.arrivals)
     return finished(Cursor.begin(ConsumerConfig.from_json(config), context))
 
 
