@@ -101,9 +101,9 @@ class Client:
     def api(self, subject: str, body: Any = None) -> Any:
         return self.request(f"$JS.API.{subject}", "" if body is None else json.dumps(body))
 
-    def insist(self, subject: str, body: Any = None) -> Any:
-        """Repeat a request to the API until it succeeds: while a shard moves, it may get an error,
-        or no answer."""
+    def insist(self, subject: str, body: Any = None, prefix: str = "$JS.API") -> Any:
+        """Repeat a request to the API until it succeeds: while a shard moves, or the route to a
+        leader is new, it may get an error, or no answer."""
         inbox, payload = next(self._inboxes), "" if body is None else json.dumps(body)
         self.send(f"SUB {inbox} {inbox}")
 
@@ -111,7 +111,7 @@ class Client:
             answers = (json.loads(text) for to, text in self.messages if to == inbox)
             return [answer for answer in answers if not code(answer)]
 
-        request = f"PUB $JS.API.{subject} {inbox} {len(payload)}\r\n{payload}"
+        request = f"PUB {prefix}.{subject} {inbox} {len(payload)}\r\n{payload}"
         wait_for(lambda: self.send(request) or successes(), f"an answer to {subject}")
         return successes()[0]
 

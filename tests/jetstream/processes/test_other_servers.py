@@ -72,6 +72,9 @@ def test_requests_are_passed_to_nats_server_with_and_without_own_jetstream(
     nats_cluster(site, how)
     seed = "n" if how == "route" else "C"
     link(site, how, "a", "native", site.jetstream(more="enabled: false") + ACCOUNTS, seed)
+    # the stream and the leader may be on m, whose link comes after that to n
+    for subject in ("INFO", "STREAM.INFO.S"):
+        site.client("a").insist(subject)
     client = site.client("a")
     uses_stream(client)
     assert site.client("b").stored() == -10059
@@ -93,7 +96,8 @@ def test_requests_of_the_global_account_are_passed_on_with_their_domain(site: Si
     site.join("a", "python", "n", top="jetstream { enabled: false, domain: hub }")
     wait_for(lambda: not site.health("n") and not site.health("m"), "the election")
     client = site.client()
-    wait_for(lambda: client.request("$JS.hub.API.INFO").get("domain") == "hub", "an answer")
+    # only the leader answers, and its route may be the later one
+    assert client.insist("INFO", prefix="$JS.hub.API")["domain"] == "hub"
     assert client.create() == 0
 
 
