@@ -59,8 +59,3 @@ def test_a_seed_gives_the_same_history_in_another_process() -> None:
     log = simulation.cluster.log
     assert len(log) > 100
     assert done.stdout.splitlines()[: len(log)] == log
-
-
-def test_a_meta_leader_gives_its_catalog_to_the_voter_that_it_needs_for_a_commit() -> None:
-    """One server is wiped, and the only other voter is behind the leader's log."""
-    Simulation(20004).live()

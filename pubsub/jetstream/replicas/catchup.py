@@ -115,6 +115,13 @@ class Recovery:
         store = self._replica.store
         return store.applied if store is not None and store.group == self._group else None
 
+    @property
+    def former(self) -> Position | None:
+        """The position of a leader in memory that has ended with uncommitted changes, until it
+        begins to copy another replica."""
+        store = self._replica.store
+        return store.former.applied if store is not None and store.former is not None else None
+
     def check(self) -> None:
         """Begin what the store needs, now that it is open or has reported damage."""
         store = self._replica.store
@@ -190,9 +197,13 @@ class Recovery:
             if earlier != later:
                 self._counted = now
             # a server that is out of reach may have the only messages
-            is_late = is_stable and may_lose and now >= self._counted + _GRACE
+            is_late = may_lose and now >= self._counted + _GRACE
+            if not (earlier and is_able()):
+                return False
+            former, group = self.former, self._replica.group
             if not (
-                earlier and is_able() and survivors.has_ended(earlier, later, is_stable=is_late)
+                survivors.has_ended(earlier, later, is_stable=is_stable and is_late)
+                or (is_late and former and survivors.is_stranded(later, group, former))
             ):
                 return False
             return not may_lose or survivors.most_advanced(later) == self._peers.here
@@ -377,6 +388,11 @@ class Recovery:
     ) -> IReplicatedStream:
         if is_beside and self._stores.free_bytes() < (needed := min(self._needed, state.size)):
             raise Interrupted(f"its copy needs at least {needed} free bytes")
+        try:
+            # afterwards, a failure would leave a store that belongs to no group
+            self._stores.expect_replicas()
+        except OSError as error:
+            raise Interrupted(f"its store cannot be written: {error.strerror}") from None
         create = self._stores.create_beside if is_beside else self._stores.create
         made = create(self._account, self._name, state.config, self._created, state.first_seq)
         store = cast("IReplicatedStream", made)

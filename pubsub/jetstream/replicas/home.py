@@ -414,7 +414,7 @@ class Home:
             self._new_replica(storage, record.created, record.group).open(None, unopened)
             return True
         self._correct(record)
-        if not replica.leader:
+        if not replica.leader or (replica.leader == self._me and replica.recovery.former):
             return await self._inherit(replica, record)
         if record.founding or not replica.leads or not replica.is_settled:
             return False
@@ -429,7 +429,7 @@ class Home:
     async def _inherit(self, replica: Replica, record: StreamRecord) -> bool:
         """Become the holder of a stream whose group has ended, if that falls to this server."""
         self.wake_later()
-        if replica.leaderless < _ELECTION or record.founding:
+        if (replica.leaderless < _ELECTION and not replica.leader) or record.founding:
             return False
         servers = [server for server in record.servers if server in self._meta.catalog.servers]
         is_stable = sorted(record.wanted) == sorted(record.present) and not record.origin
@@ -485,18 +485,20 @@ class Home:
 
     async def _hold_replica(self, replica: Replica, record: StreamRecord) -> bool:
         """Record a group that this server has founded, or end one that the catalog has ended."""
-        if replica.leads and record.wanted != (self._me,):
+        is_stranded = bool(replica.recovery.former)
+        if replica.leads and not is_stranded and record.wanted != (self._me,):
             await self._meta.write(record._replace(group=replica.group_id))
             return True
-        if not replica.leads:
+        if is_stranded or not replica.leads:
             # Its Raft log may have entries that the store lacks, until it has been elected.
-            if replica.leaderless < (_ALONE if replica.storage == FILE else _ELECTION):
+            patience = _ALONE if replica.storage == FILE else _ELECTION
+            if replica.leaderless < patience and not is_stranded:
                 self._homes.later(self)
                 return False
             # an earlier attempt to record the group must not succeed after this
             await self._meta.write(record)
             replica.recovery.apply_log()
-        if replica.leads or replica.storage == FILE:
+        if (replica.leads and not is_stranded) or replica.storage == FILE:
             self._keep_single(replica.storage, await replica.dissolve())
         elif (store := await self.take()) is not None:
             await self._keep_remains(store)

@@ -9,6 +9,9 @@ them were true. The group has ended if
 - most of its servers answer that their replicas have never had an entry. Such a replica is no
   voter, and only a quorum could make it one.
 
+A leader in memory cannot revert its uncommitted changes, so it has to copy another replica when it
+ends. If all others are behind its log, it is *stranded*: the group has a quorum, but no state.
+
 A stream in memory goes on with the most advanced replica. One in files must lose nothing, so it
 only goes on with a replica that was part of each quorum; otherwise the operator chooses.
 """
@@ -21,26 +24,27 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.internet.defer import Deferred, gatherResults
 
+from pubsub.consensus.entries import body_size
 from pubsub.consensus.members import decode_members
 from pubsub.jetstream.replicas.pieces import PieceKind, Standing
 
 if TYPE_CHECKING:
-    from pubsub.consensus.interfaces import IGroup
+    from pubsub.consensus.interfaces import IGroup, Position
     from pubsub.jetstream.replicas.peers import Peers
     from pubsub.jetstream.replicas.pieces import Piece
 
-__all__ = ["Census", "has_all_entries", "has_ended", "most_advanced", "take_census"]
+__all__ = ["Census", "has_all_entries", "has_ended", "is_stranded", "most_advanced", "take_census"]
 
 
 class Census(NamedTuple):
     """The answers of the servers of a group.
 
-    :ivar unused: the servers whose replicas have never had an entry.
+    :ivar last_indexes: the ends of their logs; 0 for a replica that has never had an entry.
     """
 
     servers: frozenset[int]
     standings: dict[int, Standing]
-    unused: frozenset[int]
+    last_indexes: dict[int, int]
 
     @property
     def is_complete(self) -> bool:
@@ -52,15 +56,15 @@ def take_census(peers: Peers, servers: Collection[int]) -> Deferred[Census]:
     """Ask all servers that may have a replica."""
 
     def count(found: list[Piece | None]) -> Census:
-        standings, unused = {}, set()
+        standings, last_indexes = {}, {}
         for server, piece in zip(servers, found, strict=True):
             # a malformed answer is like none
             with suppress(ValueError):
                 standing = Standing.decode(piece.body if piece else b"")
                 decode_members(standing.members)
                 standings[server] = standing
-                unused |= set() if piece and piece.last_index else {server}
-        return Census(frozenset(servers), standings, frozenset(unused))
+                last_indexes[server] = piece.last_index if piece else 0
+        return Census(frozenset(servers), standings, last_indexes)
 
     return gatherResults([peers.send(each, PieceKind.STANDING) for each in servers]).addCallback(
         count
@@ -78,10 +82,31 @@ def has_ended(earlier: Census, later: Census, *, is_stable: bool) -> bool:
     if earlier != later or any(each.leader for each in standings):
         return False
     if not later.is_complete:
-        return is_stable and 2 * len(later.unused) > len(later.servers)
+        return is_stable and 2 * [*later.last_indexes.values()].count(0) > len(later.servers)
     living = {each.replica for each in standings}
     return not any(
         decode_members(each.members).can_elect(each.replica, living) for each in standings
+    )
+
+
+def is_stranded(census: Census, group: IGroup, former: Position) -> bool:
+    """Whether no replica has a state for the log of a former leader, or only one out of reach that
+    is not needed, since that leader still has all committed changes.
+
+    :param former: its position before its uncommitted changes.
+    """
+    base, found = group.log_range[0], census.standings
+    if any(each.members and each.applied >= base for each in found.values()):
+        return False
+    if census.is_complete:
+        return True
+    # Each quorum has one of these, so the own log has all committed entries.
+    behind = {found[server].replica for server, last in census.last_indexes.items() if last < base}
+    return decode_members(former.members).can_elect(
+        group.replica, {group.replica, *behind}
+    ) and not any(
+        entry.kind or (body_size(entry) and entry.term != former.term)
+        for entry in group.unapplied()
     )
 
 

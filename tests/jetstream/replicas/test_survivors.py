@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from pubsub.consensus import host
+from pubsub.consensus.limits import HostLimits
 from pubsub.consensus.members import Members
 from pubsub.jetstream.replicas.pieces import Standing
 from pubsub.jetstream.replicas.survivors import Census, has_ended, most_advanced
@@ -26,8 +28,8 @@ OLD = Members((A, B, C)).encode()
 
 
 def census(*standings: Standing) -> Census:
-    unused = frozenset(each.replica >> 32 for each in standings if not each.applied)
-    return Census(frozenset((1, 2, 3)), {each.replica >> 32: each for each in standings}, unused)
+    ends = {each.replica >> 32: each.applied for each in standings}
+    return Census(frozenset((1, 2, 3)), {each.replica >> 32: each for each in standings}, ends)
 
 
 def empty(replica: int) -> Standing:
@@ -93,6 +95,33 @@ def test_survivor_passes_its_messages_on(cluster: Cluster, survivor: str) -> Non
     assert payloads(converge(cluster)) == published(last)
     assert advisories
     publish(cluster, last + 1, 12)
+
+
+@needs_engine
+@pytest.mark.parametrize("third", ["away", pytest.param("restarted", marks=pytest.mark.slow)])
+def test_busy_leader_goes_on_if_its_only_follower_is_behind_its_log(
+    monkeypatch: pytest.MonkeyPatch, third: str
+) -> None:
+    monkeypatch.setattr(host, "HostLimits", lambda: HostLimits(entries=16))
+    with Cluster() as cluster:
+        cluster.client().stream(storage="memory")
+        leader = cluster.leader_of()
+        behind, current = cluster.others(leader)
+        client = cluster.client(leader)
+        cluster.partition(behind)
+        cluster.advance(4)
+        for number in range(1, 41):
+            client.publish(f"S.{number % 5}", text(number))
+        current.power_cut()
+        client.begin("S.1", text(41))
+        cluster.heal()
+        if third == "restarted":
+            current.start()
+        cluster.advance(25)
+        assert client.publish("S.2", text(42))["seq"] == 42
+        if third == "away":
+            current.start()
+        assert payloads(converge(cluster)) == published(42)
 
 
 @needs_engine
