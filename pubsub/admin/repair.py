@@ -18,7 +18,8 @@ from typing import TYPE_CHECKING
 from pubsub.admin.offline import TOGETHER, OfflineClock
 from pubsub.admin.places import check_owner
 from pubsub.admin.survey import is_database
-from pubsub.jetstream.store.files.store import FileStore, quote
+from pubsub.jetstream.store.files.directories import quote
+from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.progress import from_ack_floor
 from pubsub.jetstream.store.sqlite.offline import repair_database
 from pubsub.parts.stores import store_extras

@@ -28,6 +28,7 @@ from pubsub.jetstream.origins import stream as origins
 from pubsub.jetstream.store.files import (
     checkpoint,
     commit,
+    directories,
     erase,
     hints,
     log,
@@ -35,6 +36,7 @@ from pubsub.jetstream.store.files import (
     records,
     recovery,
     rollover,
+    startup,
     store,
     stream,
 )
@@ -155,14 +157,14 @@ def _delete_by_name() -> None:
         parent, _, old = directory.rpartition("/")
         for name in disk.list(parent):
             if name.rpartition(".")[0] == old.rpartition(".")[0]:
-                store._remove_directory(disk, f"{parent}/{name}")
+                directories._remove_directory(disk, f"{parent}/{name}")
 
-    store._remove_stream = remove
+    directories._remove_stream = remove
 
 
 def _remove_what_is_unknown() -> None:
     """Remove segments that have no header."""
-    read = store.FileStore._read
+    read = startup.Startup._read
 
     def remove(self: Any, directory: str, *arguments: Any, **options: Any) -> Any:
         for path in Path(directory).glob("*.log"):
@@ -170,7 +172,7 @@ def _remove_what_is_unknown() -> None:
                 path.unlink()
         return read(self, directory, *arguments, **options)
 
-    store.FileStore._read = remove  # type: ignore[method-assign]
+    startup.Startup._read = remove  # type: ignore[method-assign]
 
 
 def _ignore_full_disks() -> None:

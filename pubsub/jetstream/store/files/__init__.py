@@ -4,5 +4,6 @@
 makes them durable. ``recovery`` reads them after a restart, and ``replay`` applies them.
 ``checkpoint`` repeats the state of consumers in each segment, so that ``reclaim`` can delete older
 ones. ``upkeep`` runs that and all other work on segments, one job at a time. ``stream`` implements
-:class:`~pubsub.store_interfaces.IStreamStore` with these, and ``store`` manages all streams.
+:class:`~pubsub.store_interfaces.IStreamStore` with these, and ``store`` manages all streams:
+``startup`` finds them in their ``directories``.
 """

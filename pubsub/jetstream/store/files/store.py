@@ -14,18 +14,14 @@
 Account and stream names are quoted to be valid file names; the log contains the original names. The
 ID is random: a stream that is deleted and created again gets another directory. ``damage`` lists
 what happens if any of these files is not as it should be.
-
-This is one file because opening, recovering and closing decide together what the directory holds.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-import re
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, cast
-from urllib.parse import unquote
 from zlib import crc32
 
 from twisted.internet.defer import Deferred, DeferredList, inlineCallbacks
@@ -35,30 +31,25 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
-from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.commit import GroupCommit
-from pubsub.jetstream.store.files.damage import CannotOpen, Decision, Fault, FileFindings, Finding
+from pubsub.jetstream.store.files.damage import Fault, FileFindings
+from pubsub.jetstream.store.files.directories import JOURNALS, StreamDirectories, id_of
 from pubsub.jetstream.store.files.disk import Disk, OpenFiles, store_failed, sync_paths
 from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
-from pubsub.jetstream.store.files.journal import (
-    Journal,
-    Replayed,
-    check_journals,
-    damaged_journals,
-    replay_journals,
-)
+from pubsub.jetstream.store.files.journal import Journal, check_journals
 from pubsub.jetstream.store.files.keys import StoreKeys, encrypted_framing, plain_framing
 from pubsub.jetstream.store.files.log import StreamLog
-from pubsub.jetstream.store.files.manifest import NAME, Description, KnownStream, Manifest
+from pubsub.jetstream.store.files.manifest import NAME, Description, Manifest
 from pubsub.jetstream.store.files.marker import Marker
 from pubsub.jetstream.store.files.open_streams import DIRECTORY, OpenStreams
 from pubsub.jetstream.store.files.placed import PlacedIndex
 from pubsub.jetstream.store.files.recovery import Evidence, read_log, unsynced, write_again
 from pubsub.jetstream.store.files.replay import Contents
+from pubsub.jetstream.store.files.reports import StoreReports
+from pubsub.jetstream.store.files.startup import Startup
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.files.unencrypted import find_unencrypted
-from pubsub.jetstream.store.files.unsalted import add_salt
 from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream, IReplicatingStore
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import (
@@ -83,74 +74,15 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import EncryptionKeys, ISegmentArchive
 
 
-__all__ = ["FileBackend", "FileStore", "quote"]
+__all__ = ["FileBackend", "FileStore"]
 
-#: File names may have 255 bytes, of which the ID needs 17.
-_LONGEST_NAME = 200
 #: The number of threads that read from a distant archive, and of those that write to it.
 _PATIENT = 4
-_STREAM_ID = re.compile(r"[0-9a-f]{16}")
-_STREAM_DIRECTORY = re.compile(r".*\.([0-9a-f]{16})")
 #: The number of sequences that a stream skips if it cannot know its last one. The manifest is
 #: behind by one segment at most, which has far fewer.
 UNKNOWN_SEQUENCES = 1_000_000
 #: the faults that :meth:`FileStore.acknowledge` ends
 ACKNOWLEDGEABLE = (Fault.JOURNAL_DAMAGED, Fault.STREAM_MISSING)
-
-
-def quote(name: str) -> str:
-    """Encode a name as a file name without dots, slashes or other special characters."""
-    quoted = re.sub(r"[^A-Za-z0-9_-]", lambda found: _quote_character(found[0]), name)
-    return quoted[:_LONGEST_NAME]
-
-
-def _quote_character(character: str) -> str:
-    return "".join(f"%{byte:02x}" for byte in character.encode())
-
-
-def _id_of(directory: str) -> bytes:
-    return bytes.fromhex(directory[-16:])
-
-
-def _remove_stream(disk: Disk, directory: str, stream_id: bytes, trash: str) -> None:
-    """Delete the files of a stream if its directory still contains that stream. Runs in a thread.
-
-    The empty directory in ``trash`` is the record of the deletion until the manifest has one.
-    """
-    first = next((name for name in disk.list(directory) if name.endswith(".log")), None)
-    if first is not None:
-        descriptor = disk.open(f"{directory}/{first}")
-        try:
-            header = records.parse_header(disk.read(descriptor, records.HEADER_SIZE, 0))
-        finally:
-            disk.close(descriptor)
-        if header is not None and header.stream_id != stream_id:
-            raise StoreFailed(f"{directory} was not removed: it now holds another stream")
-    path = f"{trash}/{stream_id.hex()}"
-    disk.rename(directory, path)
-    disk.sync_directory(trash)
-    disk.sync_directory(os.path.dirname(directory))
-    _remove_files(disk, path)
-
-
-def _remove_files(disk: Disk, path: str) -> None:
-    for name in disk.list(path):
-        each = f"{path}/{name}"
-        with contextlib.suppress(FileNotFoundError):
-            if disk.is_directory(each):
-                _remove_directory(disk, each)
-                continue
-            if name.endswith(".pack"):
-                # it may refer to a copy in the archive, like a segment
-                disk.rename(each, f"{each}.log")
-                each += ".log"
-            disk.remove(each)
-
-
-def _remove_directory(disk: Disk, path: str) -> None:
-    _remove_files(disk, path)
-    disk.remove_directory(path)
-    disk.sync_directory(os.path.dirname(path))
 
 
 @implementer(IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore, IReplicatingStore)
@@ -182,15 +114,11 @@ class FileStore:
         self._new_id = new_id
         self._kept = extras.kept
         self._findings = FileFindings()
-        #: what was wrong at the start
-        self.faults: list[Finding] = []
-        #: the streams that were not opened, and the damaged journals, by path
-        self._problems: dict[str, StoreProblem] = {}
         self._keys: StoreKeys | None = None
         #: whether all streams were checked for the remains of a crash
         self._is_recovered = False
-        self._journals = f"{directory}/journal"
-        journal = Journal(disk, self._journals) if disk.needs_journal else None
+        journals = f"{directory}/{JOURNALS}"
+        journal = Journal(disk, journals) if disk.needs_journal else None
         self._group = GroupCommit(disk, clock, in_thread, sync_interval, journal)
         self.syncs = self._group.syncs
         #: groups of threads that wait for a distant archive
@@ -199,17 +127,13 @@ class FileStore:
             archive = FetchedArchive(archive, self._patient_threads(clock))
             # uploads must not delay clients that read
             self._group.in_patient_thread = self._patient_threads(clock)
-        self._streams = f"{directory}/streams"
-        self._trash = f"{directory}/deleted"
-        self._lost = f"{directory}/lost+found"
-        self._building = f"{directory}/building"
         #: fire when streams are not being opened or moved any more; ``None`` once the store closes
         self._moving: set[Deferred[None]] | None = set()
         try:
             self._marker = Marker(disk, directory, self._findings)
             try:
-                if disk.is_directory(self._journals):
-                    check_journals(disk, self._journals, self._findings)
+                if disk.is_directory(journals):
+                    check_journals(disk, journals, self._findings)
                 self._manifest = Manifest(disk, directory, self._findings)
                 self._framed = self._open_files(extras.keys, archive)
             except (OSError, StoreFailed):
@@ -217,16 +141,18 @@ class FileStore:
                 raise
             self._files = OpenFiles(self._framed)
             self._marker.write()
-            for path in (self._streams, self._journals, self._trash, self._lost):
-                if not disk.is_directory(path):
-                    disk.make_directory(path)
+            self._directories = StreamDirectories(directory, disk, self._framed, self._manifest)
+            self._directories.make_missing()
             disk.sync_directory(directory)
         except OSError as error:
             raise store_failed(f"open the store in {directory}", error) from error
         self._group.reserve.open(directory)
         self._open = OpenStreams(self._manifest, in_thread, self._group.slices)
         self._group.note_ends = self._open.note_ends
-        self._log_findings()
+        self._reports = StoreReports(self._findings, self._manifest)
+        #: what was wrong at the start
+        self.faults = self._reports.faults
+        self._reports.log_findings()
 
     def _patient_threads(self, clock: IReactorTime) -> Callable[..., Deferred[Any]]:
         """Return a function that runs others in threads of their own."""
@@ -277,90 +203,24 @@ class FileStore:
 
     def recover(self) -> list[tuple[str, FileStream]]:
         """Recover the existing streams; :meth:`problems` names those that cannot be opened."""
-        disk, manifest = self._disk, self._manifest
-        deleted = self._find_deleted()
-        if disk.is_directory(self._building):
-            _remove_files(self._framed, self._building)
-        directories = self._find_streams()
-        by_id = {_id_of(directory): directory for directory in directories}
-        is_missing = not manifest.exists and self._marker.version not in (1, 2)
-        # a crash can tear its end, as it is not synced
-        is_cut = manifest.exists and not manifest.is_whole and not self._marker.crashed
-        if directories and (is_missing or is_cut or manifest.is_damaged):
-            self._findings.add(Fault.MANIFEST_DAMAGED, manifest.path)
-        replayed = self._replay_journals(by_id)
-        self._accept_unencrypted(directories)
-        self._log_findings()
-        found = {directory: self._read(directory, replayed) for directory in directories}
-        if self._marker.crashed:
-            # after a crash, readable data may be only in the system's cache, not on disk
-            disk.sync_all()
-            for directory, contents in found.items():
-                if contents is not None and not self._sync(directory, contents):
-                    found[directory] = None
-        current = self._choose({path: each for path, each in found.items() if each is not None})
-        self._check_manifest(by_id, {(each.account, each.name) for each in current.values()})
-        streams = []
-        for directory, contents in current.items():
-            contents.has_unknown_end |= replayed.is_incomplete and self._marker.crashed
-            streams.append((contents.account, self._open_stream(directory, contents)))
-        self._is_recovered = self._problems.keys().isdisjoint(found)
+        directories = self._directories
+        deleted = directories.find_deleted(self._findings)
+        directories.remove_unfinished()
+        startup = Startup(
+            directories,
+            self._disk,
+            self._framed,
+            self._files,
+            self._marker,
+            self._manifest,
+            self._reports,
+        )
+        found = startup.read(self._accept_unencrypted)
+        streams = [(each.account, self._open_stream(path, each)) for path, each in found.items()]
+        self._is_recovered = startup.is_complete
         if self._write_manifest(sync=bool(deleted or self.faults)):
-            for path in deleted:
-                _remove_directory(self._framed, path)
+            directories.forget_deleted(deleted)
         return streams
-
-    def _log_findings(self) -> list[Finding]:
-        found = self._findings.take()
-        for finding in found:
-            finding.log()
-        self.faults += found
-        return found
-
-    def _find_deleted(self) -> list[str]:
-        """Remove the files of deleted streams; return their directories."""
-        found = []
-        for name in self._disk.list(self._trash):
-            path = f"{self._trash}/{name}"
-            if _STREAM_ID.fullmatch(name) and self._disk.is_directory(path):
-                _remove_files(self._framed, path)
-                self._manifest.discard(bytes.fromhex(name))
-                found.append(path)
-            else:
-                self._findings.add(Fault.STRAY, path)
-        return found
-
-    def _find_streams(self) -> list[str]:
-        """The directories of the streams.
-
-        :raises StoreFailed: those of an account cannot be listed, so no name is known to be free.
-        """
-        disk, found = self._disk, []
-        for account in disk.list(self._streams):
-            parent = f"{self._streams}/{account}"
-            try:
-                names = disk.list(parent) if disk.is_directory(parent) else None
-            except OSError as error:
-                raise store_failed(f"list {parent}", error) from error
-            for path in [parent] if names is None else (f"{parent}/{name}" for name in names):
-                if _STREAM_DIRECTORY.fullmatch(path) and disk.is_directory(path):
-                    found.append(path)
-                else:
-                    self._findings.add(Fault.STRAY, path)
-        return found
-
-    def _replay_journals(self, directories: dict[bytes, str]) -> Replayed:
-        try:
-            replayed = replay_journals(self._disk, self._journals, directories, self._findings)
-        except OSError as error:
-            raise store_failed(f"replay the journals in {self._journals}", error) from error
-        for path in damaged_journals(self._disk, self._journals):
-            self._findings.add(Fault.JOURNAL_DAMAGED, path)
-            text = Finding(Fault.JOURNAL_DAMAGED, path).text
-            self._problems[path] = StoreProblem(
-                f"{text}; acknowledge this with pubsub-admin repair"
-            )
-        return replayed
 
     def _accept_unencrypted(self, directories: Iterable[str]) -> None:
         """Find the segments from before the store had a key."""
@@ -372,120 +232,11 @@ class FileStore:
             self._log.warn(
                 "{count} files in {path} were written without the key; they are encrypted now",
                 count=len(self._framed.unencrypted),
-                path=self._streams,
+                path=self._directories.streams,
             )
-
-    def _read(self, directory: str, replayed: Replayed) -> Contents | None:
-        """Read the log of a stream; ``None`` if that is not possible."""
-        stream_id, crashed = _id_of(directory), self._marker.crashed
-        known = self._manifest.streams.get(stream_id)
-        known = known if known and known.end else None
-        evidence = Evidence(known, not crashed, stream_id in replayed.damaged)
-        try:
-            if self._framed.active:
-                self._framed.redo(directory)
-            finish_erasing(self._disk, directory, crc32(stream_id))
-            if known is None:
-                add_salt(self._framed, directory, stream_id)
-            contents = read_log(
-                self._files, directory, stream_id, evidence=evidence, findings=self._findings
-            )
-            if not contents.name or not contents.segments:
-                if contents.was_synced or not self._may_be_unfinished(directory):
-                    self._findings.add(Fault.STREAM_WITHOUT_ENTRIES, directory)
-                self._put_aside(directory)
-                return None
-            if crashed:
-                write_again(self._files, contents)
-        except (OSError, StoreFailed) as error:
-            self._keep_closed(directory, error)
-            return None
-        finally:
-            logged = self._log_findings()
-        losses = contents.losses
-        losses.text = losses.text.replace(DIRECTORY, directory)
-        if losses.text and not any(each.text == losses.text for each in logged):
-            self._log.error("{text}", text=losses.text, path=directory)
-        return contents
-
-    def _may_be_unfinished(self, directory: str) -> bool:
-        """Whether a directory without a readable log may be left from a failed creation."""
-        unsure = (Fault.MARKER_DAMAGED, Fault.MANIFEST_DAMAGED)
-        was_interrupted = self._marker.crashed and not any(f.fault in unsure for f in self.faults)
-        was_interrupted &= _id_of(directory) not in self._manifest.streams
-        return was_interrupted or not self._disk.list(directory)
-
-    def _sync(self, directory: str, contents: Contents) -> bool:
-        """Sync the end of a log that was written again; return whether that succeeded."""
-        try:
-            sync_paths(self._disk, [segment.path for segment in unsynced(contents)])
-        except OSError as error:
-            self._keep_closed(directory, error)
-            return False
-        return True
-
-    def _keep_closed(self, directory: str, error: Exception) -> None:
-        """Report a stream that cannot be opened."""
-        if isinstance(error, CannotOpen):
-            finding = error.finding
-        else:
-            finding = Finding(Fault.STREAM_UNREADABLE, directory, str(error))
-        assert finding.fault.decision is Decision.KEEP_CLOSED
-        finding.log()
-        self.faults.append(finding)
-        account, name = (unquote(each) for each in directory[:-17].split("/")[-2:])
-        known = self._manifest.streams.get(_id_of(directory))
-        known = known or KnownStream(0, 0, 0, 0, Description(account, name, 0, b""))
-        account, name = known.description[:2]
-        if finding.fault is not Fault.STREAM_MISSING:
-            description = known.description._replace(kept_closed=True)
-            self._manifest.put(_id_of(directory), known._replace(description=description))
-        self._problems[directory] = StoreProblem(finding.text, account, name, unopened=True)
-
-    def _choose(self, found: dict[str, Contents]) -> dict[str, Contents]:
-        """Keep the latest of the streams with one name: a crash has interrupted the deletion of the
-        others, or they were repaired. Of replicas, keep the better one; of copies, the one at its
-        original place."""
-
-        def rank(directory: str) -> tuple[int, bool, int, bool]:
-            each = found[directory]
-            applied = each.position.standing.applied
-            is_whole, index = (not each.losses.text, applied.index) if applied else (False, 0)
-            is_original = directory == self._path(each.account, each.name, _id_of(directory))
-            return each.created, is_whole, index, is_original
-
-        latest = {(found[each].account, found[each].name): each for each in sorted(found, key=rank)}
-        current = {path: found[path] for path in sorted(latest.values())}
-        ids = {_id_of(directory) for directory in current}
-        for directory in sorted(found.keys() - current.keys()):
-            self._put_aside(directory)
-            if _id_of(directory) not in ids:
-                self._manifest.discard(_id_of(directory))
-        self._log_findings()
-        return current
-
-    def _check_manifest(self, existing: Container[bytes], names: set[tuple[str, str]]) -> None:
-        """Report the streams whose directory is missing.
-
-        :param names: the accounts and names of the streams that are opened.
-        """
-        for stream_id, known in [*self._manifest.streams.items()]:
-            account, name = known.description[:2]
-            if stream_id in existing:
-                continue
-            # An operator has reacted to a report; or the record of a deletion is not readable.
-            is_wanted = known.description.kept_closed or (account, name) in names
-            if is_wanted or not self._manifest.is_whole:
-                self._manifest.discard(stream_id)
-            else:
-                path = self._path(account, name, stream_id)
-                self._keep_closed(path, CannotOpen(Finding(Fault.STREAM_MISSING, path)))
-        for path, problem in self._problems.items():
-            if (problem.account, problem.stream) in names:
-                self._problems[path] = problem._replace(unopened=False)
 
     def _open_stream(self, directory: str, contents: Contents) -> FileStream:
-        log = StreamLog(self._files, directory, _id_of(directory))
+        log = StreamLog(self._files, directory, id_of(directory))
         log.resume(contents.segments, contents.entry)
         log.all_synced(contents.synced, contents.marked)
         log.least_number = contents.new_segment
@@ -516,22 +267,6 @@ class FileStore:
             stream.commit().addErrback(lambda failure: failure.trap(StoreFailed, CommitAbandoned))
         return stream
 
-    def _put_aside(self, directory: str) -> None:
-        """Move a directory without a current stream to ``lost+found``; delete it if it is empty."""
-        for name in self._disk.list(directory):
-            self._files.forget(f"{directory}/{name}")
-        if not self._disk.list(directory):
-            self._disk.remove_directory(directory)
-        else:
-            self._findings.add(Fault.STREAM_SUPERSEDED, directory, self._move_to_lost(directory))
-
-    def _move_to_lost(self, path: str) -> str:
-        names, name = self._disk.list(self._lost), os.path.basename(path)
-        while name in names:
-            name = f"+{name}"
-        self._framed.rename(path, f"{self._lost}/{name}")
-        return f"{self._lost}/{name}"
-
     def _write_manifest(self, *, sync: bool, close: bool = False) -> bool:
         """Write the manifest in this thread; return whether that succeeded."""
         try:
@@ -548,7 +283,7 @@ class FileStore:
 
     def problems(self) -> Sequence[StoreProblem]:
         """The streams that could not be opened, the damage, and what fails at present."""
-        return [*self._problems.values(), *self._open.problems(), *self._group.problems()]
+        return [*self._reports.problems.values(), *self._open.problems(), *self._group.problems()]
 
     def acknowledge(self) -> list[str]:
         """Accept the losses that belong to no open stream; return what they were.
@@ -560,28 +295,25 @@ class FileStore:
             if fault not in ACKNOWLEDGEABLE:
                 continue
             if fault is Fault.JOURNAL_DAMAGED:
-                accepted.append(f"the damaged journal is in {self._move_to_lost(path)}")
+                accepted.append(f"the damaged journal is in {self._directories.move_to_lost(path)}")
             else:
-                self._manifest.discard(_id_of(path))
-                problem = self._problems[path]
+                self._manifest.discard(id_of(path))
+                problem = self._reports.problems[path]
                 accepted.append(f"{problem.account} > {problem.stream} is given up")
-            del self._problems[path]
-        self._disk.sync_directory(self._journals)
+            del self._reports.problems[path]
+        self._disk.sync_directory(self._directories.journals)
         self._manifest.write(sync=True)
         return accepted
 
     # streams
-
-    def _path(self, account: str, name: str, stream_id: bytes) -> str:
-        return f"{self._streams}/{quote(account)}/{quote(name)}.{stream_id.hex()}"
 
     def create(
         self, account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> FileStream:
         """Create a stream without messages."""
         stream_id = self._new_id()
-        directory = self._path(account, name, stream_id)
-        for other, problem in self._problems.items():
+        directory = self._directories.path(account, name, stream_id)
+        for other, problem in self._reports.problems.items():
             # a directory may have only the beginning of a name
             is_same = (problem.account, problem.stream) == (account, name)
             if problem.unopened and (is_same or other[:-16] == directory[:-16]):
@@ -592,7 +324,7 @@ class FileStore:
 
     def _create(self, directory: str, description: Description, first_seq: int) -> FileStream:
         parent = os.path.dirname(directory)
-        log = StreamLog(self._files, directory, _id_of(directory))
+        log = StreamLog(self._files, directory, id_of(directory))
         try:
             if not self._disk.is_directory(parent):
                 self._disk.make_directory(parent)
@@ -616,20 +348,9 @@ class FileStore:
     def remove_log(self, log: StreamLog) -> Deferred[None]:
         """Delete the files of a closed stream."""
         self._open.remove(log)
-        self._problems.pop(log.directory, None)
-        removed = self._in_thread(self._remove_in_thread, log.directory, log.stream_id)
+        self._reports.problems.pop(log.directory, None)
+        removed = self._in_thread(self._directories.remove, log.directory, log.stream_id)
         return removed.addErrback(_failed_to_remove, log.directory).addCallback(lambda _: None)
-
-    def _remove_in_thread(self, directory: str, stream_id: bytes) -> None:
-        _remove_stream(self._framed, directory, stream_id, self._trash)
-        try:
-            if self._manifest.discard(stream_id):
-                self._manifest.write(sync=True)
-        except OSError:
-            # the next start finds the empty directory
-            return
-        with contextlib.suppress(FileNotFoundError):
-            _remove_directory(self._framed, f"{self._trash}/{stream_id.hex()}")
 
     # replicas
 
@@ -644,7 +365,7 @@ class FileStore:
         self, account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> FileStream:
         """Create a stream that will replace the one with its name."""
-        directory = f"{self._building}/{quote(name)}.{self._new_id().hex()}"
+        directory = self._directories.path_beside(name, self._new_id())
         return self._create(directory, Description(account, name, created, config), first_seq)
 
     def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
@@ -695,7 +416,7 @@ class FileStore:
             contents = yield self._in_thread(self._read_again, directory, evidence, findings)
         except (OSError, StoreFailed) as error:
             # as at a start: the stream keeps its name and its files until it is replaced
-            self._keep_closed(directory, error)
+            self._reports.keep_closed(directory, error)
             raise
         finally:
             self._open.remove(old.log)
@@ -705,14 +426,14 @@ class FileStore:
         if self._moving is None:
             raise StoreFailed(f"the store in {self._directory} is closed")
         contents.losses.text = contents.losses.text.replace(DIRECTORY, directory)
-        self._problems.pop(directory, None)
+        self._reports.problems.pop(directory, None)
         stream = self._open_stream(directory, contents)
         stream.replace(old)
         return stream
 
     def _read_again(self, directory: str, evidence: Evidence, findings: FileFindings) -> Contents:
         """Read the log of a stream that was closed. Runs in a thread."""
-        files, stream_id = OpenFiles(self._framed), _id_of(directory)
+        files, stream_id = OpenFiles(self._framed), id_of(directory)
         try:
             if self._framed.active:
                 self._framed.redo(directory)
@@ -739,9 +460,9 @@ class FileStore:
                 yield old.close()
         # a journal finds its files by their paths
         yield self._group.forget_journal()
-        directory = self._path(new.account, new.name, new.log.stream_id)
+        directory = self._directories.path(new.account, new.name, new.log.stream_id)
         # until the old stream is gone, a start chooses one of both
-        yield self._in_thread(self._move_in, new.log.directory, directory)
+        yield self._in_thread(self._directories.move_in, new.log.directory, directory)
         if old is not None:
             new.observer = new.observer or old.observer
             try:
@@ -752,20 +473,10 @@ class FileStore:
         return (yield from self._reopen(new, directory))
 
     def _retire_unopened(self, account: str, name: str) -> Generator[Any, Any, None]:
-        for path, problem in [*self._problems.items()]:
+        for path, problem in [*self._reports.problems.items()]:
             if (problem.account, problem.stream) == (account, name):
-                yield self._in_thread(self._move_out, path)
-                del self._problems[path]
-
-    def _move_in(self, source: str, directory: str) -> None:
-        """Give a complete stream its place. Runs in a thread."""
-        parent = os.path.dirname(directory)
-        with contextlib.suppress(FileExistsError):
-            self._disk.make_directory(parent)
-        self._disk.sync_directory(self._streams)
-        self._framed.rename(source, directory)
-        self._disk.sync_directory(parent)
-        self._disk.sync_directory(self._building)
+                yield self._in_thread(self._directories.move_out, path)
+                del self._reports.problems[path]
 
     def _retire(self, stream: FileStream) -> Generator[Any, Any, str]:
         with contextlib.suppress(StoreFailed):
@@ -773,22 +484,9 @@ class FileStore:
         # otherwise only the journal has the last writes; one that stays is logged
         yield self._group.forget_journal().addErrback(lambda _: None)
         self._open.remove(stream.log)
-        self._problems.pop(stream.log.directory, None)
-        path: str = yield self._in_thread(self._move_out, stream.log.directory)
+        self._reports.problems.pop(stream.log.directory, None)
+        path: str = yield self._in_thread(self._directories.move_out, stream.log.directory)
         stream.free()
-        return path
-
-    def _move_out(self, directory: str) -> str:
-        """Move a stream to ``lost+found`` if it exists; return its path there. Runs in a thread."""
-        # in this order, a crash cannot make the stream look missing
-        if self._manifest.discard(_id_of(directory)):
-            self._manifest.write(sync=True)
-        if not self._disk.is_directory(directory):
-            return ""
-        path = self._move_to_lost(directory)
-        self._disk.sync_directory(self._lost)
-        self._disk.sync_directory(os.path.dirname(directory))
-        Finding(Fault.STREAM_SUPERSEDED, directory, path).log()
         return path
 
     # the whole store
@@ -817,7 +515,7 @@ class FileStore:
         self._open.note_all()
         if self._framed.unencrypted:
             with contextlib.suppress(StoreFailed):
-                self._accept_unencrypted(self._find_streams())
+                self._accept_unencrypted(self._directories.find_streams(self._findings))
         is_noted = self._write_manifest(sync=True, close=True)
         if is_noted and not self._group.failed and (self._is_recovered or not self._marker.crashed):
             # without this mark, the next start only checks more

@@ -10,7 +10,7 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
-from pubsub.jetstream.store.files import commit, log, reclaim, records, rollover, store
+from pubsub.jetstream.store.files import commit, log, reclaim, records, rollover, startup
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.journal import Replayed
 from pubsub.store_interfaces import StoreFailed
@@ -138,7 +138,7 @@ def test_crash_at_any_call_with_a_journal(seed: int) -> None:
 @pytest.mark.usefixtures("_journal")
 def test_a_journal_that_is_not_read_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     """This fault shows that the test above can fail."""
-    monkeypatch.setattr(store, "replay_journals", lambda *arguments: Replayed())
+    monkeypatch.setattr(startup, "replay_journals", lambda *arguments: Replayed())
     with pytest.raises((AssertionError, KeyError)):
         all(check_all_crashes(seed) for seed in range(12))
 
