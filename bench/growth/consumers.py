@@ -45,7 +45,7 @@ def temporary(site: Site, stream: str, name: str, pending: int, **config: object
 
 def add_waiting(site: Site) -> float:
     """Create durable consumers, each with its own filter and a pull request that waits."""
-    site.add_stream("S")
+    site.add_stream("S", max_consumers=site.size)
     names = [f"c{number}" for number in range(site.size)]
     requests = (
         _creation("S", name, {**_DURABLE, "durable_name": name, "filter_subject": f"S.{name}.>"})
