@@ -9,17 +9,17 @@ from typing import Any
 
 from bench.plots import Line, Picture, axis_range, axis_ticks
 
-__all__ = ["available", "save"]
+__all__ = ["COLOURS", "INK", "TARGET", "available", "save"]
 
 _BAR = 0.17  # inches
 _GAP = 0.15
 _WIDTH = 10.5
 _MARGINS = 1.7
-_TARGET = "#b00020"
-_INK = "#222222"
+TARGET = "#b00020"
+INK = "#222222"
 #: Colours of the main comparisons (blue) and of the others (amber); without colours, the order
 #: distinguishes them.
-_COLOURS = {True: ("#1f5fa8", "#6ba3dd", "#a9cbee"), False: ("#c9731b", "#eab273", "#f4d6b3")}
+COLOURS = {True: ("#1f5fa8", "#6ba3dd", "#a9cbee"), False: ("#c9731b", "#eab273", "#f4d6b3")}
 
 
 def available() -> bool:
@@ -33,7 +33,7 @@ def available() -> bool:
 
 def _colours(picture: Picture) -> list[str]:
     """Return a colour for each series."""
-    shades = {main: itertools.cycle(some) for main, some in _COLOURS.items()}
+    shades = {main: itertools.cycle(some) for main, some in COLOURS.items()}
     return [next(shades[main]) for _, main in picture.series]
 
 
@@ -44,8 +44,8 @@ def _draw_line(axes: Any, line: Line, top: float, shades: list[str]) -> float:
         s = bar.spread
         middle = y - _BAR / 2
         axes.barh(middle, s.median - 1.0, _BAR * 0.86, left=1.0, color=shades[bar.series])
-        axes.plot([s.minimum, s.maximum], [middle, middle], color=_INK, linewidth=0.9)
-        axes.plot([s.lower_quartile, s.upper_quartile], [middle, middle], color=_INK, linewidth=2.6)
+        axes.plot([s.minimum, s.maximum], [middle, middle], color=INK, linewidth=0.9)
+        axes.plot([s.lower_quartile, s.upper_quartile], [middle, middle], color=INK, linewidth=2.6)
         right = s.median >= 1.0
         axes.annotate(
             f"{s.median:.2f}×",
@@ -64,7 +64,7 @@ def _draw_line(axes: Any, line: Line, top: float, shades: list[str]) -> float:
     if line.target:
         bound = line.target.bound
         bottom = top - line.judged * _BAR
-        axes.plot([bound, bound], [bottom - 0.03, top + 0.03], color=_TARGET, linewidth=2.2)
+        axes.plot([bound, bound], [bottom - 0.03, top + 0.03], color=TARGET, linewidth=2.2)
     return y - _GAP
 
 
@@ -78,7 +78,7 @@ def _decorate(axes: Any, picture: Picture, height: float) -> None:
     axes.set_xticks([], minor=True)
     axes.set_yticks([])
     axes.grid(axis="x", color="#dddddd", linewidth=0.8)
-    axes.axvline(1.0, color=_INK, linewidth=1.0)
+    axes.axvline(1.0, color=INK, linewidth=1.0)
     axes.set_axisbelow(True)
     for side in ("top", "right", "left"):
         axes.spines[side].set_visible(False)
@@ -100,7 +100,7 @@ def _legend(axes: Any, picture: Picture, shades: list[str], drop: float) -> None
     mark: dict[str, Any] = {}
     text = "thin: range, thick: quartiles"
     if any(line.target for line in picture.lines):
-        mark = {"marker": "|", "markersize": 11, "markeredgewidth": 2.2, "color": _TARGET}
+        mark = {"marker": "|", "markersize": 11, "markeredgewidth": 2.2, "color": TARGET}
         text = f"target of the native backend; {text}"
     handles.append(lines.Line2D([], [], linestyle="none", label=text, **mark))
     place = {"loc": "upper left", "bbox_to_anchor": (0.0, -drop), "borderaxespad": 0.0}

@@ -17,7 +17,17 @@ from bench.stats import Spread
 from bench.summary import measured_rows, ratio
 from bench.targets import Target, target_for
 
-__all__ = ["Bar", "Line", "Picture", "axis_range", "axis_ticks", "draw", "pictures", "save"]
+__all__ = [
+    "Bar",
+    "Line",
+    "Picture",
+    "axis_range",
+    "axis_ticks",
+    "can_draw",
+    "draw",
+    "pictures",
+    "save",
+]
 
 
 @dataclass(frozen=True)
@@ -139,16 +149,25 @@ def axis_range(picture: Picture) -> tuple[float, float]:
 def axis_ticks(low: float, high: float) -> list[float]:
     """Return 1, 2 and 5 times the powers of ten in this range; fewer for a large range."""
     steps = [1.0, 2.0, 5.0] if high / low < 300 else [1.0]
-    ticks = [step * 10.0**power for power in range(-4, 5) for step in steps]
+    ticks = [step * 10.0**power for power in range(-4, 8) for step in steps]
     return [tick for tick in ticks if low <= tick <= high]
+
+
+def can_draw() -> bool:
+    """Whether matplotlib is installed. If not, say so."""
+    from bench import plot_matplotlib  # imports the classes above
+
+    if not plot_matplotlib.available():
+        print("no pictures, since matplotlib is missing: pip install matplotlib", file=sys.stderr)
+        return False
+    return True
 
 
 def save(by_stem: Mapping[Path, Picture]) -> list[Path]:
     """Draw pictures, and return their files. Without matplotlib, say so and return none."""
     from bench import plot_matplotlib  # imports the classes above
 
-    if by_stem and not plot_matplotlib.available():
-        print("no pictures, since matplotlib is missing: pip install matplotlib", file=sys.stderr)
+    if by_stem and not can_draw():
         return []
     return [plot_matplotlib.save(picture, stem) for stem, picture in by_stem.items()]
 

@@ -6,16 +6,20 @@ import argparse
 import dataclasses
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
-from bench.growth.report import render
+from bench import plots, publishing
+from bench.growth import picture
+from bench.growth.report import render, results
 from bench.growth.rows import ROWS, Content, Row
 from bench.growth.site import Site
-from bench.rounds import Benchmark, Plan, add_round_options, plan_for
+from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import Server, add_server_options, chosen_servers
 
 __all__ = ["BENCHMARK", "main"]
 
 _TITLE = "Growth"
+_PICTURE = "docs/topics/growth.png"
 #: With a larger divisor, a bucket has fewer keys than groups.
 _MOST_SCALE = 1000
 
@@ -71,11 +75,12 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--rows", metavar="NAME", nargs="+", choices=names, default=names, help="see --list")
     add("--scale", type=int, metavar="N", default=1, help="divide all numbers by N")
     add("--list", action="store_true", help="list the rows and exit")
+    add("--picture", metavar="FILE", type=Path, help="draw a picture, as PNG")
     options = parser.parse_args(argv)
     if not 1 <= options.scale <= _MOST_SCALE:
         parser.error(f"--scale must be between 1 and {_MOST_SCALE}")
-    if options.publish and options.scale != 1:
-        parser.error("--publish needs the full sizes")
+    if options.publish and (options.scale != 1 or options.rows != names):
+        parser.error("--publish needs all rows at their full sizes; --again replaces single rows")
     return options
 
 
@@ -90,12 +95,20 @@ def _plan(options: argparse.Namespace) -> Plan:
     return dataclasses.replace(plan, most_rounds=most_rounds, close=sites.close)
 
 
+def _draw(found: Rounds, options: argparse.Namespace) -> None:
+    path = options.picture or (options.publish and publishing.path(_PICTURE))
+    if path and found.rows() and plots.can_draw():
+        picture.save(results(found), list(found.labels.values()), path)
+        print(f"saved as {path}", file=sys.stderr)
+
+
 BENCHMARK = Benchmark(
     "growth",
     _plan,
     lambda found: {_TITLE: render(found)},
     {"growth": _TITLE},
     "docs/topics/growth.rst",
+    _draw,
 )
 
 

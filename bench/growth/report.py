@@ -8,13 +8,13 @@ from bench.growth.rows import RATE, ROWS, Row
 from bench.report import table, times
 from bench.rounds import Rounds
 
-__all__ = ["MOST_OF_PEER", "Result", "render", "results"]
+__all__ = ["Result", "render", "results"]
 
 #: The most that the large size may cost, as a multiple of the small one, by ``Row.touches_all``.
 #: The ideals are 1 and 10; the rest allows for noise and for the processor's caches.
 _MOST_GROWTH = {False: 2.0, True: 15.0}
 #: The most that a row may cost, as a multiple of the peer's cost.
-MOST_OF_PEER = 2.0
+_MOST_OF_PEER = 2.0
 
 
 @dataclass(frozen=True)
@@ -44,6 +44,11 @@ class Result:
         """Our figures divided by the peer's."""
         return {size: own / self.theirs[size] for size, own in self.ours.items() if self.theirs}
 
+    def _judged(self) -> dict[str, float]:
+        """At the small size, the figure of a whole process is mostly that of its runtime."""
+        exempt = "small" if self.row.whole_process else ""
+        return {size: ratio for size, ratio in self.ratios.items() if size != exempt}
+
     def misses(self) -> list[str]:
         """Name the targets that the row misses."""
         if not self.ours:
@@ -51,17 +56,19 @@ class Result:
         if self.row.unit == RATE:
             return ["slower" for ratio in self.ratios.values() if ratio < 1]
         missed = ["grows"] if (self.growth or 0) > _MOST_GROWTH[self.row.touches_all] else []
-        above = [size for size, ratio in self.ratios.items() if ratio > MOST_OF_PEER]
+        above = [size for size, ratio in self._judged().items() if ratio > _MOST_OF_PEER]
         if above:
-            where = "" if len(above) > 1 else f" when {above[0]}"
-            missed.append(f"above {MOST_OF_PEER:g}×{where}")
+            where = "" if "large" in above else " when small"
+            missed.append(f"above {_MOST_OF_PEER:g}×{where}")
         return missed
 
     def verdict(self) -> str:
-        """Return the misses, or else whether this server is ahead at each size."""
+        """Return the misses, or else whether this server is ahead at the judged sizes."""
         if missed := self.misses():
             return f"**{', '.join(missed)}**"
-        ahead = [(ratio > 1) == (self.row.unit == RATE) for ratio in self.ratios.values()]
+        ahead = [
+            ratio > 1 if self.row.unit == RATE else ratio < 1 for ratio in self._judged().values()
+        ]
         return "ahead" if ahead and all(ahead) else "met"
 
 

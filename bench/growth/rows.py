@@ -49,6 +49,8 @@ class Row:
     #: the most rounds, for a row that takes long; 0 for no limit
     rounds: int = 0
     unit: str = CPU
+    #: whether the figure includes the start or the memory of an empty server
+    whole_process: bool = False
 
 
 def _filling(name: str, title: str, content: Content, *, touches_all: bool = True) -> Row:
@@ -56,11 +58,11 @@ def _filling(name: str, title: str, content: Content, *, touches_all: bool = Tru
 
 
 def _memory(name: str, title: str, content: Content, *, touches_all: bool = True) -> Row:
-    return Row(name, title, content, lambda site: site.filled_memory, touches_all, 1, MEMORY)
+    return Row(name, title, content, lambda site: site.filled_memory, touches_all, 1, MEMORY, True)
 
 
 def _restart(name: str, content: Content, measure: Callable[[Site], float], rounds: int = 3) -> Row:
-    return Row(name, "restart", content, measure, True, rounds)
+    return Row(name, "restart", content, measure, True, rounds, whole_process=True)
 
 
 def _memory_after_restart(site: Site) -> float:
@@ -102,11 +104,11 @@ ROWS = (
     Row("purge", "purge 1,000 by a filter", _KEYS, buckets.purge_by_filter, False),
     Row("purge-each", "purge 1,000 one by one", _KEYS, buckets.purge_each, False),
     _restart("keys-restart", _KEYS, buckets.restart),
-    Row("first-watch", "restart, and watch *.key", _KEYS, buckets.first_watch, True, 1),
+    Row("first-watch", "restart, and watch *.key", _KEYS, buckets.first_watch, True, 1, CPU, True),
     Row("filter", "consumer of a subject, from the middle", _LOG, _ONE_SUBJECT, False),
     Row("filter-wildcard", "consumer of a wildcard, from the middle", _LOG, _TEN_SUBJECTS, False),
     _restart("log-restart", _LOG, streams.restart_log),
-    Row("log-memory", "memory after a restart", _LOG, _memory_after_restart, True, 1, MEMORY),
+    Row("log-memory", "memory after a restart", _LOG, _memory_after_restart, True, 1, MEMORY, True),
     _filling("deletes", "delete them", _DELETES),
     Row("subjects", "stream info with all of them", _SUBJECTS, streams.list_subjects, True),
     _memory("age-memory", "memory", _AGING),

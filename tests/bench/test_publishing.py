@@ -14,6 +14,7 @@ from bench import generator, published, publishing, runner
 from bench.alternatives import __main__ as alternatives
 from bench.bystanders import __main__ as bystanders
 from bench.generator import Failure
+from bench.growth import __main__ as growth
 from bench.links import __main__ as links
 from bench.publishing import RESULTS_PAGE, Conditions
 from bench.replicas import __main__ as replicas
@@ -27,7 +28,7 @@ from tests.bench.made_up import cells
 
 CONDITIONS = Conditions("python -m bench", "Z80", ["pubsub 1", "nats-server 2"], 5, 2.0)
 TABLE = table(["", "rate"], [['a "row"', "1,000"]])
-PAGES = ("README.md", RESULTS_PAGE, "docs/topics/alternatives.rst")
+PAGES = ("README.md", RESULTS_PAGE, "docs/topics/alternatives.rst", "docs/topics/growth.rst")
 Read = Callable[[str], str]
 
 
@@ -62,7 +63,7 @@ def test_page_that_lacks_a_mark_is_not_changed(read: Read) -> None:
     assert read(RESULTS_PAGE) == before
 
 
-@pytest.mark.parametrize("program", [alternatives, bystanders, links, replicas, streams])
+@pytest.mark.parametrize("program", [alternatives, bystanders, growth, links, replicas, streams])
 def test_page_has_the_marks_of_a_program(program: object, read: Read) -> None:
     benchmark: Benchmark = vars(program)["BENCHMARK"]
     publishing.write(benchmark.page, dict.fromkeys(benchmark.published, TABLE), CONDITIONS)
@@ -175,11 +176,12 @@ def test_named_row_is_measured_again_but_not_with_other_settings(
     assert len(readme_lines(read)) == len(published.README_LINES)
 
 
-def smaller(runs: Runs, argv: Sequence[str]) -> int:
+def smaller(runs: Runs, argv: Sequence[str], **most_rounds: int) -> int:
     """Run a smaller benchmark with two rows."""
     parser = argparse.ArgumentParser()
     add_round_options(parser)
-    plan = Plan(["a", "b"], {"native": "ours", "peer": "theirs"}, ["pubsub 1"], runs.measure)
+    labels = {"native": "ours", "peer": "theirs"}
+    plan = Plan(["a", "b"], labels, ["pubsub 1"], runs.measure, most_rounds=most_rounds)
     return Benchmark(
         "small",
         lambda options: plan,
@@ -203,6 +205,25 @@ def test_smaller_benchmark_adds_only_the_missing_rounds(read: Read, runs: Runs) 
     publishing.write(RESULTS_PAGE, {"links": TABLE}, CONDITIONS)
     assert smaller(runs, ["--publish", "--replay"]) == 0
     assert (read(RESULTS_PAGE), len(runs.made)) == (page, 2)
+
+
+def test_smaller_benchmark_replaces_a_named_row(read: Read, runs: Runs) -> None:
+    assert smaller(runs, ["--publish"]) == 0
+    page = read(RESULTS_PAGE)
+    runs.made.clear()
+    assert smaller(runs, ["--publish", "--again", "c"]) == 2
+    assert smaller(runs, ["--again", "b", "--publish"]) == 0
+    assert [row for row, _ in runs.made] == ["b"] * 10
+    assert read(RESULTS_PAGE) == page
+
+
+def test_long_row_of_a_smaller_benchmark_is_complete_with_fewer_rounds(
+    read: Read, runs: Runs
+) -> None:
+    assert smaller(runs, ["--publish"], b=1) == 0
+    assert [row for row, _ in runs.made] == ["a"] * 10 + ["b"] * 2
+    assert smaller(runs, ["--publish", "--replay"]) == 0
+    assert '"b", "theirs", "200"' in read(RESULTS_PAGE)
 
 
 def test_smaller_benchmark_writes_nothing_without_five_rounds(read: Read, runs: Runs) -> None:

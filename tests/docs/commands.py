@@ -90,6 +90,11 @@ OWN_TEST: dict[str, dict[Part, str]] = {
             "test_search_for_faults_of_clusters_finds_none",
         ),
     },
+    "docs/topics/growth.rst": {
+        "python -m bench.growth --list": _LIST,
+        "python -m bench.growth --rows wake watch-key --scale 10 --rounds 1": _SHORT,
+        "python -m bench.growth --publish": "test_bench_measures_growth",
+    },
     "docs/topics/workers.rst": {0: "test_bench_measures_workers"},
 }
 

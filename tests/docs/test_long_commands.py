@@ -322,6 +322,13 @@ def test_bench_measures_one_stream(command: str, built: Checkout) -> None:
 
 
 @documented
+def test_bench_measures_growth(command: str, built: Checkout, current_peer: str) -> None:
+    assert current_peer in built.run(command)
+    page = "docs/topics/growth.rst"
+    assert (built.directory / page).read_bytes() != (ROOT / page).read_bytes()
+
+
+@documented
 def test_bench_measures_slow_links(command: str, built: Checkout, current_peer: str) -> None:
     output = built.run(command)
     for mode in ("off", "s2_auto"):

@@ -149,6 +149,8 @@ def test_signal_reloads_the_only_server(command: str, tmp_path: Path) -> None:
 #: a part of a command: a text that the command prints when it has done its work
 RESULTS = {
     "bench.alternatives --list": "pubsub-later: pubsub",
+    "bench.growth --list": "wake: waiting consumers",
+    "bench.growth --rows": "100 / 1,000 waiting consumers",
     "bench.micro": "| churn",
     "bench --quick": "saved as ",
     "bench.bystanders --list": "a million subscriptions end",

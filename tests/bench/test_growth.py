@@ -1,0 +1,113 @@
+"""``python -m bench.growth``: its verdicts, its clock, and small runs."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import time
+from pathlib import Path
+
+import pytest
+
+from bench.growth import __main__ as command
+from bench.growth import picture
+from bench.growth.report import results
+from bench.growth.rows import ROWS
+from bench.growth.site import Site
+from bench.procfs import cpu_time
+from bench.rounds import Rounds
+from pubsub.testing.child import OWN_COMMAND
+from tests.bench.made_up import cells, rounds_of
+from tests.router.recording import native_backend
+
+LABELS = {"native": "pubsub", "peer": "nats"}
+SMALL_RUN = ["--server", shlex.join(OWN_COMMAND), "--peer", "", "--scale", "1000"]
+
+
+def measured(row: str, ours: tuple[float, ...], theirs: tuple[float, ...]) -> Rounds:
+    """One round with these figures; the last of each is that of the large size."""
+
+    def run(figures: tuple[float, ...]) -> dict[str, float]:
+        sizes = dict(zip(("large", "small"), reversed(figures), strict=False))
+        return {**sizes, "n small": 1000, "n large": 10_000}
+
+    return rounds_of(row, 1, LABELS, native=[run(ours)] if ours else [], peer=[run(theirs)])
+
+
+@pytest.mark.parametrize(
+    ("row", "ours", "theirs", "verdict"),
+    [
+        ("wake", (1, 1), (2, 2), "ahead"),
+        ("wake", (1, 2), (2, 1), "met"),
+        ("wake", (1, 10), (20, 20), "**grows**"),
+        ("consumers", (1, 10), (20, 20), "ahead"),
+        ("consumers", (1, 20), (1, 5), "**grows, above 2×**"),
+        ("consumers", (3, 10), (1, 10), "**above 2× when small**"),
+        ("keys-restart", (3, 10), (1, 10), "met"),
+        ("keys-restart", (3, 21), (1, 10), "**above 2×**"),
+        ("single", (900,), (1000,), "**slower**"),
+        ("single", (2500,), (1000,), "ahead"),
+        ("wake", (), (1, 1), "**failed**"),
+    ],
+)
+def test_row_is_judged_by_its_growth_and_by_the_peer(
+    row: str, ours: tuple[float, ...], theirs: tuple[float, ...], verdict: str
+) -> None:
+    (result,) = results(measured(row, ours, theirs))
+    assert result.verdict() == verdict
+
+
+def test_table_has_both_sizes() -> None:
+    (table,) = command.BENCHMARK.tables(measured("wake", (0.5, 1500), (1, 1))).values()
+    _, _, heading, line = map(cells, table.splitlines())
+    assert heading[0] == "**1,000 / 10,000 waiting consumers**"
+    assert line[1:5] == ["0.5 / 1,500 ms", "1 / 1 ms", "0.50× / 1500×", "3000.0× (1×)"]
+
+
+def test_picture_is_drawn_also_with_a_failed_row(tmp_path: Path) -> None:
+    pytest.importorskip("matplotlib")
+    rows = results(measured("wake", (), (1, 2))) + results(measured("single", (900,), (1000,)))
+    picture.save(rows, list(LABELS.values()), tmp_path / "growth.png")
+    assert (tmp_path / "growth.png").read_bytes().startswith(b"\x89PNG")
+
+
+def test_cpu_time_of_a_process_is_what_the_process_itself_sees() -> None:
+    assert time.process_time() <= cpu_time(os.getpid()) <= time.process_time()
+
+
+@pytest.mark.parametrize("wrong", [["--scale", "10"], ["--rows", "wake"]])
+def test_only_a_whole_run_is_published(
+    wrong: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(SystemExit):
+        command.main(["--publish", *wrong])
+    assert "--publish needs all rows" in capsys.readouterr().err
+
+
+CONTENTS = {
+    row.content.noun: [one.name for one in ROWS if one.content is row.content] for row in ROWS
+}
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        pytest.param(["watch-key", "purge"], id="quick"),
+        *(pytest.param(rows, id=noun, marks=pytest.mark.slow) for noun, rows in CONTENTS.items()),
+    ],
+)
+def test_rows_are_measured(rows: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    native_backend()
+    assert command.main([*SMALL_RUN, "--rounds", "2", "--rows", *rows]) == 0
+    lines = [cells(line) for line in capsys.readouterr().out.splitlines() if "(``" in line]
+    assert len(lines) == len(rows)
+    assert all(float(line[1].split()[0].replace(",", "")) > 0 for line in lines)
+
+
+def test_row_fails_if_the_work_was_not_done(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    native_backend()
+    monkeypatch.setattr(Site, "request_all", lambda site, requests: None)
+    assert command.main([*SMALL_RUN, "--rows", "deletes"]) == 1
+    assert "messages: 21 instead of 11" in capsys.readouterr().err
