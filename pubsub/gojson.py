@@ -37,6 +37,7 @@ __all__ = [
     "as_texts",
     "decode",
     "decode_object",
+    "decode_plain",
     "escape_html",
     "fields_of",
     "fold",
@@ -146,6 +147,9 @@ def _integer(digits: str) -> int | float:
 _decoder = json.JSONDecoder(
     object_pairs_hook=JsonObject, parse_int=_integer, parse_constant=_no_constant
 )
+_plain_decoder = json.JSONDecoder(parse_constant=_no_constant)
+#: what :func:`decode` converts in its own way: an escape, or a number that may be too large
+_SPECIAL = re.compile(rb"\\u|[0-9]{20}")
 #: replaces bytes that are not UTF-8, which ``surrogateescape`` decodes to these characters
 _NOT_UTF8 = dict.fromkeys(range(0xDC80, 0xDD00), "\ufffd")
 #: An escape, or a surrogate pair of two escapes. The group matches an unpaired surrogate.
@@ -179,6 +183,20 @@ def decode(raw: bytes) -> Any:
         raise InvalidJson(f"invalid JSON: {error.msg}") from None
     except RecursionError:
         raise InvalidJson("invalid JSON: nested too deeply") from None
+
+
+def decode_plain(raw: bytes) -> Any:
+    """The same as :func:`decode`, but its objects may be plain dictionaries. Most texts need no
+    Python call for each value then."""
+    if _SPECIAL.search(raw) is None:
+        try:
+            text = raw.decode()
+            value, end = _plain_decoder.raw_decode(text)
+        except (ValueError, RecursionError):
+            return decode(raw)
+        if end == len(text):
+            return value
+    return decode(raw)
 
 
 def decode_object(raw: bytes) -> JsonObject:

@@ -185,8 +185,10 @@ class Accounts:
 
     def imported_services(self, name: str) -> Sequence[bytes]:
         """Return the subjects in the account on which it imports services of other accounts."""
-        services = self._plans.get(name, Plan()).services
-        return [spec.local for spec in services if spec.account != self.system_account]
+        plan = self._plans.get(name)
+        if plan is None or not plan.services:
+            return ()
+        return [spec.local for spec in plan.services if spec.account != self.system_account]
 
     def settled(self, name: str) -> Deferred[None]:
         """Fires when the server with JetStream has a new account, too, or after a short time."""

@@ -17,9 +17,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import Field, field, fields
+from dataclasses import MISSING, Field, field, fields
 from datetime import datetime, timedelta
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from itertools import islice
 from types import NoneType
 from typing import Any, ClassVar, NamedTuple, TypeVar
@@ -437,18 +437,32 @@ def render_progress(consumer_seq: int, stream_seq: int, last: int) -> dict[str, 
     return found
 
 
-def _wires(kind: type) -> Sequence[tuple[str, _Wire]]:
-    """The attributes of a class and their JSON fields, in order."""
-    found: Sequence[tuple[str, _Wire]] | None = kind.__dict__.get("_json_fields")
-    if found is None:
-        made: tuple[Field[Any], ...] = fields(kind)
-        found = [(f.name, f.metadata["json"]) for f in made if "json" in f.metadata]
-        kind._json_fields = found  # type: ignore[attr-defined]
-    return found
+class _Layout(NamedTuple):
+    """The fields of a dataclass."""
+
+    #: the attributes and their JSON fields, in order, by the names of these
+    wires: Mapping[str, tuple[str, _Wire]]
+    #: the default of each attribute, and the functions that create those that are not shared
+    defaults: Mapping[str, Any]
+    factories: Sequence[tuple[str, Callable[[], Any]]]
+
+
+@cache
+def _layout(kind: type) -> _Layout:
+    made: tuple[Field[Any], ...] = fields(kind)
+    wires = [(f.name, f.metadata["json"]) for f in made if "json" in f.metadata]
+    return _Layout(
+        {wire.name: (name, wire) for name, wire in wires},
+        {f.name: f.default for f in made},
+        [(f.name, f.default_factory) for f in made if f.default_factory is not MISSING],
+    )
 
 
 class JsonFields:
-    """Base class for dataclasses that are stored and sent as JSON objects.
+    """Base class for dataclasses with defaults that are stored and sent as JSON objects.
+
+    Decoded objects and copies are made without ``__init__``, which takes a call for each field of a
+    frozen class.
 
     :cvar go_name: the name of the struct in nats-server, if it differs from the class name.
     """
@@ -472,12 +486,16 @@ class JsonFields:
         """
         if value is None:
             return cls()
-        if not isinstance(value, Mapping):
+        if not isinstance(value, (dict, Mapping)):
             raise WrongKind(value, f"server.{cls.struct()}")
-        known = {wire.name: (name, wire) for name, wire in _wires(cls)}
-        given: dict[str, Any] = {}
+        known, defaults, factories = _layout(cls)
+        record = object.__new__(cls)
+        given = record.__dict__
+        given.update(defaults)
+        for attribute, create in factories:
+            given[attribute] = create()
         for key, item in islice(value.items(), _MOST_MEMBERS):
-            found = known.get(fold(key))
+            found = known.get(key) or known.get(fold(key))
             if found is None:
                 if unknown is None:
                     raise InvalidField(f'json: unknown field "{key}"')
@@ -491,12 +509,19 @@ class JsonFields:
                     raise
         if len(value) > _MOST_MEMBERS:
             raise InvalidField(f"json: more than {_MOST_MEMBERS} fields")
-        return cls(**given)
+        return record
+
+    def changed(self: _Record, **values: Any) -> _Record:
+        """A copy with other values of some attributes, like :func:`dataclasses.replace`."""
+        record = object.__new__(type(self))
+        record.__dict__.update(self.__dict__, **values)
+        assert len(record.__dict__) == len(self.__dict__), values
+        return record
 
     def to_json(self) -> dict[str, Any]:
         """Encode the object; empty fields are omitted unless they are defined as ``always``."""
         shown = {}
-        for name, wire in _wires(type(self)):
+        for name, wire in _layout(type(self)).wires.values():
             value = getattr(self, name)
             if wire.always or (value and value not in wire.empty):
                 shown[wire.name] = wire.write(value)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache, partial
+from types import GeneratorType
 from typing import TYPE_CHECKING, Any, cast
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
@@ -16,13 +18,11 @@ from pubsub.jetstream.api import backups, cluster, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.work import StreamWork
-from pubsub.steps import report_operation, result_of
+from pubsub.steps import NOTICEABLE, report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.jetstream import API_SUBJECTS
 
 if TYPE_CHECKING:
-    from twisted.python.failure import Failure
-
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.api.forwarding import Passage
@@ -71,13 +71,14 @@ def _match(row: Row, tokens: Sequence[str]) -> list[str] | None:
     return names if len(tokens) == row.subject.count(".") + 1 else None
 
 
-def find_row(subject: bytes) -> tuple[Row, list[str]] | None:
+@lru_cache(maxsize=256)
+def find_row(subject: bytes) -> tuple[Row, Sequence[str]] | None:
     """The row that matches the subject of a request, and the names in the subject."""
     tokens = subject.decode(errors="replace").removeprefix(PREFIX).split(".")
     for row in _BY_START.get(tuple(tokens[:2]), ()):
         names = _match(row, tokens)
         if names is not None:
-            return row, names[::-1] if row.names_account else names
+            return row, tuple(names[::-1] if row.names_account else names)
     return None
 
 
@@ -226,32 +227,32 @@ class Dispatcher:
         request.passage, request.outlet = passage, outlet or request.outlet
         request.began = self.account.clock.seconds()
         self._open[request] = message
-        work = self._work_for(request)
-        answer = work.run_request(self._answer, row, request, work)
-        answer.addErrback(self._explain, row, request)
-        answer.addErrback(self._refuse, request)
-        answer.addCallback(self._send, message, request)
-        answer.addErrback(self._failed, message, request)
-
-    def _work_for(self, request: ApiRequest) -> StreamWork:
-        hosted = self.account.streams.get(request.names[0]) if request.names else None
-        return hosted.stream.context.work if hosted is not None else self._work
+        hosted = self.account.streams.get(names[0]) if names else None
+        work = hosted.stream.context.work if hosted is not None else self._work
+        succeeded, failed = (
+            partial(self._end, message, request),
+            partial(self._recover, message, request),
+        )
+        work.submit(self._answer, (row, request, work), succeeded, failed)
 
     def _answer(self, row: Row, request: ApiRequest, work: StreamWork) -> Any:
-        current = self._work_for(request)
+        known = self.account.streams.get(request.names[0]) if request.names else None
+        current = known.stream.context.work if known is not None else self._work
         if current is not work:
             # the stream was created or deleted while the request waited
             return current.run_request(self._answer, row, request, current)
         request.has_begun = True
         request.check()
-        known = self.account.streams.get(request.names[0]) if request.names else None
         if known is not None:
             request.commits_before = known.stream.context.commits.begun
             if known.stream.context.replication is not None:
                 # even a refusal shows the state, which a deposed leader must not
                 request.hosted = known
-        answer = self._answer_long(row, request) if request.is_long else row.answer(request)
-        return self._encode_long(request, answer) if isinstance(answer, Generator) else answer
+        try:
+            answer = self._answer_long(row, request) if request.is_long else row.answer(request)
+        except ApiError as error:
+            return self._refuse(error, request)
+        return self._encode_long(request, answer) if type(answer) is GeneratorType else answer
 
     def _answer_long(self, row: Row, request: ApiRequest) -> Steps[Any]:
         """Decode a request in steps, and answer it."""
@@ -263,14 +264,39 @@ class Dispatcher:
         finally:
             yield from request.release()
 
-    def _explain(self, failure: Failure, row: Row, request: ApiRequest) -> Deferred[Any]:
-        """Decode a short request that is not JSON again, in steps, to explain its first error."""
-        failure.trap(InvalidJson)
-        return self.account.slices.begin(self._answer_long(row, request))
+    def _end(self, message: InternalMessage, request: ApiRequest, fields: Any) -> None:
+        """Answer a request whose work has succeeded."""
+        try:
+            sent = self._send(fields, message, request)
+        except Exception:  # noqa: BLE001  the client needs an answer
+            self._failed(Failure(), message, request)
+        else:
+            if sent is not None:
+                sent.addErrback(self._failed, message, request)
+
+    def _recover(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
+        """Answer a request whose work has failed. A short one that is not JSON is decoded again, in
+        steps, to explain its first error."""
+        answer: Deferred[Any] = fail(failure)
+        if failure.check(InvalidJson):
+            answer.addErrback(
+                lambda _: self.account.slices.begin(self._answer_long(request.row, request))
+            )
+
+        def refuse(failure: Failure) -> dict[str, Any] | None:
+            failure.trap(ApiError, StoreFailed)
+            return self._refuse(cast("ApiError | StoreFailed", failure.value), request)
+
+        answer.addErrback(refuse).addCallback(self._send, message, request)
+        answer.addErrback(self._failed, message, request)
 
     def _encode_long(self, request: ApiRequest, answer: Steps[Any]) -> Steps[Any]:
         """Encode the answer in steps if it contains a configuration with many subjects."""
-        fields = yield from answer
+        try:
+            fields = yield from answer
+        except ApiError as error:
+            # a Failure would take longer than most requests
+            return self._refuse(error, request)
         if isinstance(fields, Deferred):
             begin = self.account.slices.begin
             return fields.addCallback(
@@ -281,22 +307,20 @@ class Dispatcher:
             return (yield from request.encode(fields))
         return fields
 
-    def _is_taken_back(self, failure: Failure, request: ApiRequest) -> bool:
+    def _is_taken_back(self, error: object, request: ApiRequest) -> bool:
         """Whether a request that has failed gets no answer from here."""
-        is_taken = self._router is not None and self._router.takes_back(request, failure.value)
+        is_taken = self._router is not None and self._router.takes_back(request, error)
         if is_taken:
             self._open.pop(request, None)
         return is_taken
 
-    def _refuse(self, failure: Failure, request: ApiRequest) -> dict[str, Any] | None:
-        failure.trap(ApiError, StoreFailed)
-        if self._is_taken_back(failure, request):
+    def _refuse(self, error: ApiError | StoreFailed, request: ApiRequest) -> dict[str, Any] | None:
+        if self._is_taken_back(error, request):
             return None
         self.account.refused += 1
-        error = failure.value
         if isinstance(error, StoreFailed):
             error = errors.not_stored(error)
-        return {"error": cast("ApiError", error).to_json(), **request.row.always}
+        return {"error": error.to_json(), **request.row.always}
 
     def _send(
         self,
@@ -314,20 +338,31 @@ class Dispatcher:
         audited = request.row.type not in (_NEVER_AUDITED if "error" in fields else _NOT_AUDITED)
         send = partial(self._send_answer, message, request, answer, headers, audited=audited)
         hosted, begun = request.hosted, request.commits_before
+        if self._router is None:
+            # only a replicated stream can end without knowing the outcome
+            if hosted is None:
+                send()
+            else:
+                lost = partial(self._refuse_lost, message, request)
+                hosted.stream.context.commits.after(send, lost, begun)
+            return None
         stored = succeed(None) if hosted is None else hosted.stream.context.commits.outcome(begun)
-        if self._router is not None and request.has_subscribed:
+        if request.has_subscribed:
             announced, cluster = self._router.announced, request.describe_requester().get("cluster")
             stored.addCallback(lambda _: announced(self.account.name, cluster))
         return stored.addCallbacks(lambda _: send(), partial(self._not_stored, message, request))
 
     def _not_stored(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
         """Answer with an error if the changes that the request made were lost."""
-        if self._is_taken_back(failure, request):
-            return
-        failure.trap(StoreFailed)
+        if not self._is_taken_back(failure.value, request):
+            failure.trap(StoreFailed)
+            self._refuse_lost(message, request, cast("StoreFailed", failure.value))
+
+    def _refuse_lost(
+        self, message: InternalMessage, request: ApiRequest, failure: StoreFailed
+    ) -> None:
         self.account.refused += 1
-        error = errors.not_stored(cast("StoreFailed", failure.value))
-        self._send_answer(message, request, _refusal(request.row, error))
+        self._send_answer(message, request, _refusal(request.row, errors.not_stored(failure)))
 
     def _send_answer(
         self,
@@ -340,9 +375,9 @@ class Dispatcher:
     ) -> None:
         self._open.pop(request, None)
         self.account.requests += audited
-        subject = message.subject.decode(errors="replace")
-        seconds = self.account.clock.seconds() - request.began
-        report_operation("JetStream request", seconds, subject=subject)
+        if (seconds := self.account.clock.seconds() - request.began) >= NOTICEABLE:
+            subject = message.subject.decode(errors="replace")
+            report_operation("JetStream request", seconds, subject=subject)
         if message.reply:
             request.outlet.publish(message.reply, answer, headers=headers)
         if audited:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
-from pubsub.gojson import decode
+from pubsub.gojson import decode_plain
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.errors import ApiError
@@ -56,7 +56,7 @@ class EncodedAnswer(NamedTuple):
 
 #: The fields of an answer, a Deferred with them, or the steps that create them.
 Answer: TypeAlias = (
-    "dict[str, Any] | Deferred[dict[str, Any]] | Steps[dict[str, Any]]"
+    "dict[str, Any] | EncodedAnswer | Deferred[dict[str, Any]] | Steps[dict[str, Any]]"
     " | Steps[Deferred[dict[str, Any]]] | Steps[EncodedAnswer] | Steps[Deferred[EncodedAnswer]]"
 )
 
@@ -162,7 +162,7 @@ class ApiRequest:
 
         :raises ApiError: the level is too high, or the payload is not of the kind that the row has.
         """
-        level = get_header(self.headers, REQUIRED_API_LEVEL)
+        level = get_header(self.headers, REQUIRED_API_LEVEL) if self.headers else None
         if level is not None and not (level.isdigit() and int(level) <= API_LEVEL):
             raise ApiError(errors.REQUIRED_API_LEVEL)
         text = self.payload.strip()
@@ -204,7 +204,7 @@ class ApiRequest:
             return kind()
         unknown = None if self._strict and not lenient else _ignore
         try:
-            decoded = decode(text) if self._decoded is None else self._decoded
+            decoded = decode_plain(text) if self._decoded is None else self._decoded
             return kind.from_json(decoded, unknown=unknown)
         except InvalidField as error:
             raise ApiError(errors.INVALID_JSON, error) from None

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub._version import NATS_VERSION
-from pubsub.gojson import omit_empty
+from pubsub.gojson import go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.requests import (
@@ -35,6 +35,7 @@ from pubsub.steps import Collected, awaited, discard
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
+    from pubsub.jetstream.streams.stream import Stream
     from pubsub.steps import Steps
 
 __all__ = ["ROWS", "describe_stream", "required_level", "with_level", "with_versions"]
@@ -316,15 +317,29 @@ def _get_message(request: ApiRequest) -> Steps[dict[str, Any]]:
     return {"message": shown}
 
 
-def _delete_message(request: ApiRequest) -> Steps[dict[str, Any]]:
+def _delete_message(request: ApiRequest) -> Answer:
     body = request.read(_DeleteRequest)
     stream = request.stream().stream
+    if stream.context.notices.is_long:
+        return _delete_later(request, stream, body)
+    stream.delete_message(body.seq, erase=not body.no_erase)
+    return _MESSAGE_DELETED
+
+
+def _delete_later(
+    request: ApiRequest, stream: Stream, body: _DeleteRequest
+) -> Steps[EncodedAnswer]:
+    """Delete a message when the consumers have seen the earlier removals."""
     yield from stream.context.notices.make_room()
     # commits that have failed meanwhile do not concern this request
     request.commits_before = stream.context.commits.begun
     stream.delete_message(body.seq, erase=not body.no_erase)
-    return {"success": True}
+    return _MESSAGE_DELETED
 
+
+_DELETE_MESSAGE = Row("STREAM.MSG.DELETE.*", "stream_msg_delete", _delete_message, Body.REQUIRED)
+#: encoded once, as clients delete many messages one by one
+_MESSAGE_DELETED = EncodedAnswer(go_json({"type": _DELETE_MESSAGE.full_type, "success": True}))
 
 ROWS = (
     Row("STREAM.CREATE.*", "stream_create", _create),
@@ -335,5 +350,5 @@ ROWS = (
     Row("STREAM.DELETE.*", "stream_delete", _delete, Body.NONE, is_of_catalog=True),
     Row("STREAM.PURGE.*", "stream_purge", _purge, Body.OPTIONAL, {"purged": 0}),
     Row("STREAM.MSG.GET.*", "stream_msg_get", _get_message, Body.REQUIRED),
-    Row("STREAM.MSG.DELETE.*", "stream_msg_delete", _delete_message, Body.REQUIRED),
+    _DELETE_MESSAGE,
 )

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Generator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable
+from types import GeneratorType
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 
 if TYPE_CHECKING:
     from pubsub.steps import Slices, Steps
@@ -14,14 +16,11 @@ if TYPE_CHECKING:
 __all__ = ["StreamWork"]
 
 
-class _Request(NamedTuple):
-    """Work that has not started yet."""
-
-    done: Deferred[Any]
-    work: Callable[..., Any]
-    arguments: tuple[Any, ...]
-    #: whether a client has to know that the work was stopped
-    has_client: bool
+#: Work that has not started yet: the function and its arguments, the functions that get its result
+#: or its failure, and whether a client has to know that the work was stopped.
+_Request = tuple[
+    Callable[..., Any], tuple[Any, ...], Callable[[Any], object], Callable[[Failure], object], bool
+]
 
 
 class StreamWork:
@@ -51,36 +50,50 @@ class StreamWork:
         :param work: returns the result, the :data:`pubsub.steps.Steps` that create it, or a
             Deferred, whose result later work does not wait for.
         """
-        return self._add(_Request(Deferred(), work, arguments, has_client=False))
+        done: Deferred[Any] = Deferred()
+        self._add((work, arguments, done.callback, done.errback, False))
+        return done
 
     def run_request(self, work: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """The same as :meth:`run` for the request of a client, which needs an answer."""
-        return self._add(_Request(Deferred(), work, arguments, has_client=True))
+        done: Deferred[Any] = Deferred()
+        self._add((work, arguments, done.callback, done.errback, True))
+        return done
 
-    def _add(self, request: _Request) -> Deferred[Any]:
+    def submit(
+        self,
+        work: Callable[..., Any],
+        arguments: tuple[Any, ...],
+        succeeded: Callable[[Any], object],
+        failed: Callable[[Failure], object],
+    ) -> None:
+        """The same as :meth:`run_request` without a Deferred, which takes as long as a short
+        request. Neither ``succeeded`` nor ``failed`` may raise an exception."""
+        self._add((work, arguments, succeeded, failed, True))
+
+    def _add(self, request: _Request) -> None:
         self._waiting.append(request)
         if not self._busy:
             self._busy = True
             self._slices.begin(self._serve())
-        return request.done
 
     def _serve(self) -> Steps[None]:
         while self._waiting:
-            done, work, arguments, has_client = self._waiting.popleft()
+            work, arguments, succeeded, failed, has_client = self._waiting.popleft()
             try:
                 if self._end is not None:
                     raise self._end
                 result = work(*arguments)
-                if isinstance(result, Generator):
+                if type(result) is GeneratorType:
                     result = yield from self._steps(result)
             except Exception as error:  # noqa: BLE001  it is passed on
                 if has_client or error is not self._end:
-                    done.errback()
+                    failed(Failure())
             else:
                 if isinstance(result, Deferred):
-                    result.chainDeferred(done)
+                    result.addCallbacks(succeeded, failed)
                 else:
-                    done.callback(result)
+                    succeeded(result)
             if self._waiting:
                 yield
         self._busy = False
