@@ -10,6 +10,8 @@ from twisted.logger import Logger
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.consumers.cursor import Cursor
+from pubsub.jetstream.consumers.key_progress import check_marks
+from pubsub.jetstream.consumers.key_rule import TOKENS, rule_of
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.rules import (
@@ -70,6 +72,8 @@ class AccountConsumers:
             stream.commits.changed()
         progress = Progress(kept)
         yield from progress.recall(stream.clock.seconds, config.wait_after, stream.now)
+        if check_marks(progress, config):
+            stream.commits.changed()
         if progress.next_seq < config.opt_start_seq:
             # a backup has no position after the end of its stream
             progress.skip_to(config.opt_start_seq)
@@ -242,6 +246,11 @@ class AccountConsumers:
         """
         if hosted.consumers.get(known.name) is not known:
             raise ApiError(errors.CONSUMER_DOES_NOT_EXIST)
+        rule, keys = rule_of(config), known.sender.keys
+        if rule is not None and keys is not None and rule.tokens != keys.tokens and keys.has_lines:
+            # their order among the new keys would be unknown
+            text = f"{TOKENS} can not be updated while messages wait for their keys"
+            raise ApiError(errors.CONSUMER_CREATE, text)
         begun = hosted.stream.context.commits.begun
         yield from self._update(known, config)
         if hosted.stream.context.commits.failure_since(begun) and config.is_stored:

@@ -29,7 +29,13 @@ from pubsub.jetstream.backups.contents import (
     SavedRecord,
     SequenceRange,
 )
-from pubsub.jetstream.backups.progress import read_pending, read_redelivered, store_progress
+from pubsub.jetstream.backups.progress import (
+    EXACT_STATE,
+    has_exact_state,
+    read_pending,
+    read_redelivered,
+    store_progress,
+)
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.record import MARKS, ConsumerRecord
 from pubsub.jetstream.consumers.rules import check_consumer
@@ -146,6 +152,9 @@ class StreamFiller:
 
     def _read_consumer(self, saved: SavedConsumer) -> Steps[None]:
         name = saved.name[: MAX_NAME + 1].decode(errors="replace")
+        if name in self._consumers and has_exact_state(self._consumers[name].text):
+            # the same consumer in the files for nats-server
+            return
         if not is_valid_name(name) or len(saved.name) > MAX_NAME or name in self._consumers:
             raise InvalidArchive(f"invalid name of a consumer: {name!r}")
         text, pending = yield from read_pending(saved.text)
@@ -285,7 +294,8 @@ class StreamFiller:
         consumer = store.add_consumer(
             name, go_json(ConsumerRecord(moment, config, marks[0], marks[1]).to_json())
         )
-        yield from store_progress(fields.get("state") or {}, pending, consumer, self._commit, again)
+        state = fields.get(EXACT_STATE) or fields.get("state") or {}
+        yield from store_progress(state, pending, consumer, self._commit, again)
         if config.opt_start_seq > store.last_seq + 1 and not consumer.progress().delivered[0]:
             # archives end each position at the last message
             start = 0, config.opt_start_seq - 1

@@ -20,11 +20,19 @@ from pubsub.jetstream.backups.archive import (
     pack_head,
 )
 from pubsub.jetstream.backups.contents import SavedConsumer, SavedRecord
-from pubsub.jetstream.backups.progress import copy_progress, progress_to_json
+from pubsub.jetstream.backups.progress import (
+    EXACT_STATE,
+    at_floor,
+    copy_progress,
+    has_exact_state,
+    has_marks,
+    progress_to_json,
+)
 from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_record, pack_start
 from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.origins.positions import is_origin_record
+from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.jetstream.streams.search import each_message
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
@@ -36,6 +44,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.host import HostedStream
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import IConsumerStore
 
 __all__ = ["FILES", "PACKERS", "EncodedChunk", "Parts"]
 
@@ -142,9 +151,22 @@ def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
     yield pack_entry(END)
 
 
+def _progress_of(consumer: Consumer) -> IConsumerStore:
+    """The progress to read in steps. The marks of keys move, and a reader could miss one."""
+    if consumer.sender.keys is None:
+        return consumer.store
+    copy = MemoryConsumer(lambda: None, b"")
+    copy.replace(consumer.store.progress())
+    return copy
+
+
 def _describe(consumer: Consumer, last: int) -> Steps[list[bytes]]:
     """Encode the configuration and the state of a consumer."""
-    state = yield from progress_to_json((yield from copy_progress(consumer.store, last)))
+    progress = yield from copy_progress(_progress_of(consumer), last)
+    state = yield from progress_to_json(progress)
+    if (yield from has_marks(progress)):
+        safe = yield from progress_to_json(at_floor(progress))
+        state = [*safe, b',"%b":' % EXACT_STATE.encode(), *state]
     config = yield from go_json_pieces(consumer.config.to_json())
     marks = [b',"%b":%d' % (name.encode(), seq) for name, seq in consumer.record.marks().items()]
     return [b'{"config":', *config, b',"state":', *state, *marks, b"}"]
@@ -163,17 +185,20 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
         WrittenConsumer(
             each.name,
             each.record.to_json(),
-            each.store,
+            _progress_of(each),
         )
         for each in saved
         if not each.config.sourcing
     )
     records = _Records(hosted)
     yield from records.pack_first()
-    # those that a work queue keeps for its copies have an ack policy that old versions refuse
+    # those that a work queue keeps for its copies have an ack policy that old versions refuse,
+    # and the files cannot say which messages wait for their keys
     for each in saved:
-        if each.config.sourcing:
-            text = b"".join((yield from _describe(each, last)))
+        if not each.config.sourcing and each.sender.keys is None:
+            continue
+        text = b"".join((yield from _describe(each, last)))
+        if each.config.sourcing or has_exact_state(text):
             yield from map(EncodedChunk, pack_consumer(SavedConsumer(each.name.encode(), text)))
     files = stream_files(
         store,

@@ -1,6 +1,9 @@
 """The state of a consumer in archives, in the JSON format of nats-server (``ConsumerState``).
 
 It can contain a million messages, so it is converted in steps.
+
+nats-server would take the messages that wait for their keys as delivered. So it gets such a state
+at its ack floor, and the exact one is in a field of ours.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import InvalidJson
+from pubsub.jetstream.consumers.key_rule import is_mark
 from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each
@@ -21,14 +25,20 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import IConsumerStore
 
 __all__ = [
+    "EXACT_STATE",
     "ProgressCopy",
+    "at_floor",
     "copy_progress",
+    "has_exact_state",
+    "has_marks",
     "progress_to_json",
     "read_pending",
     "read_redelivered",
     "store_progress",
 ]
 
+#: The field of a saved consumer that replaces ``state`` if messages wait for their keys.
+EXACT_STATE = "state_with_keys"
 _PAIR = b'{"consumer_seq":%d,"stream_seq":%d}'
 _PENDING = b'"pending":{'
 #: one of them: the stream sequence, the consumer sequence, and the time of the delivery
@@ -108,6 +118,26 @@ def _copy(progress: ConsumerProgress, last: int) -> Steps[ProgressCopy]:
     yield from for_each(current_items(progress.pending), add_pending)
     yield from for_each(current_items(progress.redelivered), add_again)
     return copy
+
+
+def has_marks(progress: ProgressCopy) -> Steps[bool]:
+    """Whether messages wait for their keys."""
+    for at in range(2, len(progress.pending), _COMMIT):
+        if any(map(is_mark, progress.pending[at : at + _COMMIT : 3])):
+            return True
+        yield
+    return False
+
+
+def has_exact_state(text: bytes) -> bool:
+    """Whether a saved consumer has the field :data:`EXACT_STATE`."""
+    return b'"%b":{' % EXACT_STATE.encode() in text
+
+
+def at_floor(progress: ProgressCopy) -> ProgressCopy:
+    """The state of a consumer that delivers all messages after its ack floor again."""
+    floor = progress.delivered[0], progress.ack_floor[1]
+    return ProgressCopy(floor, floor, array("Q"), array("Q"))
 
 
 def progress_to_json(progress: ProgressCopy) -> Steps[list[bytes]]:

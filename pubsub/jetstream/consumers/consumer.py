@@ -138,7 +138,7 @@ class Consumer:
     def resume(self) -> Steps[None]:
         """Complete the start of a stored consumer, in steps."""
         self._removed.resume()
-        if self._progress.pending or self._progress.counts:
+        if self._progress.pending or self._progress.counts or self._progress.marks:
             # a crash or a backup can come between a removal and its notice to the consumer
             yield from self.purged()
 
@@ -227,7 +227,7 @@ class Consumer:
         flow_control = self.config.flow_control
         if delivery is None:
             return None
-        if self.sender.cursor.is_ahead(delivery.stream_seq) and not flow_control:
+        if self.sender.is_ahead(delivery.stream_seq) and not flow_control:
             # The message has not been delivered, or only before a reset. It is not confirmed as
             # done, since it will come again.
             if ack.kind == AckKind.NEXT:
@@ -271,7 +271,9 @@ class Consumer:
         elif ack.kind == AckKind.PROGRESS:
             self._postpone(seq)
         elif ack.kind == AckKind.NAK:
-            if not self._progress.floor[0] < delivery.consumer_seq <= self._progress.consumer_seq:
+            # an earlier limit for each key may have left a pending message below the floor
+            floor = min(self._progress.floor[0], self._progress.pending[seq].consumer_seq - 1)
+            if not floor < delivery.consumer_seq <= self._progress.consumer_seq:
                 return
             self._events.refused(delivery)
             self._postpone(seq, ack.delay / _SECOND)
@@ -381,6 +383,8 @@ class Consumer:
     def purged(self) -> Steps[None]:
         """Forget the missing messages in steps, after all but a few were removed."""
         yield from self._removed.drop_missing()
+        if self.sender.keys is not None:
+            yield from self.sender.keys.prepare()
         self.wake()
 
     def skip_to(self, seq: int) -> Steps[None]:
@@ -388,7 +392,7 @@ class Consumer:
         sequence."""
         begun, progress = self._stream.commits.begun, self._progress
         self._removed.update(self.sender.cursor)
-        if 0 < progress.pending.first() < seq:
+        if 0 < progress.pending.first() < seq or self.sender.keys is not None:
             yield from self._removed.drop_missing()
         if self._closed or self._stream.commits.failure_since(begun):
             return
@@ -400,6 +404,8 @@ class Consumer:
         """The store has lost changes: removed messages may exist again."""
         self.sender.reverted()
         self._removed.reverted(self.sender.cursor.seq)
+        if self.sender.keys is not None:
+            self.sender.keys.reverted()
         self._stream.account.slices.call(self.wake)
 
     def needs(self, seq: int, subject: bytes) -> bool:
@@ -407,7 +413,7 @@ class Consumer:
         if not self.sender.cursor.matches(subject):
             return False
         explicit = self.config.ack_policy in (ACK_EXPLICIT, ACK_NONE)
-        return self.sender.cursor.is_ahead(seq) or self._progress.needs(seq, explicit)
+        return self.sender.is_ahead(seq, subject) or self._progress.needs(seq, explicit)
 
     # configuration and state
 
@@ -470,6 +476,8 @@ class Consumer:
             yield from self._update_pending(before.deliver_subject != config.deliver_subject)
         if before.filters != config.filters:
             yield from self._removed.drop_missing()
+        if self.sender.keys is not None:
+            yield from self.sender.keys.prepare()
 
     def _update_pending(self, has_moved: bool) -> Steps[None]:
         """Apply the configuration to the pending messages, in steps.
@@ -500,12 +508,15 @@ class Consumer:
             # the stream tells a consumer without clients only of some new messages
             self._removed.update(self.sender.cursor)
             any(self.sender.cursor.advance(self._stream.visible) for _ in range(_PARTS))
+            if self.sender.keys is not None and self.sender.keys.step():
+                self._plan(soon=True)
         return {
             "delivered": render_progress(*self._progress.last(), self.sender.last_delivered),
             "ack_floor": render_progress(*self._progress.floor, self._last_acked),
             **self._progress.numbers(self.config.max_deliver),
             "num_waiting": self.sender.pulls.count(),
-            "num_pending": self.sender.cursor.left,
+            "num_pending": self.sender.left,
+            **({} if self.sender.keys is None else {"waiting_keys": self.sender.keys.info()}),
         }
 
     def info(self) -> dict[str, Any]:

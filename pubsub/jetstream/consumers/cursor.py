@@ -24,6 +24,7 @@ from pubsub.jetstream.streams.search import counts, last_message, last_sequences
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from pubsub.jetstream.consumers.keys import KeyOrder
     from pubsub.jetstream.streams.commits import Commits
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
@@ -112,6 +113,7 @@ class Cursor:
         each subject is delivered; otherwise 0.
     :ivar lasts: these messages. ``None`` if they are all that the filters select up to there, or if
         the cursor has passed them for good.
+    :ivar keys: has the messages that the cursor has passed because their keys had no room.
     """
 
     def __init__(self, config: ConsumerConfig, stream: StreamContext, start: int) -> None:
@@ -120,6 +122,7 @@ class Cursor:
         self._notices = stream.notices
         self._notices.add_observer(self, config.filters)
         self.lasts: LastMessages | None = None
+        self.keys: KeyOrder | None = None
         self._gaps = Gaps(stream.commits)
         if not stream.commits.idle:
             self._gaps.add(start)
@@ -309,6 +312,8 @@ class Cursor:
 
     def removed(self, seq: int, subject: bytes) -> None:
         """A message was removed from the stream."""
+        if self.keys is not None:
+            self.keys.removing((seq,), lambda: {subject: (seq,)})
         if self.lasts is not None and seq <= self.lasts.end:
             self._remove_last(self.lasts, (seq,))
         elif seq >= self.seq and self.matches(subject):
@@ -327,6 +332,8 @@ class Cursor:
         self, seqs: Sequence[int], subjects: Callable[[], Mapping[bytes, Sequence[int]]]
     ) -> None:
         """Several messages are being removed from the stream."""
+        if self.keys is not None:
+            self.keys.removing(seqs, subjects)
         if self.lasts is not None:
             self._remove_last(self.lasts, seqs[: bisect_right(seqs, self.lasts.end)])
         start = self._unlisted
@@ -345,6 +352,8 @@ class Cursor:
 
     def purged(self) -> None:
         """All messages but a few were removed from the stream."""
+        if self.keys is not None:
+            self.keys.purged()
         if self.seq < self._store.first_seq:
             self._gaps.add(self.seq)
         self.horizon = self._store.last_seq

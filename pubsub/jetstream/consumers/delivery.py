@@ -19,9 +19,11 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.jetstream.compiled import compiled_delivery
+from pubsub.jetstream.compiled import Run, compiled_delivery
 from pubsub.jetstream.consumers.acks import Delivery, write_delivery
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ACK_NONE, ORIGINAL, ConsumerConfig
+from pubsub.jetstream.consumers.key_rule import rule_of
+from pubsub.jetstream.consumers.keys import KeyOrder
 from pubsub.jetstream.consumers.priority import PinnedClient
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject
@@ -68,6 +70,7 @@ class Sender:
     :param answers: the subjects for the answers of clients.
     :param wake: called when more messages may be ready; it has to call :meth:`deliver`.
     :ivar cursor: the position in the stream; :meth:`move` replaces it.
+    :ivar keys: chooses the new messages instead of the cursor, if the order is per key.
     :ivar last_delivered: the time of the last delivery, nanoseconds since 1970; 0 for none.
     :ivar is_busy: whether :meth:`deliver` must not be called: a delivery or a :meth:`move` is under
         way, or the sender is closed.
@@ -113,6 +116,23 @@ class Sender:
         self.is_busy = self._closed = False
         #: whether the last batch ended because a subscriber has too much pending output
         self._is_held = False
+        self.keys: KeyOrder | None = None
+        self._order_by_keys()
+
+    @property
+    def left(self) -> int:
+        """The number of messages that were not delivered yet."""
+        return self.cursor.left if self.keys is None else self.cursor.left + self.keys.left
+
+    def is_ahead(self, seq: int, subject: bytes = b"") -> bool:
+        """Whether a message has not been delivered yet.
+
+        :param subject: that of the message, if the caller knows it.
+        """
+        return self.cursor.is_ahead(seq) or (
+            self.keys is not None
+            and self.keys.is_waiting(seq, subject or self._stream.store.subject_of(seq))
+        )
 
     # delivering
 
@@ -146,6 +166,10 @@ class Sender:
             self._removed.update(cursor)
             more = cursor.counted < visible or cursor.counted < cursor.horizon
             more = more and not cursor.advance(visible)
+            if self.keys is not None:
+                more = self.keys.step() or more
+                if self.keys.is_needless:
+                    self._end_keys()
             if self.is_paused:
                 self.pulls.at_end()
             elif not self.unanswered:
@@ -161,7 +185,7 @@ class Sender:
         left, end = _AT_ONCE, self._seconds() + TURN / 2
         while left == _AT_ONCE or (left > 0 and self._seconds() < end):
             if not (self.push.active if self.push is not None else self.pulls):
-                return False
+                return self.keys is not None and self.keys.look_ahead()
             seq, again = self._next()
             if not seq:
                 if self.push is None or self.cursor.horizon > self._stream.visible:
@@ -183,7 +207,11 @@ class Sender:
         cursor = self.cursor
         if cursor.is_searching or self._is_full() or (self._pace.until and self._delay()):
             return
-        if cursor.horizon > self._stream.visible and not self._delay() and not cursor.is_short:
+        if self.keys is not None:
+            # a client that has just acknowledged a message expects the next one of its key
+            if self.keys.is_expecting:
+                return
+        elif cursor.horizon > self._stream.visible and not self._delay() and not cursor.is_short:
             self._ahead.begin(cursor)
         if self.push is None and not self._ahead.is_waiting:
             self.pulls.at_end()
@@ -221,6 +249,8 @@ class Sender:
             most = min(most, self._config.max_ack_pending - len(progress.pending))
         if cursor.horizon and cursor.is_short:
             most = min(most, cursor.left - 1)
+        if self.keys is not None:
+            return self._run_by_keys(self.keys, seq, run._replace(most=most, credit=credit))
         visible, ack = min(self._stream.visible, cursor.counted), self._answers.ack
         seqs, size = self._compiled.run(
             cursor, seq, visible, progress.consumer_seq, run.targets, most, credit, ack
@@ -239,6 +269,24 @@ class Sender:
             target.ran(len(seqs), size)
         return len(seqs)
 
+    def _run_by_keys(self, keys: KeyOrder, seq: int, run: Run) -> int:
+        """The rest of :meth:`_run` if the order is per key."""
+        if run.most <= 0:
+            return 0
+        targets, most, credit = run
+        chosen, number = keys.offer(seq, most), self._progress.consumer_seq
+        visible, ack = self._stream.visible, self._answers.ack
+        seqs, size = self._compiled.run(
+            self.cursor, seq, visible, number, targets, most, credit, ack, chosen, keys.left
+        )
+        self._is_held = self._compiled.full
+        if seqs:
+            self.last_delivered = now = self._stream.now()
+            keys.delivered_all(chosen[: len(seqs)], now, self._deadline(1))
+            self._stream.commits.touched(1 if isinstance(seqs, range) else len(seqs))
+            (self.push or self.pulls).ran(len(seqs), size)
+        return len(seqs)
+
     def _is_full(self) -> bool:
         """Whether ``max_ack_pending`` messages are waiting for their acknowledgements."""
         most = self._config.max_ack_pending
@@ -255,6 +303,8 @@ class Sender:
         if self.cursor.horizon and self.cursor.left <= 1 and self.cursor.is_short:
             self.cursor.is_searching = True
             return 0, False
+        if self.keys is not None:
+            return self.keys.peek(), False
         return self.cursor.peek(self._stream.visible), False
 
     def _load(self, seq: int) -> StoredMessage | None:
@@ -270,7 +320,9 @@ class Sender:
             self._events.skipped(seq, error)
             message = None
         if message is None:
-            if self.cursor.is_ahead(seq):
+            if self.keys is not None and seq not in self._progress.pending:
+                self.keys.skip(seq)
+            elif self.cursor.is_ahead(seq):
                 self.cursor.take(seq)
             self._progress.drop([seq])
         return message
@@ -287,7 +339,7 @@ class Sender:
         count = self._progress.count(message.seq) + 1
         is_read_ahead = left is not None
         if left is None:
-            left = self.cursor.left - (0 if again else 1)
+            left = self.left - (0 if again else 1)
         delivery = Delivery(message.seq, self._progress.consumer_seq + 1, count)
         reply = self._answers.ack + write_delivery(delivery, message.time, max(left, 0))
         size = len(message.subject) + len(reply) + len(headers) + len(payload)
@@ -306,7 +358,7 @@ class Sender:
         if is_read_ahead and not self._stream.store.subject_of(message.seq):
             self.cursor.skip_to(message.seq + 1)
         elif not again:
-            self.cursor.take(message.seq)
+            (self.keys or self.cursor).take(message.seq)
         self._delivered(message, again, count)
         (self.push or self.pulls).sent(size)
         return True
@@ -343,7 +395,7 @@ class Sender:
             self._outlet.publish(reply, b"", headers=status(409, "Consumer is push based"))
             return
         self.cursor.advance(self._stream.visible)
-        left = self.cursor.left or int(self.cursor.is_short)
+        left = self.left or int(self.cursor.is_short)
         self.pulls.add(reply, text, left + self._progress.waiting_again)
 
     def unpin(self) -> None:
@@ -390,11 +442,15 @@ class Sender:
             self.is_busy = self._closed
             if self._closed:
                 self.cursor.close()
+        if self.keys is not None and not self._closed:
+            self.keys.follow(self.cursor)
 
     def restart(self) -> None:
         """Forget the last delivery, as the consumer was reset."""
         self._pace.restart()
         self.last_delivered = 0
+        self._end_keys()
+        self._order_by_keys()
 
     def reverted(self) -> None:
         """Forget the messages that were read before their commit, which the store has lost."""
@@ -407,6 +463,24 @@ class Sender:
             self.push.configure(config)
         self.pinned.configure(config)
         self._compiled = compiled_delivery(config, self._stream)
+        self._order_by_keys()
+
+    def _order_by_keys(self) -> None:
+        """Apply the limit for each key. Messages that wait for their keys outlast the limit."""
+        rule, progress = rule_of(self._config), self._progress
+        if self.keys is not None and rule is not None and rule.tokens != self.keys.tokens:
+            assert not self.keys.has_lines, "such an update is refused"
+            self._end_keys()
+        if self.keys is not None:
+            self.keys.configure(rule)
+        elif rule is not None or progress.marks:
+            self._ahead.discard()
+            self.keys = KeyOrder(rule, self._stream, self.cursor, progress, self._wake)
+
+    def _end_keys(self) -> None:
+        if self.keys is not None:
+            self.keys.close()
+            self.keys = self._progress.keys = None
 
     def priority_groups(self) -> list[dict[str, Any]]:
         """The field of that name in ``ConsumerInfo``."""
@@ -415,6 +489,8 @@ class Sender:
     def close(self) -> None:
         """Deliver nothing any more. The pull requests stay until the consumer ends them."""
         self.cursor.close()
+        if self.keys is not None:
+            self.keys.close()
         self._ahead.discard()
         self.is_busy = self._closed = True
         self._distant.close()

@@ -15,12 +15,14 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
+from pubsub.jetstream.consumers.key_rule import is_mark
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each, sort_sequences
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.consumers.key_progress import KeyProgress
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IConsumerStore
 
@@ -116,12 +118,14 @@ class Progress:
     """The progress of one consumer, which is also written to its store.
 
     :param first_seq: the first stream sequence that a new consumer delivers; 0 for an old one.
-    :ivar next_seq: all lower sequences were delivered, or do not match the filters.
+    :ivar next_seq: all lower sequences were delivered, do not match the filters, or follow a mark.
     :ivar consumer_seq: the consumer sequence of the last delivery.
     :ivar floor: the consumer sequence and stream sequence of the floor.
     :ivar counts: the number of deliveries of each message that was delivered more than once.
     :ivar skipped: up to this stream sequence, the consumer may have passed messages that match its
         filters and were not acknowledged: at its start, at a reset, or with other filters.
+    :ivar marks: by sequence, the keys whose messages wait from there on.
+    :ivar keys: sets the marks and the floor of a consumer that delivers in order per key.
     """
 
     def __init__(self, store: IConsumerStore, first_seq: int = 0) -> None:
@@ -130,7 +134,9 @@ class Progress:
         self.next_seq = 0
         self.consumer_seq = 0
         self.floor = (0, 0)
-        #: in the order of the stream, as new messages are delivered in order
+        self.marks: dict[int, int] = {}
+        self.keys: KeyProgress | None = None
+        #: in the order of the stream, as new messages are delivered in order, except with ``keys``
         self.pending: SequenceDict[_Pending] = SequenceDict()
         self.counts: SequenceDict[int] = SequenceDict()
         #: whether the store may have lost pending messages
@@ -168,7 +174,7 @@ class Progress:
 
     def _clear(self) -> None:
         self.pending, self.counts, self._again = SequenceDict(), SequenceDict(), _Redeliveries()
-        self._deadlines = []
+        self._deadlines, self.marks = [], {}
 
     def free(self, slices: Slices) -> None:
         """Free the state in steps, before the consumer starts again or is deleted."""
@@ -202,7 +208,9 @@ class Progress:
 
         def recall_one(seq: int) -> None:
             known = kept.pending.get(seq)
-            if known is not None:
+            if known is not None and is_mark(known.time):
+                self.marks[seq] = known.time
+            elif known is not None:
                 self.pending[seq] = _Pending(known.consumer_seq, known.time, 0.0)
                 wait = wait_after(self.counts.get(seq, 1))
                 self.set_wait(seq, wait, seconds(), now() if now is not None else known.time)
@@ -241,11 +249,23 @@ class Progress:
         self._store.passed(self.consumer_seq, self.next_seq - 1)
         self._store.acknowledged((), self.floor)
 
+    def store_mark(self, seq: int) -> None:
+        """Write one of the marks."""
+        self._store.delivered(self.consumer_seq, seq, self.marks[seq], 1)
+
+    def unstore_mark(self, seq: int, floor: tuple[int, int]) -> None:
+        """Remove a former mark from the store; ``floor`` is the new floor."""
+        self.floor = floor
+        self._store.acknowledged([seq], floor)
+
     def skip_to(self, seq: int) -> None:
         """Pass the messages below a sequence, none of which is left to deliver."""
         before = self.next_seq, self.floor
         self.next_seq = max(self.next_seq, seq)
-        if not self.pending:
+        if self.keys is not None:
+            self.keys.store_marks(self.next_seq)
+            self.floor = self.keys.floor()
+        elif not self.pending:
             self.floor = (self.consumer_seq, self.next_seq - 1)
         else:
             self.floor = (self.floor[0], max(self.floor[1], min(seq, self.pending.first()) - 1))
@@ -424,7 +444,9 @@ class Progress:
             return []
         dropped = [Dropped(seq, self.pending.get(seq), self.counts.get(seq, 0)) for seq in gone]
         self._drop(gone)
-        if self.pending:
+        if self.keys is not None:
+            self.floor = self.keys.finished(gone)
+        elif self.pending:
             lowest = self.pending.first()
             floor = (self.pending[lowest].consumer_seq - 1, lowest - 1)
             self.floor = max(self.floor, floor)
@@ -448,6 +470,7 @@ class Progress:
     def rewind(self, seq: int) -> None:
         """Forget the deliveries of this message and all later ones. Call :meth:`remember` next."""
         self._drop([each for each in self.known() if each >= seq])
+        self.marks = {each: mark for each, mark in self.marks.items() if each < seq}
         self.next_seq = seq
         if self.floor[1] >= seq:
             self.floor = (self.consumer_seq, seq - 1)
@@ -469,6 +492,8 @@ class Progress:
             lowest, first = ordered[0]
             if lowest <= self.floor[1]:
                 self.floor = (first.consumer_seq - 1, lowest - 1)
+        if self.keys is not None:
+            self.keys.replaced()
         self._store.replace(self.snapshot())
 
     def _drop(self, seqs: Iterable[int]) -> None:
@@ -482,7 +507,9 @@ class Progress:
 
     def _move_floor(self, consumer_seq: int, seq: int) -> None:
         """After an acknowledgement, raise the floor to just before the first pending message."""
-        if not self.pending:
+        if self.keys is not None:
+            self.floor = self.keys.finished([seq])
+        elif not self.pending:
             self.floor = (self.consumer_seq, self.next_seq - 1)
         elif consumer_seq == self.floor[0] + 1:
             lowest = self.pending.first()
@@ -493,12 +520,11 @@ class Progress:
 
     def snapshot(self) -> ConsumerProgress:
         """The complete progress in the form that stores use."""
-        return ConsumerProgress(
-            (self.consumer_seq, self.next_seq - 1),
-            self.floor,
-            {seq: PendingAck(p.consumer_seq, p.time) for seq, p in self.pending.items()},
-            dict(self.counts),
-        )
+        pending = {seq: PendingAck(p.consumer_seq, p.time) for seq, p in self.pending.items()}
+        for seq, mark in self.marks.items():
+            if seq < self.next_seq:
+                pending[seq] = PendingAck(self.consumer_seq, mark)
+        return ConsumerProgress(self.last(), self.floor, pending, dict(self.counts))
 
 
 class EarlierMessages:

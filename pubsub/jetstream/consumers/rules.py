@@ -29,6 +29,7 @@ from pubsub.jetstream.consumers.config import (
     ConsumerConfig,
 )
 from pubsub.jetstream.consumers.dead_letters import SUBJECT
+from pubsub.jetstream.consumers.key_rule import read_rule
 from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.names import is_reserved, is_valid_name
@@ -338,6 +339,10 @@ def check_consumer(
     _test(_LAST, config, stream)
     if SUBJECT in config.metadata:
         _test(_DEAD_LETTERS, config, stream)
+    try:
+        read_rule(config)
+    except ValueError as error:
+        raise ApiError(errors.STREAM_INVALID_CONFIG, str(error)) from None
     prioritized = config.priority_policy != NO_PRIORITY
     _test(_WITH_PRIORITY if prioritized else _WITHOUT_PRIORITY, config, stream)
     return config

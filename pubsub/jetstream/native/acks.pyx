@@ -60,6 +60,8 @@ cdef class CompiledAcks:
     cdef PackedAnswers confirmations
     # Messages below this sequence were delivered; 0 if Python has to handle everything.
     cdef uint64_t first_ahead
+    # the pending messages, if others below that sequence wait for their keys
+    cdef object pending
 
     def __init__(self, consumer, acknowledged, outlet, NativeLink link not None, int start):
         self.consumer = consumer
@@ -79,6 +81,8 @@ cdef class CompiledAcks:
         self.first_ahead = 0
         if config.ack_policy == ACK_EXPLICIT and not config.sample_freq:
             self.first_ahead = self.consumer.sender.cursor.seq
+        keys = self.consumer.sender.keys
+        self.pending = None if keys is None else keys.deliveries
         return 0
 
     cdef bint take(self, Entry* entry) except -1:
@@ -99,7 +103,10 @@ cdef class CompiledAcks:
             return False
         if seq == 0 or seq >= self.first_ahead:
             return False
-        self.seqs.append(seq)
+        number = seq
+        if self.pending is not None and number not in self.pending:
+            return False
+        self.seqs.append(number)
         if entry.rlen:
             if self.confirmations is None:
                 self.confirmations = PackedAnswers(self.outlet, self.link, b"")
@@ -109,7 +116,7 @@ cdef class CompiledAcks:
     cdef int end(self) except -1:
         """Pass the collected acknowledgements to the consumer."""
         cdef list seqs = self.seqs
-        self.seqs = None
+        self.seqs = self.pending = None
         if seqs:
             try:
                 self.consumer.acknowledged_all(seqs, self.confirmations)

@@ -118,7 +118,7 @@ cdef class Delivered:
     cdef list each
 
     cdef int add(self, uint64_t seq) except -1:
-        """Add a sequence, which is higher than all before."""
+        """Add a sequence."""
         if self.count == 0:
             self.first = seq
         elif self.each is None and seq != self.last + 1:
@@ -180,7 +180,8 @@ cdef class CompiledDelivery:
 
     def run(
         self, cursor, uint64_t seq, uint64_t visible, uint64_t consumer_seq, list targets,
-        Py_ssize_t most, int64_t credit, bytes head not None,
+        Py_ssize_t most, int64_t credit, bytes head not None, list chosen=None,
+        int64_t passed=0,
     ):
         """Deliver messages to the targets in rotation.
 
@@ -191,6 +192,9 @@ cdef class CompiledDelivery:
         :param most: the maximum number of messages.
         :param credit: the maximum number of bytes; the message that exceeds it is still delivered.
         :param head: the prefix of the reply subjects.
+        :param chosen: the messages to deliver, from ``seq`` on and in any order, instead of those
+            of the cursor, which then does not move.
+        :param passed: the number of undelivered messages that the cursor does not count.
         :return: the sequences, and the total bytes of subjects, headers, and payloads.
         """
         cdef Delivered done = Delivered()
@@ -203,6 +207,10 @@ cdef class CompiledDelivery:
             return (), 0
         self.head = head
         self.begin(cursor, consumer_seq)
+        if chosen is not None:
+            self.found, self.at, self.listed = chosen, 1, UINT64_MAX
+            self.left += passed
+            most = min(most, len(chosen))
         # ``only`` stays valid during the run
         enter_delivery(core)
         try:
@@ -225,6 +233,7 @@ cdef class CompiledDelivery:
             self.cursor = self.found = None
             if done.count:
                 self.outlet.flush_later()
+            if done.count and chosen is None:
                 cursor.seq = done.last + 1
                 cursor.left = max(self.left, 0)
         return done.sequences(), total

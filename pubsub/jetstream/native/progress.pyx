@@ -118,7 +118,9 @@ def acknowledge_all(progress, list seqs not None):
             floor = known.consumer_seq
             floor_seq = seq
     if any_pending:
-        if pending.size and follows:
+        if progress.keys is not None:
+            progress.floor = progress.keys.finished(done)
+        elif pending.size and follows:
             lowest = pending.first()
             first = <PendingDelivery?>pending[lowest]
             progress.floor = (first.consumer_seq - 1, lowest - 1)

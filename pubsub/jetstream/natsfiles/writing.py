@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import decode_object
-from pubsub.jetstream.backups.progress import copy_progress
+from pubsub.jetstream.backups.progress import at_floor, copy_progress, has_marks
 from pubsub.jetstream.consumers.record import MARKS
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.names import is_record
@@ -230,6 +230,8 @@ def _encode_state(kept: IConsumerStore, last: int, now: int) -> Steps[bytearray]
     :param last: messages after this sequence are left out.
     """
     progress = yield from copy_progress(kept, last)
+    if (yield from has_marks(progress)):
+        progress = at_floor(progress)
     first_delivery, first_seq = progress.ack_floor
     data, latest = bytearray(b"\x16\x02"), now // _SECOND
 
