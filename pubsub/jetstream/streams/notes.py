@@ -7,35 +7,32 @@ that it can take over at once; and it reads the earlier ones in the background.
 from __future__ import annotations
 
 import heapq
-import re
+from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
-from itertools import chain, compress, starmap
+from itertools import chain, compress, pairwise
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeVar
 
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
 from pubsub.jetstream.streams.id_records import has_had_ids, ids_after
-from pubsub.jetstream.streams.search import each_message
+from pubsub.jetstream.streams.stored_headers import each_part, read_part, values_in
 from pubsub.router.large_dicts import SequenceDict
-from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.interfaces import Headed
     from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.jetstream.streams.stored_headers import HeaderValues
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["MessageNotes", "MessageTtls", "as_long_as", "read_ids"]
 
-#: the first header of a name, as :func:`~pubsub.jetstream.streams.headers.read_headers` finds it
-_ID, _TTL = (re.compile(rb"(?s)\r\n%b(?::|(?=\r\n))(.*?)\r\n" % name) for name in (h.MSG_ID, h.TTL))
 #: The number of removed messages whose TTLs are forgotten with each entry.
 _FEW = 1024
-#: The number of messages that are read in one step, and of ids from records.
-_MESSAGES, _IDS = 32, 256
+#: The number of sequences whose ids are put in order together, in about a millisecond.
+_SPAN = 2048
 
 _Result = TypeVar("_Result")
 
@@ -67,18 +64,15 @@ class MessageTtls:
 
     def read_some(self, store: IStreamStore) -> None:
         """Read the first messages of ``unread``. One that cannot be read expires like others."""
-        unread = self.unread
-        found, seq = store.search(None, unread.start, _MESSAGES)
-        for each in found[: bisect_left(found, unread.stop)]:
-            with suppress(StoreFailed):
-                if (message := store.load(each)) is not None:
-                    self.add_header(each, message.time, h.read_headers(message.headers).get(h.TTL))
-        self.unread = range(seq or unread.stop, unread.stop)
+        found, self.unread = read_part(store, h.TTL, self.unread, strict=False)
+        self.add_headers(found)
 
-    def add_header(self, seq: int, stored: int, value: bytes | None) -> None:
-        """Add a message if its header is valid, which that of a copied one need not be."""
-        if value and h.is_ttl(value):
-            self.add(seq, stored, h.read_ttl(value))
+    def add_headers(self, found: HeaderValues) -> None:
+        """Add the messages whose header is valid, which that of a copied one need not be."""
+        ttls = {value: h.read_ttl(value) for value in {*found.values} if h.is_ttl(value)}
+        for seq, stored, value in zip(*found, strict=True):
+            if value in ttls:
+                self.add(seq, stored, ttls[value])
 
     def free(self, slices: Slices) -> None:
         """Free the memory in steps."""
@@ -117,19 +111,15 @@ class MessageNotes:
         """
         seqs, times, _, headers = zip(*messages, strict=True) if messages else ((),) * 4
         if self.config.mirror is None:
-            ids = _values(_ID, seqs, times, headers)
+            ids = IdColumns(*values_in(h.MSG_ID, seqs, times, headers))
             if gone := [*ids_after(records, self.last_seq)]:
                 # the time 0 only keeps the id of the last message, and is in no window
-                rows = filter(itemgetter(1), _rows((ids, *gone)))
-                ids = (
-                    IdColumns(*zip(*ordered, strict=True)) if (ordered := sorted({*rows})) else ids
-                )
+                ids = _in_order([ids, *gone], 0)
             if ids.ids:
                 self.ids.add_all(ids)
                 self.ids.forget(ids.times[-1])
         if self.config.allow_msg_ttl:
-            for seq, time, value in zip(*_values(_TTL, seqs, times, headers), strict=True):
-                self.ttls.add_header(seq, time, value)
+            self.ttls.add_headers(values_in(h.TTL, seqs, times, headers))
 
     def applied(self, store: IStreamStore) -> None:
         """An entry was applied, and its messages are noted."""
@@ -193,50 +183,46 @@ def read_ids(
     :param seqs: from the first message in the window to the last one whose id is wanted.
     :param pages: returns the ids in the records.
     """
-    stored = Duplicates(window)
-    for message in each_message(store, None, seqs.start):
-        if message is None:
-            yield
-        elif message.seq >= seqs.stop:
-            break
-        elif message.headers:
-            message_id = h.read_headers(message.headers).get(h.MSG_ID, b"")
-            stored.add(message_id, message.seq, message.time)
+    spans: dict[int, list[IdColumns]] = {}
+    for found in each_part(store, h.MSG_ID, seqs):
+        _divide(IdColumns(array("Q", found.seqs), array("Q", found.times), found.values), spans)
+        yield
     # only now, since messages may have been removed in the meantime
-    runs: list[list[IdColumns]] = []
-    for number, page in enumerate(pages(), 1):
-        # most pages continue the one before
-        if not runs or runs[-1][-1].seqs[-1] > page.seqs[0]:
-            runs.append([])
-        runs[-1].append(page)
-        if number % _IDS == 0 or len(page.ids) > _IDS // 8:
-            yield
-    if not runs:
-        return stored
-    joined, last, oldest = Duplicates(window), 0, max(now() - window, 0)
-    rows = heapq.merge(*map(_rows, [[stored.between(0, seqs.stop)], *runs]))
-    for number, (seq, time, message_id) in enumerate(rows, 1):
-        if last < seq < seqs.stop and time > oldest:
-            joined.add(message_id, seq, time)
-            last = seq
-        if number % _IDS == 0:
-            yield
-    yield from stored.clear()
-    return joined
+    for page in pages():
+        end = bisect_left(page.seqs, seqs.stop)
+        _divide(
+            IdColumns(array("Q", page.seqs[:end]), array("Q", page.times[:end]), page.ids[:end]),
+            spans,
+        )
+        yield
+    stored, oldest = Duplicates(window), max(now() - window, 0)
+    for number in sorted(spans):
+        stored.add_all(_in_order(spans.pop(number), oldest))
+        yield
+    return stored
 
 
-def _rows(pages: Iterable[IdColumns]) -> Iterator[tuple[int, int, bytes]]:
-    return chain.from_iterable(starmap(zip, pages))
+def _divide(columns: IdColumns, spans: dict[int, list[IdColumns]]) -> None:
+    """Add ids to the spans of their sequences."""
+    (seqs, times, ids), start = columns, 0
+    while start < len(seqs):
+        number = seqs[start] // _SPAN
+        end = bisect_left(seqs, (number + 1) * _SPAN, start)
+        part = IdColumns(seqs[start:end], times[start:end], ids[start:end])
+        spans.setdefault(number, []).append(part)
+        start = end
 
 
-def _values(
-    header: re.Pattern[bytes], seqs: Sequence[int], times: Sequence[int], headers: Sequence[bytes]
-) -> IdColumns:
-    """The messages in which a header is not empty, with its values."""
-    found = [*map(header.search, headers)]
-    values = [*map(bytes.strip, map(itemgetter(1), filter(None, found)))]
-    return IdColumns(
-        [*compress(compress(seqs, found), values)],
-        [*compress(compress(times, found), values)],
-        [*filter(None, values)],
-    )
+def _in_order(parts: Sequence[IdColumns], oldest: int) -> IdColumns:
+    """Join ids, each once, and leave out those up to a time. There is no Python code for each."""
+    parts = sorted((each for each in parts if each.ids), key=lambda each: each.seqs[0])
+    if not parts:
+        return IdColumns((), (), ())
+    found = IdColumns(*([*chain.from_iterable(column)] for column in zip(*parts, strict=True)))
+    overlap = any(one.seqs[-1] >= other.seqs[0] for one, other in pairwise(parts))
+    if not overlap and min(found.times) > oldest:
+        return found
+    rows = [*compress(zip(*found, strict=True), map(oldest.__lt__, found.times))]
+    by_seq = dict(zip(map(itemgetter(0), rows), rows, strict=True))
+    ordered = map(by_seq.__getitem__, sorted(by_seq))
+    return IdColumns(*zip(*ordered, strict=True)) if rows else IdColumns((), (), ())

@@ -35,6 +35,15 @@ def _count_loads(monkeypatch: pytest.MonkeyPatch) -> list[int]:
             return real(store, seq)
 
         monkeypatch.setattr(kind, "load", load)
+
+    def read_header(
+        store: Any, name: bytes, seq: int, end: int, real: Any = FileStream.read_header
+    ) -> Any:
+        found = real(store, name, seq, end)
+        loaded.extend(range(seq, found[-1]))
+        return found
+
+    monkeypatch.setattr(FileStream, "read_header", read_header)
     return loaded
 
 

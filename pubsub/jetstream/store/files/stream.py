@@ -16,6 +16,8 @@ from twisted.internet.defer import fail, inlineCallbacks, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.checkpoint import Checkpoints
 from pubsub.jetstream.store.files.consumers import FileConsumer
@@ -38,6 +40,9 @@ from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposal, Proposals, end_unknown
 from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
+
+if COMPILED:
+    from pubsub.jetstream.native.stored_headers import read_header
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -612,6 +617,16 @@ class FileStream(ReplicatedStream):
         if record is None or record.seq != seq:
             return None
         return StoredMessage(seq, record.time, record.subject, record.headers, record.payload)
+
+    def read_header(
+        self, name: bytes, seq: int, end: int
+    ) -> tuple[list[int], list[int], list[bytes], int]:
+        """Read a header of some messages, from an existing one on and below ``end``. This needs
+        compiled code, see ``native/stored_headers.pyx``."""
+        number, at = divmod(seq, blocks.BLOCK)
+        found: tuple[list[int], list[int], list[bytes], int]
+        found = read_header(self.log, self._index.readable(number), seq - at, at, end, name)
+        return found
 
     def _is_distant(self, seq: int) -> bool:
         return self.fetch(seq) is not None
