@@ -5,7 +5,9 @@ nats-server has the same names, so that either server can continue what the othe
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from operator import methodcaller
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.limits import MAX_SEQ
@@ -23,6 +25,7 @@ __all__ = [
     "index_name",
     "read_delivered",
     "read_source",
+    "source_keys",
     "split_source",
     "write_source",
 ]
@@ -32,6 +35,8 @@ _SEPARATOR = "\f"
 #: the number of tokens of a reply subject, without and with the domain
 _SHORT, _LONG = 9, 11
 _LONGEST_NUMBER = 20
+#: place, sequence, filters and destinations in ``Nats-Stream-Source``; empty for an invalid value
+_SOURCE_KEY = re.compile(rb"([^ ]*) [0-9]{1,%d} ([^ ]* [^ ]*)|" % _LONGEST_NUMBER)
 #: nanoseconds are 64 bits with a sign
 _LAST_TIME = 2**63 - 1
 
@@ -136,10 +141,17 @@ def split_source(index: str, identity: str) -> tuple[bytes, bytes, bytes]:
     return b"Nats-Stream-Source: " + place, middle, end + b"\r\n\r\n"
 
 
+def source_keys(values: Iterable[bytes]) -> Iterator[object]:
+    """For each value of ``Nats-Stream-Source``, a key that is equal for those of the same source,
+    and another one if :func:`read_source` refuses the value. There is no Python code for each."""
+    return map(methodcaller("groups"), map(_SOURCE_KEY.match, values))
+
+
 def read_source(value: bytes) -> SourcePosition | None:
     """Parse the header ``Nats-Stream-Source``; ``None`` for an older form without filters."""
-    fields = value.decode(errors="replace").split(" ")
-    if len(fields) < 4 or not fields[1].isdigit() or len(fields[1]) > _LONGEST_NUMBER:
+    key = _SOURCE_KEY.match(value)
+    if key is None or not key[0]:
         return None
+    fields = value.decode(errors="replace").split(" ")
     index = " ".join([fields[0], fields[2], fields[3]])
     return SourcePosition(index, int(fields[1]), fields[5] if len(fields) > 5 else "")

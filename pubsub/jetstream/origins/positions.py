@@ -3,7 +3,8 @@
 Each copied message contains its origin, but the stream may remove it: a work queue does so soon. So
 the stream's store also has the position of each source, in the form of a consumer's progress. Its
 ``delivered`` is the last sequence of the origin, and that of this stream. A crash may lose the last
-positions, but keep the messages; then these are read.
+positions, but keep the messages; so a start reads the messages after the oldest position. The
+position of a silent source is stored again from time to time, so that these are few.
 
 A mirror has such a record for the identity of its origin.
 """
@@ -12,15 +13,15 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping
+from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.origins.identity import ANCESTORS
-from pubsub.jetstream.origins.names import read_source
+from pubsub.jetstream.origins.names import read_source, source_keys
 from pubsub.jetstream.streams.headers import SOURCE
-from pubsub.jetstream.streams.search import each_message
+from pubsub.jetstream.streams.stored_headers import each_part
 from pubsub.values.digests import short_hash
-from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.commits import Commits
@@ -54,6 +55,7 @@ class StoredPosition:
     """The position in one source.
 
     :param index: the name of the source, see :func:`~pubsub.jetstream.origins.names.index_name`.
+    :param records: the result of ``store.consumers()``, if the caller has it.
     :ivar seq: the last sequence of the origin; 0 if nothing was copied yet.
     :ivar identity: the identity of the origin, ``""`` if it is unknown.
     :ivar since: the time before which messages of the origin are not copied, as they may have been
@@ -62,11 +64,16 @@ class StoredPosition:
     :ivar last: the last sequence of this stream when the position was stored.
     """
 
-    def __init__(self, index: str, store: IStreamStore) -> None:
+    def __init__(
+        self,
+        index: str,
+        store: IStreamStore,
+        records: Mapping[str, tuple[bytes, IConsumerStore]] | None = None,
+    ) -> None:
         self.index = index
         self._store = store
         self._name = _PREFIX + short_hash(index, _LENGTH).decode()
-        known = store.consumers().get(self._name)
+        known = (store.consumers() if records is None else records).get(self._name)
         self.is_known = known is not None
         self._record: IConsumerStore | None = None
         self.seq, self.last, self.identity, self.since = 0, 0, "", 0
@@ -98,7 +105,20 @@ class StoredPosition:
             else:
                 self._record.update(description)
         self._record.passed(self.seq, last)
+        self.last = last
         return True
+
+    def renew(self, commits: Commits, visible: int) -> None:
+        """Store that the source has had no further messages, so that a start need not search them.
+
+        :param visible: the last committed sequence of this stream. A later one may be used again,
+            by a message of this source.
+        """
+        self.commit(commits)
+        if self._record is not None and self.last < visible:
+            self._record.passed(self.seq, visible)
+            self.last = visible
+            commits.touched()
 
     def commit(self, commits: Commits) -> None:
         """Store the position. It is durable with the messages."""
@@ -159,18 +179,13 @@ def recall_positions(store: IStreamStore, positions: Iterable[StoredPosition]) -
 def _read_sources(store: IStreamStore, start: int, end: int) -> Steps[dict[str, CopiedMessage]]:
     """The last message of each source in a part of a stream, in steps."""
     found: dict[str, CopiedMessage] = {}
-    if start >= end:
-        return found
-    for message in each_message(store, None, start):
-        if message is None:
-            yield
-            continue
-        if message.seq >= end:
-            break
-        value = get_header(message.headers, SOURCE) if message.headers else None
-        origin = read_source(value) if value else None
-        if origin is not None:
-            found[origin.source] = CopiedMessage(message.seq, origin.seq, origin.identity)
+    for seqs, _, values in each_part(store, SOURCE, range(start, end)):
+        # only the last message of each source is parsed
+        rows = dict(zip(source_keys(values), count()))
+        for row in sorted(rows.values()):
+            if (origin := read_source(values[row])) is not None:
+                found[origin.source] = CopiedMessage(seqs[row], origin.seq, origin.identity)
+        yield
     return found
 
 

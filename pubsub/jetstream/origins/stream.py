@@ -16,6 +16,8 @@ from pubsub.jetstream.origins.source import SourceCopier
 from pubsub.steps import for_each
 
 if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall
+
     from pubsub.interfaces import IInternalClient
     from pubsub.jetstream.interest import InterestObservers
     from pubsub.jetstream.origins.requests import OriginRequest
@@ -25,6 +27,12 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
 
 __all__ = ["StreamOrigins"]
+
+#: Seconds between two checks whether the positions of silent sources have to be stored again.
+_RENEWAL = 1.0
+#: That happens after this number of messages, and so many more for each source: a start reads them
+#: in about the time that storing the positions takes.
+_BEHIND, _BEHIND_EACH = 4096, 64
 
 
 class _Origin(NamedTuple):
@@ -58,6 +66,9 @@ class StreamOrigins:
         self._interest = interest
         #: by index name; the mirror has the name ``""``
         self._origins: dict[str, _Origin] = {}
+        self._timer: IDelayedCall | None = None
+        #: the last sequence of the stream when the positions were renewed
+        self._renewed = 0
         #: called when the mirror has almost all messages of its origin
         self.on_caught_up: Callable[[], object] = lambda: None
 
@@ -73,9 +84,10 @@ class StreamOrigins:
         yield from self._remove(removed)
         store = self._stream.store
         positions: dict[str, StoredPosition] = {}
+        records = store.consumers() if wanted else {}
         for index in wanted:
             if index not in self._origins:
-                positions[index] = StoredPosition(index, store)
+                positions[index] = StoredPosition(index, store, records)
                 yield
         # a replica has all of a commit or nothing, so its positions are never behind its messages
         is_exact = self._stream.context.replication is not None
@@ -96,6 +108,8 @@ class StreamOrigins:
             else:
                 self._add(index, source, "MIRROR", (), position)
             yield
+        if config.sources and self._timer is None and not self._stream.context.closed:
+            self._plan_renewal()
         if removed:
             # A source with new filters goes on with the same consumer. Without it, an origin with
             # interest would remove the messages that are not copied yet.
@@ -163,6 +177,27 @@ class StreamOrigins:
             if index:
                 each.position.commit(self._stream.context.commits)
 
+    def _plan_renewal(self) -> None:
+        self._timer = self._stream.context.clock.callLater(_RENEWAL, self._renew_later)
+
+    def _renew_later(self) -> None:
+        self._plan_renewal()
+        context, behind = self._stream.context, _BEHIND + _BEHIND_EACH * len(self._origins)
+        if context.visible - self._renewed > behind:
+            self._renewed = context.visible
+            context.account.slices.run(self._renew_positions())
+
+    def _renew_positions(self) -> Steps[None]:
+        """Store the positions of the sources with the present end of the stream, in steps. Those of
+        a replica are never behind its messages."""
+        context = self._stream.context
+        for index in [*self._origins]:
+            if self._timer is None or context.replication is not None:
+                return
+            if index and (origin := self._origins.get(index)):
+                origin.position.renew(context.commits, context.visible)
+            yield
+
     def restart(self) -> None:
         """Read again from the last stored message, as the store has lost changes."""
         for each in self._origins.values():
@@ -186,6 +221,9 @@ class StreamOrigins:
 
     def close(self) -> None:
         """Stop reading."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
         for each in self._origins.values():
             each.reader.close()
 
