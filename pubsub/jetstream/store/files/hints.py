@@ -74,6 +74,8 @@ class Hint(NamedTuple):
     #: new subjects by their numbers; older ones are in earlier hints, or in the messages
     subjects: PackedSubjects
     slices: Sequence[Slice]
+    #: the file, if the hint was read
+    mapped: memoryview = memoryview(b"")
 
 
 def hint_path(path: str) -> str:
@@ -187,4 +189,6 @@ def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hi
     last_number, first_entry, end_entry, last_seq = _numbers.unpack(numbers)
     entries, damaged = bytes(removals), [*lost.cast("Q")]
     disk.unload(view)
-    return Hint(last_number, first_entry, end_entry, last_seq, entries, damaged, subjects, slices)
+    return Hint(
+        last_number, first_entry, end_entry, last_seq, entries, damaged, subjects, slices, view
+    )

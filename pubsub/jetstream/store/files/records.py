@@ -114,9 +114,10 @@ _sums = struct.Struct("<II")
 _fields = struct.Struct("<BBHIQQ")
 _length = struct.Struct("<I")
 _stream = struct.Struct("<QQ")
-#: Matches the possible start of a record: a known kind and flag, a sequence below 2**48. The
-#: lookahead also finds overlapping candidates.
-_candidate = re.compile(rb"(?s)(?=.{8}[\x01-\x0d][\x00-\x0b].{12}\x00\x00.{8})")
+#: Matches the kind of a possible record: a known kind and flag, a sequence below 2**48. The
+#: lookahead also finds overlapping candidates; the first byte outside it lets a search skip zeros.
+_candidate = re.compile(rb"(?s)[\x01-\x0d](?=[\x00-\x0b].{12}\x00\x00.{8})")
+_KIND_AT = 8
 
 
 #: length, checksum, kind, flags, length of the subject, entry, sequence, time
@@ -257,8 +258,8 @@ def undamaged(data: bytes, at: int, salt: int = 0) -> Iterator[tuple[int, Record
     while True:
         record = read_record(data, at, salt)
         if record is None:
-            for found in _candidate.finditer(data, at):
-                at = found.start()
+            for found in _candidate.finditer(data, at + _KIND_AT):
+                at = found.start() - _KIND_AT
                 record = read_record(data, at, salt)
                 if record is not None:
                     break

@@ -91,10 +91,11 @@ class _Reader:
         self._damaged_end: tuple[int, int] | None = None
         self._hinted_loss = ""
         self._has_hints = self._hints_are_outdated = False
-        #: the segments whose entries were searched for records of syncs
-        self._searched: set[int] = set()
+        #: the segments that were searched for records of syncs, and from which offset on
+        self._searched: dict[int, int] = {}
         #: the subjects from hints, as long as every segment so far had a hint
         self._subjects: list[PackedSubjects] | None = []
+        self._mapped: list[memoryview] = []
 
     def find_segments(self) -> list[Segment]:
         """The existing segments.
@@ -146,6 +147,7 @@ class _Reader:
         if subjects is None or hint is None or contents.entry not in (0, hint.first_entry):
             return False
         subjects.append(hint.subjects)
+        self._mapped.append(hint.mapped)
         contents.segments[segment.number] = segment
         segment.size = self.files.disk.size(self.files.descriptor(segment.path))
         segment.last_number, segment.first_entry = hint.last_number, hint.first_entry
@@ -163,7 +165,11 @@ class _Reader:
     def end_hints(self) -> bool:
         """Finish reading hints before the first segment without one; return if they were valid."""
         subjects, self._subjects = self._subjects, None
-        return subjects is None or self.contents.index.learn_subjects(subjects, self._read_subject)
+        valid = subjects is None or self.contents.index.learn_subjects(subjects, self._read_subject)
+        # counting the subjects has read a column of each hint, and the system its surroundings
+        while self._mapped:
+            self.files.disk.unload(self._mapped.pop())
+        return valid
 
     def _read_subject(self, place: int, size: int) -> bytes:
         """The subject of a message; ``b""`` if the message is damaged."""
@@ -305,7 +311,7 @@ class _Reader:
         previous = segments[max(each for each in segments if each < segment.number)]
         end = place_at(previous.number, previous.size)
         if end >= self.synced:
-            self._search(segment, data, later)
+            self._search(segment, data, 0, later)
         if end < self.synced:
             return False
         del segments[segment.number]
@@ -439,16 +445,18 @@ class _Reader:
     def _was_synced(self, segment: Segment, data: bytes, at: int, later: list[Segment]) -> bool:
         """Whether the manifest or any entry says that an offset was on disk."""
         if place_at(segment.number, at) >= self.synced:
-            self._search(segment, data, later)
+            self._search(segment, data, at, later)
         return place_at(segment.number, at) < self.synced
 
-    def _search(self, segment: Segment, data: bytes, later: list[Segment]) -> None:
-        """Read from the entries in a segment and in the later ones how much was on disk."""
+    def _search(self, segment: Segment, data: bytes, at: int, later: list[Segment]) -> None:
+        """Read from the entries after an offset and in the later segments how much was on disk.
+        An earlier entry knows nothing about that offset."""
         for each in (segment, *later):
-            if each.number not in self._searched:
-                self._searched.add(each.number)
+            start = at if each is segment else 0
+            if start < self._searched.get(each.number, start + 1):
+                self._searched[each.number] = start
                 entries = records.undamaged(
-                    data if each is segment else self.read(each), 0, self.salt
+                    data if each is segment else self.read(each), start, self.salt
                 )
                 self._read_synced(each, entries)
 
