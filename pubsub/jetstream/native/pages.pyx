@@ -1,5 +1,6 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Loads many messages for one direct get: the compiled version of ``AnswerPage.add``."""
+"""Loads messages for direct gets: the compiled version of ``AnswerPage.add`` and
+``place_headers``."""
 
 from pubsub.jetstream.fields import render_moment
 
@@ -18,7 +19,6 @@ from pubsub.router.native.types cimport Conn, Message
 cdef enum:
     # The number of bytes after which other clients are served.
     MUCH = 262144
-    SMALLEST = 4096
     SECOND = 1000000000
     # the length of ``2026-01-02T03:04:05``, and of all of that with nine decimals and a ``Z``
     WHOLE_SECOND = 19
@@ -26,6 +26,12 @@ cdef enum:
     # room for the names of the headers that an answer adds, for four numbers, and for line breaks
     ADDED = 256
     CRLF = 2
+
+# The headers of an answer: none, the place of the message in its stream, or also that in the page.
+cdef enum Headers:
+    PLAIN
+    PLACE
+    PAGE
 
 # An answer. Its headers follow, then its payload and a CRLF.
 cdef struct PackedAnswer:
@@ -37,6 +43,18 @@ cdef inline char* write_text(char* out, const char* text, size_t length) noexcep
     """Write a text; return its end."""
     memcpy(out, text, length)
     return out + length
+
+
+cdef char* write_progress(char* at, int64_t left, uint64_t last) noexcept:
+    """Write the headers with the place of a message in its page; return their end."""
+    at = write_text(at, b"\r\nNats-Num-Pending: ", 20)
+    if left < 0:
+        # messages were added since they were counted
+        at[0] = c'-'
+        at += 1
+    at += write_number(at, left if left >= 0 else -left)
+    at = write_text(at, b"\r\nNats-Last-Sequence: ", 22)
+    return at + write_number(at, last)
 
 
 cdef class Moments:
@@ -98,7 +116,7 @@ cdef class PackedPage:
         cdef size_t room = self.end + size
         cdef char* grown
         if room > self.room:
-            room += self.room // 2 + SMALLEST
+            room += self.room
             grown = <char*>realloc(self.data, room)
             if grown == NULL:
                 raise MemoryError("no memory for answers")
@@ -159,6 +177,23 @@ cdef class PageReader:
         self.link = link
         self.moments = Moments()
 
+    def one(self, seq):
+        """The answer with a single message; None if that cannot be read."""
+        cdef PackedPage answer = PackedPage.__new__(PackedPage)
+        cdef Record record
+        if not self.stored.in_memory and self.stored.store.losses.unreadable:
+            # ``load`` ends that report when it succeeds
+            return None
+        answer.outlet, answer.link = self.outlet, self.link
+        self.stored.begin()
+        try:
+            if not self.stored.read_among([seq], 0, &record):
+                return None
+            self.add(answer, &record, 0, 0, PLACE)
+        finally:
+            self.stored.end()
+        return answer
+
     def add_all(self, page, list seqs not None):
         """Add messages to an ``AnswerPage`` until it is full, they are many bytes, or one cannot be
         read.
@@ -171,7 +206,7 @@ cdef class PageReader:
         cdef int64_t enough = room - MUCH
         cdef int64_t left = page.left
         cdef uint64_t last = page.last
-        cdef bint plain = page.plain
+        cdef Headers headers = PLAIN if page.plain else PAGE
         cdef Record record
         self.stored.begin()
         try:
@@ -179,7 +214,7 @@ cdef class PageReader:
                 if not self.stored.read(seqs[answers.count], count - answers.count, &record):
                     break
                 left -= 1
-                self.add(answers, &record, left, last, plain)
+                self.add(answers, &record, left, last, headers)
                 last = record.seq
                 room -= <int64_t>record.slen + record.hlen + record.plen
         finally:
@@ -189,9 +224,9 @@ cdef class PageReader:
         return answers
 
     cdef int add(
-        self, PackedPage answers, Record* record, int64_t left, uint64_t last, bint plain
+        self, PackedPage answers, Record* record, int64_t left, uint64_t last, Headers headers
     ) except -1:
-        """Add an answer, with headers unless ``plain``."""
+        """Add an answer."""
         cdef size_t most = (
             sizeof(PackedAnswer) + len(self.stream) + record.slen + record.hlen + record.plen
             + LONGEST_MOMENT + ADDED
@@ -200,8 +235,11 @@ cdef class PageReader:
         cdef char* text = start + sizeof(PackedAnswer)
         cdef char* at = text
         cdef PackedAnswer answer
-        if not plain:
-            at = self.write_headers(at, record, left, last)
+        if headers != PLAIN:
+            at = self.write_place(at, record)
+            if headers == PAGE:
+                at = write_progress(at, left, last)
+            at = write_text(at, b"\r\n\r\n", 4)
         answer.hlen = <uint32_t>(at - text)
         answer.plen = record.plen
         at = write_text(at, record.headers + record.hlen, record.plen)
@@ -211,10 +249,8 @@ cdef class PageReader:
         answers.count += 1
         return 0
 
-    cdef char* write_headers(
-        self, char* at, Record* record, int64_t left, uint64_t last
-    ) except NULL:
-        """Write the headers of an answer; return their end."""
+    cdef char* write_place(self, char* at, Record* record) except NULL:
+        """Write the headers of a message and its place, without a line break; return their end."""
         if record.hlen > 2:
             # without the empty line at the end
             at = write_text(at, record.headers, record.hlen - 2)
@@ -226,13 +262,4 @@ cdef class PageReader:
         at = write_text(at, b"\r\nNats-Sequence: ", 17)
         at += write_number(at, record.seq)
         at = write_text(at, b"\r\nNats-Time-Stamp: ", 19)
-        at = self.moments.write(at, record.time)
-        at = write_text(at, b"\r\nNats-Num-Pending: ", 20)
-        if left < 0:
-            # messages were added since they were counted
-            at[0] = c'-'
-            at += 1
-        at += write_number(at, left if left >= 0 else -left)
-        at = write_text(at, b"\r\nNats-Last-Sequence: ", 22)
-        at += write_number(at, last)
-        return write_text(at, b"\r\n\r\n", 4)
+        return self.moments.write(at, record.time)

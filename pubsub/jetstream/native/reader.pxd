@@ -19,6 +19,7 @@ cdef class RecordReader:
     cdef char* changed
     cdef char before[2]
     cdef int begin(self, object log) except -1
+    cdef bint has(self, uint64_t place, size_t size) noexcept
     cdef bint read(self, uint64_t place, size_t size, size_t expected, Record* record) except -1
     cdef int copy(self, object message, Record* record) except -1
     cdef int make_room(self, size_t size) except -1

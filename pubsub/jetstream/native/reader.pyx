@@ -58,6 +58,14 @@ cdef class RecordReader:
         self.salt = 0 if log is None else log.salt
         return 0
 
+    cdef bint has(self, uint64_t place, size_t size) noexcept:
+        """Whether the buffer has the bytes at a place."""
+        cdef uint64_t offset = <uint32_t>place
+        return (
+            self.length != 0 and self.segment == place >> 32 and offset >= self.start
+            and offset - self.start + size <= self.length
+        )
+
     cdef bint read(self, uint64_t place, size_t size, size_t expected, Record* record) except -1:
         """Read the record of a message; return whether it is undamaged.
 
@@ -72,10 +80,7 @@ cdef class RecordReader:
             self.changed[0] = self.before[0]
             self.changed[1] = self.before[1]
             self.changed = NULL
-        if (
-            self.length == 0 or self.segment != place >> 32 or offset < self.start
-            or offset - self.start + size > self.length
-        ):
+        if not self.has(place, size):
             self.fill(place, size, expected)
             if self.length < size:
                 return False

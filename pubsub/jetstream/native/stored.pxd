@@ -9,6 +9,8 @@ from pubsub.jetstream.native.records cimport Record
 
 cdef class StoredRecords:
     cdef object store
+    # the StoredMessages by their sequences, if they are in memory
+    cdef object messages
     cdef bint in_memory
     cdef RecordReader reader
     # the index, and the block that was used last, with its columns
@@ -18,7 +20,12 @@ cdef class StoredRecords:
     cdef array sizes
     cdef array places
     cdef uint64_t number
+    # the block that ``locate`` has used last, which may be frozen
+    cdef BlockFields located
+    cdef uint64_t located_number
     cdef int begin(self) except -1
     cdef int end(self) except -1
     cdef uint32_t subject_at(self, uint64_t seq) except? 0
     cdef bint read(self, uint64_t seq, size_t messages, Record* record) except -1
+    cdef size_t locate(self, uint64_t seq, uint64_t* place) except? 0
+    cdef bint read_among(self, list seqs, Py_ssize_t at, Record* record) except -1

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from twisted.internet.defer import Deferred
 
-from pubsub.gojson import InvalidJson
+from pubsub.gojson import InvalidJson, decode_plain
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.compiled import compiled_pages
 from pubsub.jetstream.fields import InvalidField, JsonFields
@@ -54,6 +54,9 @@ _MANY = 1000
 _FEW = 16
 #: How often a request is answered again because the changes that it has read were lost.
 _ATTEMPTS = 3
+#: The bytes up to which a request is parsed at once, and its subject within all limits.
+_SHORT = 256
+_NOT_FOUND = status(404, "Message Not Found")
 #: above all sequences
 _NO_LIMIT = 2**64
 #: The number of messages that are sent in one step: by Python code, and by compiled code.
@@ -126,41 +129,66 @@ class DirectGet:
         level = h.read_headers(headers).get(h.REQUIRED_API_LEVEL) if headers else None
         if level and h.read_number(level) > API_LEVEL:
             self._stream.outlet.publish(reply, b"", headers=status(412, "Required Api Level"))
-        elif not (subject and not body and self._answer_last(subject, reply)):
+        elif not self._answer_at_once(subject, reply, body):
             self._begin(subject, reply, body, _ATTEMPTS)
 
     def _begin(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> None:
         self._stream.account.slices.begin(self._answer(subject, reply, body, attempts))
 
-    def _answer_last(self, subject: bytes, reply: bytes) -> bool:
-        """Answer the most frequent request, for the last message of a subject, if there is one.
+    def _answer_at_once(self, subject: bytes, reply: bytes, body: bytes) -> bool:
+        """Answer the requests of key-value clients, for the last message of a subject or for a
+        sequence, unless there is more to do than to load it; return whether that is done.
 
-        This has the same result as :meth:`_answer`, but takes a quarter of its time.
+        This has the same result as :meth:`_answer`, but takes a fraction of its time.
         """
-        stream, store = self._stream, self._stream.store
-        state = store.subject_state(subject)
-        if state is None or stream.rollups or has_wildcard(subject):
+        stream, key, seq = self._stream, subject, 0
+        if body:
+            key, seq = (b"", 0) if subject else _read_simple(body)
+        if stream.rollups or stream.closed:
             return False
-        try:
-            message = store.load(state.last) if fetch(store, state.last) is None else None
-        except StoreFailed:
+        if key:
+            if len(key) > _SHORT or not key.isascii() or b"*" in key or b">" in key:
+                return False
+            state = stream.store.subject_state(key)
+            if state is None:
+                send = partial(stream.outlet.publish, reply, b"", headers=_NOT_FOUND)
+                stream.commits.after(
+                    send, lambda _: self._begin(subject, reply, body, _ATTEMPTS - 1)
+                )
+                return True
+            seq = state.last
+        elif not seq or stream.purges:
             return False
-        if message is None:
+        is_durable = seq <= stream.visible
+        answer = self._load_one(seq, reply, is_durable)
+        if answer is None:
             return False
-        headers = place_headers(self._name, message)
-        send = partial(stream.outlet.publish, reply, message.payload, headers=headers)
-        is_durable = message.seq <= stream.visible
 
         def lost(failure: StoreFailed) -> None:
             # on a full disk, each commit may fail: the answer must not depend on those of others
-            now = store.subject_state(subject) if is_durable and not stream.closed else None
-            if now is not None and now.last == state.last:
-                send()
+            now = stream.store.subject_state(key) if is_durable and not stream.closed else None
+            if now is not None and now.last == seq:
+                answer()
             else:
-                self._begin(subject, reply, b"", _ATTEMPTS)
+                self._begin(subject, reply, body, _ATTEMPTS)
 
-        stream.commits.after(send, lost)
+        stream.commits.after(answer, lost)
         return True
+
+    def _load_one(self, seq: int, reply: bytes, is_durable: bool) -> Callable[[], object] | None:
+        """A function that sends a message; ``None`` if that cannot be loaded at once."""
+        store = self._stream.store
+        # the compiled reader has only what is in the files
+        if is_durable and self._reader is not None and (packed := self._reader.one(seq)):
+            return partial(packed.send, reply)
+        try:
+            message = store.load(seq) if fetch(store, seq) is None else None
+        except StoreFailed:
+            return None
+        if message is None:
+            return None
+        headers = place_headers(self._name, message)
+        return partial(self._stream.outlet.publish, reply, message.payload, headers=headers)
 
     def _answer(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> Steps[None]:
         """Send the answers when the messages are durable, some of them in each step."""
@@ -377,6 +405,20 @@ class DirectGet:
         page = self._page(request, wanted, len(found), plain=False)
         yield from self._load(page, found)
         yield page.end((b"Nats-UpTo-Sequence", b"%d" % limit))
+
+
+def _read_simple(body: bytes) -> tuple[bytes, int]:
+    """The subject or the sequence in a request that has nothing else; otherwise neither."""
+    try:
+        value = decode_plain(body) if len(body) <= _SHORT else None
+    except InvalidJson:
+        value = None
+    if isinstance(value, dict) and len(value) == 1:
+        if type(seq := value.get("seq")) is int and 0 < seq < _NO_LIMIT:
+            return b"", seq
+        if type(subject := value.get("last_by_subj")) is str:
+            return subject.encode(), 0
+    return b"", 0
 
 
 def _read(subject: str, body: bytes) -> Steps[GetRequest]:
