@@ -188,14 +188,14 @@ def _in_postgresql(row: Row) -> Row:
     )
 
 
-def _consuming(name: str, title: str, *arguments: str) -> Row:
+def _consuming(name: str, title: str, *arguments: str, subjects: int = 1000) -> Row:
     """Messages of a stream that one client reads."""
     return Row(
         name=f"consume-{name}",
         group="streams",
         title=title,
         kind="consuming",
-        arguments=("consuming", "--size", "128", "--subjects", "1000", *arguments),
+        arguments=("consuming", "--size", "128", "--subjects", str(subjects), *arguments),
         count=500_000,
         items="messages",
         config=f'jetstream {{ store_dir: "{STORE}" }}',
@@ -400,6 +400,16 @@ ROWS = (
     _consuming("acked", "a stream read, each message acknowledged", "--acks"),
     _consuming(
         "queue", "a work queue emptied", "--acks", *("--limits", ',"retention":"workqueue"')
+    ),
+    _consuming("keys-plain", "100,000 keys pulled and acknowledged", "--pull", subjects=100_000),
+    replace(
+        _consuming(
+            "keys-ordered",
+            "100,000 keys pulled and acknowledged, in order per key",
+            *("--pull", "--per-key"),
+            subjects=100_000,
+        ),
+        only_ours=True,
     ),
     Row(
         name="mirror",

@@ -119,8 +119,10 @@ void run_consuming(const struct options *options)
     char request[512];
     static const char PLAIN[] = "\"ack_policy\":\"none\",\"flow_control\":true,"
                                 "\"idle_heartbeat\":5000000000";
-    char acks[128];
-    snprintf(acks, sizeof acks, "\"ack_policy\":\"explicit\",\"max_ack_pending\":%d", MOST_PENDING);
+    static const char PER_KEY[] = ",\"metadata\":{\"pubsub.max_ack_pending_per_key\":\"1\"}";
+    char acks[192];
+    snprintf(acks, sizeof acks, "\"ack_policy\":\"explicit\",\"max_ack_pending\":%d%s",
+             MOST_PENDING, options->per_key ? PER_KEY : "");
     snprintf(request, sizeof request,
              "{\"stream_name\":\"BENCH\",\"config\":{\"name\":\"C\",%s,%s}}",
              options->pull ? "\"durable_name\":\"C\"" : "\"deliver_subject\":\"to.me\"",

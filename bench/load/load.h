@@ -47,6 +47,7 @@ struct options {
     bool headers;        /* each message has a traceparent, without the sampled flag */
     bool acks;           /* each message is acknowledged by its consumer */
     bool pull;           /* the consumer requests its messages */
+    bool per_key;        /* the consumer has one unacknowledged message of a subject at most */
     const char *limits;  /* more fields of the stream's configuration, each after a comma */
     size_t window;       /* bytes a subscriber may be behind the publishers */
     bool users;          /* each role logs in as the user of its name, password "bench" */

@@ -10,7 +10,7 @@
 
 enum { PORT = 256, PUBLISHERS, SUBSCRIBERS, REQUESTERS, SUBJECTS, SIZE, SECONDS, WARMUP, DEADLINE,
        QUEUE, CHURN, TLS_CA, COUNT, IN_FLIGHT, WINDOW, USERS, FAR_PORT,
-       WORKERS, IDS, ACKS, PULL, LIMITS, HEADERS, WEBSOCKET };
+       WORKERS, IDS, ACKS, PULL, LIMITS, HEADERS, WEBSOCKET, PER_KEY };
 
 static const struct option TABLE[] = {
     {"port", required_argument, NULL, PORT},
@@ -34,6 +34,7 @@ static const struct option TABLE[] = {
     {"ids", no_argument, NULL, IDS},
     {"acks", no_argument, NULL, ACKS},
     {"pull", no_argument, NULL, PULL},
+    {"per-key", no_argument, NULL, PER_KEY},
     {"limits", required_argument, NULL, LIMITS},
     {"headers", no_argument, NULL, HEADERS},
     {"websocket", required_argument, NULL, WEBSOCKET},
@@ -69,6 +70,7 @@ static void set(struct options *o, int key, const char *value)
     case IDS: o->ids = true; break;
     case ACKS: o->acks = true; break;
     case PULL: o->pull = o->acks = true; break;
+    case PER_KEY: o->per_key = o->acks = true; break;
     case LIMITS: o->limits = value; break;
     case HEADERS: o->headers = true; break;
     case WEBSOCKET: o->websocket = atoi(value); break;

@@ -24,6 +24,7 @@ PAGES = (
     "../key-value",
     "../object-store",
     "../work-queue",
+    "../order-per-key",
     "../exactly-once",
     "../store-together",
     "../count",

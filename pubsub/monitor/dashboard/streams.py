@@ -234,7 +234,7 @@ class ConsumerTable(Table[str]):
         consumer = hosted.consumers.get(key) if hosted is not None else None
         if consumer is None:
             return None
-        config = consumer.config
+        config, keys = consumer.config, consumer.sender.keys
         return {
             "name": key,
             "push": bool(config.deliver_subject),
@@ -242,4 +242,5 @@ class ConsumerTable(Table[str]):
             "rate": rates[0],
             "acknowledged_rate": rates[1],
             **counts._asdict(),
+            **({} if keys is None else {"waiting_keys": keys.info()}),
         }

@@ -239,6 +239,16 @@ CONSUMERS = MetricGroup(
         _consumer("num_redelivered", "Unacknowledged messages that were delivered again."),
         _consumer("num_waiting", "Waiting pull requests."),
         _consumer(
+            "waiting_keys",
+            "Keys whose messages wait for earlier ones; only with a limit for each key.",
+            "waiting_keys.num_keys",
+        ),
+        _consumer(
+            "waiting_keys_num_pending",
+            "Messages that wait for their keys.",
+            "waiting_keys.num_pending",
+        ),
+        _consumer(
             "delivered_consumer_seq",
             "Deliveries, including redeliveries.",
             "delivered.consumer_seq",

@@ -53,6 +53,11 @@ export const columns = [
     tip: (row) => (row.lag === null ? "Only the leader knows this" : "Messages that the slowest consumer has not received yet") },
 ];
 
+const longestWaiting = ({ num_pending, longest }) => [
+  `Messages that wait for their keys: ${exact(num_pending)}`,
+  ...longest.map((each) => `${each.key}: ${exact(each.num_pending)} from sequence ${each.next_seq}`),
+].join("\n");
+
 const consumerColumns = [
   { title: "Consumer", class: "name", tip: (row) => row.name,
     show: twoLines((row) => row.name, (row) => `${row.push ? "push" : "pull"} · ${row.durable ? "durable" : "ephemeral"}`) },
@@ -62,6 +67,8 @@ const consumerColumns = [
   { title: "Unacknowledged", text: (row) => count(row.unacknowledged), sort: "unacknowledged", numeric: true, minor: true },
   { title: "Redelivered", text: (row) => count(row.redelivered), sort: "redelivered", numeric: true, minor: true },
   { title: "Waiting requests", text: (row) => exact(row.waiting), numeric: true, minor: true },
+  { title: "Waiting keys", text: (row) => (row.waiting_keys ? count(row.waiting_keys.num_keys) : "–"), numeric: true, minor: true,
+    tip: (row) => (row.waiting_keys ? longestWaiting(row.waiting_keys) : "It has no limit for each key") },
 ];
 
 const used = (name, size, most) => `${name} ${bytes(size)}${most ? ` of ${bytes(most)}` : ""}`;
