@@ -19,6 +19,7 @@ from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.consumers.key_rule import keys_of, rule_of, tokens_of
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.router.large_dicts import BytesDict, PlainSequenceDict
 from pubsub.steps import current_items, sort
 
@@ -61,6 +62,10 @@ def release(held: dict[bytes, int], keys: list[bytes]) -> None:
     for key in keys:
         if (count := held.pop(key)) > 1:
             held[key] = count - 1
+
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.jetstream.native.keys import hold, release, take_keys
 
 
 def check_marks(progress: Progress, config: ConsumerConfig) -> bool:

@@ -7,6 +7,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, LAST_PER_SUBJECT, ORIGINAL
+from pubsub.jetstream.extensions import COMPILED
 
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.config import ConsumerConfig
@@ -92,6 +93,10 @@ def keys_of(subjects: list[bytes], tokens: int) -> list[bytes]:
     places, missing = [at for at in range(most) if tokens >> at & 1], b"." * most
     split = ((subject + missing).split(b".", most) for subject in subjects)
     return [b".".join([parts[at] for at in places]) for parts in split]
+
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.jetstream.native.keys import keys_of
 
 
 def mark_of(key: bytes, tokens: int) -> int:

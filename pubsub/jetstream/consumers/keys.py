@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.consumers.key_progress import KeyProgress
 from pubsub.jetstream.consumers.key_rule import KeyRule, keys_of, mark_of, tokens_of
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.steps import sort
 
 if TYPE_CHECKING:
@@ -73,6 +74,10 @@ def find_blocked(
         else:
             return blocked, at + 1
     return blocked, len(keys)
+
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.jetstream.native.keys import find_blocked
 
 
 class _Line:
@@ -141,7 +146,9 @@ class KeyOrder:
         #: the number of deliveries from lines until it is the cursor's turn; ``None``: a round
         self._turns: int | None = None
         #: the messages that the cursor has looked at for each one that it has delivered lately
-        self._spread = 1
+        self._spread = 1.0
+        #: the most messages to offer: subscribers may take only a few at a time
+        self._longest = _TURN
         #: the result of :meth:`peek`: a line, or the key of the cursor's next message
         self._next: _Line | bytes = b""
         #: the result of :meth:`offer`: the line of each message; or messages from the cursor on,
@@ -429,6 +436,7 @@ class KeyOrder:
 
     def offer(self, seq: int, most: int) -> list[int]:
         """The result of :meth:`peek`, and more messages that can be delivered after it."""
+        most = min(most, self._longest)
         if isinstance(self._next, _Line):
             seqs: list[int] = []
             self._offered = lines = []
@@ -439,15 +447,16 @@ class KeyOrder:
                 lines += [line] * len(part)
             return seqs
         most = min(most, _TURN) if self._ready else most
-        seqs, keys = self._upcoming(min(most * self._spread, 2 * _TOGETHER), seq)
+        seqs, keys = self._upcoming(min(round(most * self._spread), 2 * _TOGETHER), seq)
         blocked, end = find_blocked(keys, self._keys.held, self._lines, self._limit, most)
-        self._spread = -(-end // (end - len(blocked)))
+        self._spread = end / (end - len(blocked))
         self._offered = seqs, keys, blocked
         return _without(seqs[:end], blocked)
 
     def delivered_all(self, seqs: list[int], now: int, deadline: float) -> None:
         """Record the deliveries of the first messages of :meth:`offer`, also in the progress."""
         progress, offered, self._offered = self._progress, self._offered, []
+        self._longest = max(2 * len(seqs), self._longest * 3 // 4)
         if isinstance(offered, list):
             for line, seq in zip(offered, seqs, strict=False):
                 self._take_from(line, seq)
