@@ -23,6 +23,7 @@ from zlib import crc32
 
 from twisted.internet.defer import Deferred, succeed
 
+from pubsub.jetstream.consumers import key_progress, progress
 from pubsub.jetstream.origins import positions, reader
 from pubsub.jetstream.origins import stream as origins
 from pubsub.jetstream.store.files import (
@@ -233,6 +234,21 @@ def _forget_positions() -> None:
     origins.recall_positions = lambda store, found: iter(())  # type: ignore[assignment, misc]
 
 
+def _forget_marks() -> None:
+    """Keep in memory only which messages wait for their keys."""
+    progress.Progress.store_mark = lambda self, seq: None  # type: ignore[method-assign]
+
+
+def _release_keys_early() -> None:
+    """Deliver the next message of a key before the last acknowledgement is on disk."""
+
+    def release(self: Any, keys: list[bytes]) -> None:
+        key_progress.release(self.held, keys)
+        self._stream.clock.callLater(0, self._released, keys)
+
+    key_progress.KeyProgress._release_later = release  # type: ignore[method-assign]
+
+
 def _separate_batches() -> None:
     """Do not record which messages belong together."""
     log.StreamLog.end_group = lambda self, place: None  # type: ignore[method-assign]
@@ -292,6 +308,8 @@ FAULTS: dict[str, Callable[[], None]] = {
     "separates batches": _separate_batches,
     "confirms copies early": _confirm_copies_early,
     "forgets positions": _forget_positions,
+    "forgets marks": _forget_marks,
+    "releases keys early": _release_keys_early,
     "erases in replaced files": erase_unowned,
 }
 

@@ -13,7 +13,7 @@ from tests.crash.clients import Totals
 from tests.crash.cluster.machines import Machine, create_machines
 from tests.crash.cluster.network import Network
 from tests.crash.cluster.requests import RECOVERY, Connections, Unknown, eventually
-from tests.crash.cluster.workloads import Bucket, Log, Queue, Workload
+from tests.crash.cluster.workloads import Bucket, Log, OrderedQueue, Queue, Workload
 from tests.crash.lab import Broken
 from tests.crash.model import Found
 from tests.crash.requests import Refused, read_stream
@@ -52,7 +52,8 @@ class Scenario:
         ports = [machine.port for machine in self.machines]
         self.clients = Connections(ports, chance)
         self.operator = Connections(ports, chance, user="system", password="p")
-        self.workloads = [kind(self.clients, chance, totals) for kind in (Log, Queue, Bucket)]
+        kinds = Log, Queue, Bucket, OrderedQueue
+        self.workloads = [kind(self.clients, chance, totals) for kind in kinds]
         self._tasks: list[asyncio.Task[None]] = []
         self._is_working = True
 

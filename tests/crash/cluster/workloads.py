@@ -1,7 +1,8 @@
-"""Clients of three replicated streams, each with a record of what it was told.
+"""Clients of four replicated streams, each with a record of what it was told.
 
 A log must keep each acknowledged message at its sequence, a work queue must hand out each job until
-its acknowledgement is confirmed and never after that, and a bucket must be linearizable.
+its acknowledgement is confirmed and never after that, another one must keep the order of each key,
+and a bucket must be linearizable.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from tests.crash.model import Found
 from tests.crash.requests import Refused
 from tests.linearizability.checker import Operation, violation
 
-__all__ = ["Bucket", "Log", "Queue", "Workload"]
+__all__ = ["Bucket", "Log", "OrderedQueue", "Queue", "Workload"]
 
 _NO_MESSAGE, _WRONG_SEQUENCE = 10037, 10071
 
@@ -131,6 +132,7 @@ class Queue(Log):
 
     name = "JOBS"
     options = {"retention": "workqueue"}
+    metadata: Mapping[str, str] = {}
 
     def __init__(self, *arguments) -> None:
         super().__init__(*arguments)
@@ -141,6 +143,7 @@ class Queue(Log):
     async def create(self, replicas: int) -> None:
         await super().create(replicas)
         config = {"durable_name": "work", "ack_policy": "explicit", "ack_wait": SECOND}
+        config["metadata"] = self.metadata
         subject = f"CONSUMER.CREATE.{self.name}.work"
         await self._connections.api(subject, stream_name=self.name, config=config)
 
@@ -182,12 +185,58 @@ class Queue(Log):
             raise Broken(f"the confirmed acknowledgements of {undone[:10]} were undone")
 
         async def empty() -> None:
-            await self._work(careless=0.0)
+            done = -1
+            while done != len(self._done):
+                done = len(self._done)
+                await self._work(careless=0.0)
             info = await self._connections.api(f"STREAM.INFO.{self.name}")
             if info["state"]["messages"]:
                 raise Refused(0, f"jobs are left: {info['state']}")
 
         await eventually("emptying the work queue", empty)
+
+
+class OrderedQueue(Queue):
+    """Jobs whose subjects are keys. Most acknowledgements ask for no confirmation."""
+
+    name = "KEYS"
+    metadata = {"pubsub.max_ack_pending_per_key": "1"}
+
+    def __init__(self, *arguments) -> None:
+        super().__init__(*arguments)
+        #: when each job first came, and was first acknowledged, on the scale of ``_numbers``
+        self._came: dict[int, int] = {}
+        self._answered: dict[int, int] = {}
+        #: by key: the jobs that came, in the order in which they first did
+        self._jobs: dict[str, list[int]] = {}
+
+    async def _do(self, job, began: int, careless: float) -> None:
+        seq, jobs = job.metadata.sequence.stream, self._jobs.setdefault(job.subject, [])
+        if seq not in self._came:
+            self._came[seq] = next(self._numbers)
+            jobs.append(seq)
+        # an earlier request may have got the job before, and be slow to show it
+        if later := [each for each in jobs[-20:] if each > seq and self._came[each] < began]:
+            raise Broken(f"out of order: job {seq} came after {later[0]}, which has its key")
+        self._see(seq, job.data)
+        self._totals.add("jobs in order")
+        if self._chance.random() < careless / 5:
+            return
+        self._answered.setdefault(seq, next(self._numbers))
+        if self._chance.random() < 0.2:
+            await super()._do(job, began, 0.0)
+        else:
+            self._done.add(seq)
+            await self._connections.any().publish(job.reply, b"")
+
+    async def check(self, found) -> None:
+        await super().check(found)
+        if lost := sorted((self._acknowledged.keys() | found.keys()) - self._came.keys()):
+            raise Broken(f"{len(lost)} jobs are lost: they never came, from {lost[0]} on")
+        for jobs in self._jobs.values():
+            for first, second in itertools.pairwise(sorted(jobs)):
+                if not self._answered.get(first, self._came[second]) < self._came[second]:
+                    raise Broken(f"out of order: job {second} came before {first} was done")
 
 
 class Bucket(Workload):
