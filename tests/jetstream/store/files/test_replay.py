@@ -235,10 +235,7 @@ NEEDED: dict[int, tuple[list[Step], str]] = {
 
 
 def test_the_control_has_every_kind_of_entry() -> None:
-    start = b"\0" * 8
-    kinds = [
-        kind for kind in range(256) if records._candidate.match(start + bytes([kind]) + start * 3)
-    ]
+    kinds = [kind for kind in range(256) if records._candidate.match(bytes([kind]) + bytes(24))]
     # ``test_held.py`` has the control for the entries of replicas
     assert sorted([*NEEDED, records.APPLIED]) == kinds
 
