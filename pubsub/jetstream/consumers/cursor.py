@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Cursor", "Gaps", "first_sequence"]
 
+#: A filter is sparse if it selects at most one in ``_SPARSE`` of the first ``_SAMPLE`` messages.
+_SAMPLE, _SPARSE = 16, 4
 #: The number of parts of the stream that :meth:`Cursor.peek` searches: some milliseconds.
 _PARTS = 8
 #: The most messages that are counted with one search.
@@ -235,13 +237,25 @@ class Cursor:
     def _select_last(self, lasts: LastMessages) -> Steps[None]:
         """Find and count the last message of each subject."""
         store = self._store
-        if store.messages == store.subject_count:
-            # each message is the last one of its subject, as in most buckets
+        # In most buckets, each message is the last one of its subject. A list helps there only to
+        # find the few messages of a sparse filter.
+        if store.messages == store.subject_count and self._is_dense():
             self.lasts = None
             yield from self._count()
         else:
             lasts.fill((yield from last_sequences(store, self.selected, lasts.end)))
             self.left += lasts.count(self.seq)
+
+    def _is_dense(self) -> bool:
+        """Whether the filters select many of the first messages."""
+        store = self._store
+        if self.selected is None:
+            return True
+        if self.selected.literal:
+            return False
+        some, _ = store.search(None, store.first_seq, _SAMPLE)
+        matches = self.selected.matches
+        return _SPARSE * sum(matches(store.subject_of(seq)) for seq in some) > len(some)
 
     def _count(self) -> Steps[None]:
         """Count the messages to deliver in steps."""

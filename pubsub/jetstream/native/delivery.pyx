@@ -42,6 +42,8 @@ cdef enum:
     OMITTED = 1048576
     # How many sequences a run first asks its cursor for. It may end early, so it doubles that.
     PORTION = 32
+    # The mean distance of sequences from which on a run reads only near its messages.
+    APART = 4
 
 cdef bytes FIRST_LINE = b"NATS/1.0\r\n"
 cdef bytes SIZE_FIELD = b"Nats-Msg-Size: "
@@ -158,6 +160,8 @@ cdef class CompiledDelivery:
     cdef uint64_t listed
     cdef list found
     cdef Py_ssize_t at
+    # whether the current message is one of these, and they are far apart
+    cdef bint apart
     # the state of the current run, with the prefix of the reply subjects
     cdef bytes head
     cdef uint64_t consumer_seq
@@ -206,9 +210,9 @@ cdef class CompiledDelivery:
         if self.full:
             return (), 0
         self.head = head
-        self.begin(cursor, consumer_seq)
+        self.begin(cursor, seq, consumer_seq)
         if chosen is not None:
-            self.found, self.at, self.listed = chosen, 1, UINT64_MAX
+            self.found, self.listed, self.apart = chosen, UINT64_MAX, False
             self.left += passed
             most = min(most, len(chosen))
         # ``only`` stays valid during the run
@@ -256,7 +260,7 @@ cdef class CompiledDelivery:
             self.only = NULL
         return 0
 
-    cdef int begin(self, cursor, uint64_t consumer_seq) except -1:
+    cdef int begin(self, cursor, uint64_t seq, uint64_t consumer_seq) except -1:
         self.stored.begin()
         self.consumer_seq = consumer_seq
         self.left = cursor.left
@@ -264,8 +268,10 @@ cdef class CompiledDelivery:
         self.listed = 0 if cursor.lasts is None else cursor.lasts.end
         if cursor.selected is not None:
             self.listed = UINT64_MAX
-        self.found = []
-        self.at = self.omitted = 0
+        self.found = [seq]
+        self.at = 1
+        self.apart = seq <= self.listed
+        self.omitted = 0
         return 0
 
     cdef bint is_full(self, list targets) except -1:
@@ -287,9 +293,11 @@ cdef class CompiledDelivery:
                 self.at = 0
                 if not self.found:
                     return 0
+                self.apart = self.found[len(self.found) - 1] - seq >= APART * len(self.found)
             seq = self.found[self.at]
             self.at += 1
             return seq if seq <= visible else 0
+        self.apart = False
         while seq < end:
             seq += 1
             if self.stored.subject_at(seq):
@@ -307,7 +315,10 @@ cdef class CompiledDelivery:
         cdef Record record
         cdef char digits[48]
         cdef int rlen
-        if not self.stored.read(seq, messages, &record):
+        if self.apart:
+            if not self.stored.read_among(self.found, self.at - 1, &record):
+                return 0
+        elif not self.stored.read(seq, messages, &record):
             return 0
         if self.headers is not None:
             self.omit_payload(&record)

@@ -6,17 +6,21 @@ are removed first, so that an old message never becomes the last one of its subj
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left
 from collections import deque
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.streams.context import BY_INTEREST
-from pubsub.steps import Collected, discard
+from pubsub.jetstream.streams.search import counts, each_subject
+from pubsub.steps import Collected, discard, sort_sequences
 
 if TYPE_CHECKING:
     from pubsub.jetstream.filters import SubjectFilter
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import SubjectState
 
 __all__ = ["first_kept", "remove_selected"]
 
@@ -24,11 +28,13 @@ __all__ = ["first_kept", "remove_selected"]
 _FEW = 1024
 #: The number of messages that are removed together. Each consumer is notified of each.
 _TOGETHER = 512
+#: The same if they are far apart: each may take a block of the index to be read.
+_SCATTERED = 64
 #: If the stream has more messages for each selected one, it is faster to remove the messages of one
 #: subject after the other.
 _SPARSE = 8
-#: The number of subjects, or of single messages, between two steps.
-_SUBJECTS, _SINGLE = 64, 16
+#: The number of single messages between two steps.
+_SINGLE = 16
 
 
 def first_kept(
@@ -51,10 +57,13 @@ def first_kept(
             else:
                 high = middle
         return int(low)
-    if keep >= store.messages:
+    seq, count, most = store.first_seq, 0, store.messages
+    if selected.literal:
+        state = store.subject_state(selected.literal)
+        seq, most = (state.first, state.messages) if state is not None else (0, 0)
+    if keep >= most:
         return 0
     last: deque[int] = deque(maxlen=keep)
-    seq, count = store.first_seq, 0
     while 0 < seq < end:
         found, seq = store.search(selected, seq)
         found = found[: bisect_left(found, end)]
@@ -79,32 +88,71 @@ def remove_selected(stream: StreamContext, selected: SubjectFilter | None, end: 
 
 def _remove(stream: StreamContext, selected: SubjectFilter | None, end: int) -> Steps[int]:
     store = stream.store
-    if selected is not None:
-        chosen: Collected[bytes] = Collected()
-        messages = subjects = 0
-        for subject, state in store.subjects(selected if selected.literal else None):
-            subjects += 1
-            if selected.matches(subject):
-                chosen.append(subject)
-                messages += state.messages
-            if subjects % _SUBJECTS == 0:
-                yield
-        is_sparse, chooses_all = _SPARSE * messages < store.messages, len(chosen) == subjects
-        removed = 0
-        if is_sparse:
-            for subject in chosen:
-                removed += yield from _remove_of(stream, subject, end)
-                yield from stream.notices.pause()
-        yield from discard(chosen)
-        if is_sparse:
-            return removed
-        if chooses_all and not selected.literal:
+    if selected is not None and selected.literal:
+        state = store.subject_state(selected.literal)
+        if state is None or state.messages <= max(store.messages // _SPARSE, _SINGLE):
+            yield from stream.notices.make_room()
+            return (yield from _remove_of(stream, selected.literal, end))
+    elif selected is not None and next(counts(store, selected, 1))[0] == store.messages:
+        selected = None
+    elif selected is not None:
+        failed = stream.commits.failed_last
+        before = store.messages, store.last_seq
+        singles, others, messages = yield from _subjects(stream, selected)
+        if stream.commits.failure_since(failed):
+            # the sequences may belong to other messages by now
+            return (yield from _remove_in_order(stream, selected, end))
+        if _SPARSE * messages < store.messages:
+            return (yield from _remove_sparse(stream, singles, others, end))
+        yield from discard(others)
+        # the count is exact only if the stream has not changed meanwhile
+        if before == (store.messages, store.last_seq) and messages == store.messages:
             selected = None
     if selected is None and store.count(None, end) <= _FEW:
         yield from stream.ids.save_before(end)
         if store.count(None, end) <= _FEW:
             return stream.remove_before(end)
     return (yield from _remove_in_order(stream, selected, end))
+
+
+def _subjects(
+    stream: StreamContext, selected: SubjectFilter
+) -> Steps[tuple[array[int], Collected[bytes], int]]:
+    """Return the sequences of the selected subjects that have one message, the other selected
+    subjects, and the number of all their messages."""
+    singles, others, messages = array("Q"), Collected[bytes](), 0
+
+    def add(subject: bytes, state: SubjectState) -> None:
+        nonlocal messages
+        messages += state.messages
+        if state.messages == 1:
+            singles.append(state.first)
+        else:
+            others.append(subject)
+
+    yield from each_subject(stream.store, selected, add)
+    return singles, others, messages
+
+
+def _remove_sparse(
+    stream: StreamContext, singles: array[int], others: Collected[bytes], end: int
+) -> Steps[int]:
+    """Remove the messages that :func:`_subjects` has found."""
+    # this also notices a commit that is under way, and fails later
+    removed, begun = 0, stream.commits.failed_last
+    ordered = yield from sort_sequences(singles)
+    while (part := [*islice(ordered, _SCATTERED)]) and not stream.commits.failure_since(begun):
+        found = [seq for seq in part if seq < end and stream.store.subject_of(seq)]
+        stream.remove_all(found)
+        removed += len(found)
+        yield from stream.notices.pause()
+    for subject in others:
+        if stream.commits.failure_since(begun):
+            break
+        removed += yield from _remove_of(stream, subject, end)
+        yield from stream.notices.pause()
+    yield from discard(others)
+    return removed
 
 
 def _remove_in_order(stream: StreamContext, selected: SubjectFilter | None, end: int) -> Steps[int]:
