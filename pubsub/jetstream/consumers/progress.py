@@ -205,18 +205,39 @@ class Progress:
         yield from for_each(
             current_items(kept.redelivered), lambda item: self.counts.__setitem__(*item)
         )
+        for seqs in (yield from _in_order(kept.pending)):
+            clocks = seconds(), now() if now is not None else None
+            self._recall_part(seqs, kept.pending, wait_after, *clocks)
+            yield
 
-        def recall_one(seq: int) -> None:
-            known = kept.pending.get(seq)
-            if known is not None and is_mark(known.time):
-                self.marks[seq] = known.time
-            elif known is not None:
-                self.pending[seq] = _Pending(known.consumer_seq, known.time, 0.0)
-                wait = wait_after(self.counts.get(seq, 1))
-                self.set_wait(seq, wait, seconds(), now() if now is not None else known.time)
-
-        ordered = yield from sort_sequences(seq for seq, _ in current_items(kept.pending))
-        yield from for_each(ordered, recall_one)
+    def _recall_part(
+        self,
+        seqs: Iterable[int],
+        kept: Mapping[int, PendingAck],
+        wait_after: Callable[[int], float],
+        seconds: float,
+        now: int | None,
+    ) -> None:
+        """Load some pending messages. Those that were delivered together share a deadline."""
+        pending, counts = self.pending, self.counts or None
+        groups: dict[float, list[int]] = {}
+        group: list[int] = []
+        last_time, last_count, deadline = -1, 0, 0.0
+        for seq in seqs:
+            consumer_seq, time = kept[seq]
+            deliveries = 1 if counts is None else counts.get(seq, 1)
+            if time != last_time or deliveries != last_count:
+                if is_mark(time):
+                    self.marks[seq] = time
+                    continue
+                last_time, last_count = time, deliveries
+                waited = 0 if now is None else now - time
+                deadline = seconds - waited / _SECOND + min(wait_after(deliveries), _LONGEST)
+                group = groups.setdefault(deadline, [])
+            pending[seq] = _Pending(consumer_seq, time, deadline)
+            group.append(seq)
+        for deadline, group in groups.items():
+            heapq.heappush(self._deadlines, (deadline, group[0], group[::-1]))
 
     # deliveries
 
@@ -525,6 +546,17 @@ class Progress:
             if seq < self.next_seq:
                 pending[seq] = PendingAck(self.consumer_seq, mark)
         return ConsumerProgress(self.last(), self.floor, pending, dict(self.counts))
+
+
+def _in_order(items: Mapping[int, object]) -> Steps[Iterator[Sequence[int]]]:
+    """The keys of a dictionary that can change meanwhile, in ascending order and in parts. Each
+    part has only keys that exist when it is read."""
+    ranges: Mapping[int, Iterable[int]] | None = getattr(items, "ranges", None)
+    if ranges is not None:
+        return (sorted(ranges.get(number, ())) for number in sorted(ranges))
+    ordered = yield from sort_sequences(seq for seq, _ in current_items(items))
+    parts = iter(lambda: [*islice(ordered, _TOGETHER)], [])
+    return ([*filter(items.__contains__, part)] for part in parts)
 
 
 class EarlierMessages:
