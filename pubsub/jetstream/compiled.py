@@ -7,6 +7,7 @@ has all features, and both write the same bytes.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.consumers.config import ACK_NONE
@@ -76,15 +77,18 @@ def compiled_pages(stream: StreamContext) -> Any:
 
 def _compiled_link(stream: StreamContext) -> Any:
     """The link of the stream's outlet if compiled code can use both the link and the store."""
+    link, (link_class, stores) = getattr(stream.outlet, "link", None), _compiled_classes()
+    # Stores of third parties are subclasses with methods of their own, which must be called.
+    return link if isinstance(link, link_class) and type(stream.store) in stores else None
+
+
+@cache
+def _compiled_classes() -> tuple[type, tuple[type, ...]]:
     from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.jetstream.store.memory import MemoryStream
     from pubsub.router.native.engine import NativeLink
 
-    link = getattr(stream.outlet, "link", None)
-    # Stores of third parties are subclasses with methods of their own, which must be called.
-    if isinstance(link, NativeLink) and type(stream.store) in (FileStream, MemoryStream):
-        return link
-    return None
+    return NativeLink, (FileStream, MemoryStream)
 
 
 class Run(NamedTuple):

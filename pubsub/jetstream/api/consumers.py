@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
+from pubsub.jetstream.api.lists import encode_list
 from pubsub.jetstream.api.requests import (
     NO_PAGE,
     Answer,
@@ -92,15 +93,14 @@ def _make(
     known = hosted.consumers.get(config.durable_name or config.name)
     if known is not None:
         # only CONSUMER.PAUSE pauses and resumes an existing consumer
-        config = replace(config, pause_until=known.config.pause_until)
+        config = config.changed(pause_until=known.config.pause_until)
     if config.direct or config.sourcing:
         request.check_identity(hosted)
         config = _for_sources(config, hosted)
     is_continued = known is not None and config.sourcing and bool(config.durable_name)
     if known is not None and is_continued:
         before = known.config
-        config = replace(
-            config,
+        config = config.changed(
             deliver_policy=before.deliver_policy,
             opt_start_seq=before.opt_start_seq,
             opt_start_time=before.opt_start_time,
@@ -127,9 +127,8 @@ def _for_sources(config: ConsumerConfig, hosted: HostedStream) -> ConsumerConfig
         return config
     if hosted.stream.config.retention == LIMITS:
         # the other stream requests the same name each time
-        return replace(config, name=f"{config.name}-{random_name()}")
-    return replace(
-        config,
+        return config.changed(name=f"{config.name}-{random_name()}")
+    return config.changed(
         direct=False,
         durable_name=config.name,
         ack_policy=ACK_FLOW_CONTROL,
@@ -153,7 +152,7 @@ def _with_level(config: ConsumerConfig) -> ConsumerConfig:
             4: config.ack_policy == ACK_FLOW_CONTROL,
         }
     )
-    return replace(config, metadata=metadata)
+    return config.changed(metadata=metadata)
 
 
 def _shown(consumer: Consumer) -> dict[str, Any]:
@@ -180,7 +179,7 @@ def _create_named(request: ApiRequest) -> Answer:
             raise ApiError(errors.CONSUMER_MULTIPLE_FILTERS_NOT_ALLOWED)
         if config.filter_subject != request.names[2]:
             raise ApiError(errors.CONSUMER_CREATE_FILTER_SUBJECT_MISMATCH)
-    return _make(request, body, replace(config, name=name))
+    return _make(request, body, config.changed(name=name))
 
 
 def _create_durable(request: ApiRequest) -> Answer:
@@ -190,7 +189,7 @@ def _create_durable(request: ApiRequest) -> Answer:
         raise ApiError(errors.CONSUMER_DURABLE_NAME_NOT_SET)
     if body.config.durable_name != request.names[1]:
         raise ApiError(errors.CONSUMER_DURABLE_NAME_NOT_MATCH_SUBJECT)
-    return _make(request, body, replace(body.config, name=request.names[1]))
+    return _make(request, body, body.config.changed(name=request.names[1]))
 
 
 def _names(request: ApiRequest) -> Answer:
@@ -211,7 +210,7 @@ def _list(request: ApiRequest) -> Steps[EncodedAnswer]:
             yield from _count(consumer)
             found.append(consumer.info())
         yield
-    return (yield from request.encode({**part.fields, "consumers": found}))
+    return (yield from encode_list(request, {**part.fields, "consumers": found}, "consumers"))
 
 
 def _count(consumer: Consumer) -> Steps[None]:
@@ -235,7 +234,7 @@ def _pause(request: ApiRequest) -> Steps[dict[str, Any]]:
     until = request.read(_PauseRequest).pause_until
     consumer = _consumer(request)
     now = request.account.now()
-    config = _with_level(replace(consumer.config, pause_until=until))
+    config = _with_level(consumer.config.changed(pause_until=until))
     yield from request.account.consumers.update(request.stream(), consumer, config)
     answer: dict[str, Any] = {"paused": until > now, "pause_until": render_moment(until)}
     if until > now:

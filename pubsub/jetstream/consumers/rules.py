@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
 from typing import Any, NamedTuple
 
 from pubsub.config.durations import format_duration
@@ -382,7 +381,7 @@ def _filled(
     for name in _NOT_NEGATIVE:
         if getattr(config, name) < 0:
             fill(name, 0, f"{name} must not be negative")
-    config, changes = replace(config, **changes), {}
+    config, changes = config.changed(**changes), {}
     if not config.is_push and not config.max_waiting:
         fill("max_waiting", _MAX_WAITING)
     if not config.ack_wait and config.ack_policy in (ACK_EXPLICIT, ACK_ALL):
@@ -400,7 +399,7 @@ def _filled(
     if config.ack_policy == ACK_FLOW_CONTROL and not pedantic:
         fill("flow_control", True)
         fill("idle_heartbeat", config.idle_heartbeat or _HEARTBEAT)
-    return replace(config, **changes)
+    return config.changed(**changes)
 
 
 def _fill_from_limits(
