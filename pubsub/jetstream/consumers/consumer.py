@@ -41,6 +41,7 @@ from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.removed import RemovedMessages
 from pubsub.jetstream.consumers.rules import check_reset
 from pubsub.jetstream.consumers.subjects import AnswerSubjects
+from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
 from pubsub.steps import current_items, for_each
@@ -102,11 +103,10 @@ class Consumer:
         self._seconds: Callable[[], float] = stream.clock.seconds
         self.answers = AnswerSubjects(stream.account, stream.config.name, name)
         self._progress = progress
-        self._removed = RemovedMessages(
-            self, progress, stream, retention, lambda: self.sender.cursor.selected, self.wake
-        )
+        wake = weakly(self.wake)
+        self._removed = RemovedMessages(self, progress, stream, retention, wake)
         self._dead_letters = DeadLetters(config, outlet, stream, name, progress)
-        self._earlier = EarlierMessages(progress, self._done, self.wake)
+        self._earlier = EarlierMessages(progress, weakly(self._done), wake)
         self.sender: Sender = Sender(
             name,
             config,
@@ -118,11 +118,11 @@ class Consumer:
             cursor,
             progress,
             self._removed,
-            self.wake,
+            wake,
         )
-        self.sender.pinned.changed = self._store_pin
+        self.sender.pinned.changed = weakly(self._store_pin)
         pulls, push = self.sender.pulls, self.sender.push
-        self._inactivity = Inactivity(config, stream, progress, pulls, push, self.wake)
+        self._inactivity = Inactivity(config, stream, progress, pulls, push, wake)
         self._last_acked = 0
         self._closed = False
         #: whether the end of the pause has to be announced
@@ -131,7 +131,7 @@ class Consumer:
         #: whether the stream assumes that a client waits for new messages
         self._waits = True
         stream.add_reader(name, self, listed=not config.direct)
-        self._removed.select()
+        self._removed.select(cursor.selected)
         # clients subscribe to the deliver subject before they create the consumer
         self._plan(soon=config.is_push)
 
@@ -464,7 +464,7 @@ class Consumer:
             self._progress.skipped = self._progress.next_seq - 1
         self.config = self._dead_letters.config = config
         if before.filters != config.filters:
-            self._removed.select()
+            self._removed.select(self.sender.cursor.selected)
         self.sender.configure(config)
         self._inactivity.configure(config)
         if before.pause_until != config.pause_until:

@@ -28,6 +28,7 @@ from pubsub.jetstream.consumers.priority import PinnedClient
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject
 from pubsub.jetstream.consumers.read_ahead import ReadAhead
+from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.jetstream.streams.headers import add_headers
@@ -97,11 +98,7 @@ class Sender:
         self._progress, self._removed = progress, removed
         self._seconds: Callable[[], float] = stream.clock.seconds
         self.pinned = PinnedClient(
-            config,
-            self._seconds,
-            stream.now,
-            lambda pin: events.pinned(self._config, pin),
-            lambda reason: events.unpinned(self._config, reason),
+            config, self._seconds, stream.now, weakly(self._pinned), weakly(self._unpinned)
         )
         self.pulls = PullRequests(config, outlet, stream, progress.last, self.pinned)
         self.push: PushSubject | None = None
@@ -111,7 +108,7 @@ class Sender:
         self._backlog = BacklogPace(stream.outlet)
         self._pace = OriginalPace(config, stream.store, self._seconds)
         self._distant = DistantMessages(stream, name, wake)
-        self._ahead = ReadAhead(stream, self._deliver_read)
+        self._ahead = ReadAhead(stream, weakly(self._deliver_read))
         self.last_delivered = self.unanswered = 0
         self.is_busy = self._closed = False
         #: whether the last batch ended because a subscriber has too much pending output
@@ -206,6 +203,9 @@ class Sender:
         """No durable message can be delivered now."""
         cursor = self.cursor
         if cursor.is_searching or self._is_full() or (self._pace.until and self._delay()):
+            return
+        if cursor.counted < self._stream.visible:
+            # it counts the rest in the next turn
             return
         if self.keys is not None:
             # a client that has just acknowledged a message expects the next one of its key
@@ -394,9 +394,15 @@ class Sender:
         if self.push is not None:
             self._outlet.publish(reply, b"", headers=status(409, "Consumer is push based"))
             return
-        self.cursor.advance(self._stream.visible)
-        left = self.left or int(self.cursor.is_short)
+        is_counted = self.cursor.advance(self._stream.visible)
+        left = self.left or int(not is_counted)
         self.pulls.add(reply, text, left + self._progress.waiting_again)
+
+    def _pinned(self, pin: str) -> None:
+        self._events.pinned(self._config, pin)
+
+    def _unpinned(self, reason: str) -> None:
+        self._events.unpinned(self._config, reason)
 
     def unpin(self) -> None:
         """Unpin the pinned client, so that another one can be pinned."""

@@ -47,7 +47,6 @@ class RemovedMessages:
     """The messages that one consumer has to forget, to remember, or to remove again.
 
     :param reader: the consumer.
-    :param selected: returns the current filter of the consumer, ``None`` for all messages.
     :param wake: called when the consumer has more messages to deliver.
     """
 
@@ -57,14 +56,14 @@ class RemovedMessages:
         progress: Progress,
         stream: StreamContext,
         retention: Retention,
-        selected: Callable[[], SubjectFilter | None],
         wake: Callable[[], object],
     ) -> None:
-        self._reader = reader
+        #: ``None`` after :meth:`close`, so that the consumer is freed at once
+        self._reader: IStreamReader | None = reader
         self._progress = progress
         self._stream = stream
         self._retention = retention
-        self._selected = selected
+        self._selected: SubjectFilter | None = None
         self._wake = wake
         #: what lost commits had removed
         self._again: list[Dropped] = []
@@ -82,16 +81,17 @@ class RemovedMessages:
         if self._stream.store.first_seq < self._progress.next_seq:
             self._plan()
 
-    def select(self) -> None:
+    def select(self, selected: SubjectFilter | None) -> None:
         """The consumer begins, or has other filters. If it has unacknowledged messages,
         :meth:`drop_missing` has to follow."""
-        progress = self._progress
-        is_doubtful = (progress.pending or progress.counts) and self._selected() is not None
+        progress, self._selected = self._progress, selected
+        is_doubtful = (progress.pending or progress.counts) and self._selected is not None
         self._set_foreign(progress.next_seq - 1 if is_doubtful else 0)
 
     def _set_foreign(self, seq: int) -> None:
         self._foreign = seq
-        self._stream.select(self._reader, () if seq else self._reader.config.filters)
+        if self._reader is not None:
+            self._stream.select(self._reader, () if seq else self._reader.config.filters)
 
     def _check_foreign(self) -> None:
         progress = self._progress
@@ -102,7 +102,7 @@ class RemovedMessages:
 
     def _last_foreign(self, seqs: Iterable[int]) -> int:
         """The last one of some existing messages that the filters do not select; 0 for none."""
-        selected, subject_of = self._selected(), self._stream.store.subject_of
+        selected, subject_of = self._selected, self._stream.store.subject_of
         if selected is None:
             return 0
         return max((seq for seq in seqs if not selected.matches(subject_of(seq))), default=0)
@@ -121,7 +121,7 @@ class RemovedMessages:
         store, progress = self._stream.store, self._progress
         seq, again = progress.floor[1] + 1, Collected[int]()
         while 0 < seq < progress.next_seq:
-            found, seq = store.search(self._selected(), seq, _TOGETHER)
+            found, seq = store.search(self._selected, seq, _TOGETHER)
             again += [each for each in found if each < progress.next_seq]
             yield
         progress.doubt((seq for seq in again if not progress.count(seq)), self._stream.now())
@@ -130,7 +130,7 @@ class RemovedMessages:
 
     def update(self, cursor: Cursor) -> None:
         """Read the removals that the stream has not passed to the consumer and its cursor yet."""
-        if (notices := self._stream.notices).backlog:
+        if (notices := self._stream.notices).backlog and self._reader is not None:
             cursor.update()
             notices.update_reader(self._reader)
         if self._foreign:
@@ -151,10 +151,12 @@ class RemovedMessages:
 
     def drop_missing(self) -> Steps[None]:
         """Forget messages that are not in the stream any more, in steps."""
-        subject_of, known = self._stream.store.subject_of, self._progress.known()
+        store, known = self._stream.store, self._progress.known()
         foreign, begun = 0, self._stream.commits.begun
         while part := {*islice(known, _TOGETHER)}:
-            missing = {seq for seq in part if not subject_of(seq)}
+            first, last = store.first_seq, store.last_seq
+            is_whole = store.messages > last - first and first <= min(part) <= max(part) <= last
+            missing = set() if is_whole else {seq for seq in part if not store.subject_of(seq)}
             self.drop(sorted(missing))
             # this removes their deadlines
             self._progress.next_deadline()
@@ -198,7 +200,7 @@ class RemovedMessages:
             # skipped messages wait for another consumer
             seq = max(seq, progress.skipped + 1)
         while 0 < seq < progress.next_seq and not self._stream.closed:
-            found, seq = store.search(self._selected(), seq, _TOGETHER)
+            found, seq = store.search(self._selected, seq, _TOGETHER)
             for each in found:
                 if each < progress.next_seq and not progress.count(each):
                     self._retention.acknowledged(each)
@@ -206,7 +208,8 @@ class RemovedMessages:
         self._searches -= 1
 
     def close(self) -> None:
-        """Cancel the timer."""
+        """Cancel the timer, and leave the consumer."""
+        self._reader = None
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -54,7 +54,10 @@ class MemoryConsumer(KeptProgress):
 
     def destroy(self) -> None:
         """Delete the consumer."""
-        self._forget()
+        # the function may refer to this object, which has to be freed at once
+        forget, self._forget = self._forget, lambda: None
+        forget()
+        self.free()
 
 
 class _Unproposed:
@@ -189,7 +192,7 @@ class MemoryStream(ReplicatedStream):
         # subclass has commits of its own, so that nothing would ever take them.
         if type(self) is MemoryStream:
             consumer = FileConsumer(name, config, self._add_record, self._progressed, _never)
-            consumer.forget = partial(self._forget, name)
+            consumer.forget = lambda _: self._forget(name)
             self._add_record(records.CONSUMER, name.encode(), config)
         else:
             consumer = MemoryConsumer(partial(self._forget, name), config)

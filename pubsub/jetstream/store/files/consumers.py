@@ -177,7 +177,7 @@ class FileConsumer(KeptProgress):
         #: the highest sequence that they acknowledge
         self._highest = 0
         #: removes this consumer from the consumers of the stream
-        self.forget: Callable[[], object] = lambda: None
+        self.forget: Callable[[FileConsumer], object] = lambda consumer: None
 
     @property
     def messages(self) -> int:
@@ -322,5 +322,5 @@ class FileConsumer(KeptProgress):
     def destroy(self) -> None:
         """Delete the consumer."""
         self._changed.pop(self.name, None)
-        self.forget()
+        self.forget(self)
         self._add(records.CONSUMER_REMOVED, self.name.encode(), b"")

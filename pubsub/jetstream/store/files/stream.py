@@ -666,7 +666,7 @@ class FileStream(ReplicatedStream):
             name, config, self._add_of_consumer, self._changed, self._undo.append
         )
         consumer.empty = self._group.slices.empty
-        consumer.forget = lambda: self._forget_consumer(consumer)
+        consumer.forget = self._forget_consumer
         self._consumers[name] = consumer
         return consumer
 
