@@ -19,7 +19,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import MISSING, Field, field, fields
 from datetime import datetime, timedelta
-from functools import cache, lru_cache, partial
+from functools import lru_cache, partial
 from itertools import islice
 from types import NoneType
 from typing import Any, ClassVar, NamedTuple, TypeVar
@@ -447,15 +447,20 @@ class _Layout(NamedTuple):
     factories: Sequence[tuple[str, Callable[[], Any]]]
 
 
-@cache
+_LAYOUTS: dict[type, _Layout] = {}
+
+
 def _layout(kind: type) -> _Layout:
+    if (known := _LAYOUTS.get(kind)) is not None:
+        return known
     made: tuple[Field[Any], ...] = fields(kind)
     wires = [(f.name, f.metadata["json"]) for f in made if "json" in f.metadata]
-    return _Layout(
+    _LAYOUTS[kind] = _Layout(
         {wire.name: (name, wire) for name, wire in wires},
         {f.name: f.default for f in made},
         [(f.name, f.default_factory) for f in made if f.default_factory is not MISSING],
     )
+    return _LAYOUTS[kind]
 
 
 class JsonFields:
