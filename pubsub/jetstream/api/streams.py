@@ -11,6 +11,7 @@ from pubsub._version import NATS_VERSION
 from pubsub.gojson import go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
+from pubsub.jetstream.api.lists import encode_list
 from pubsub.jetstream.api.requests import (
     NO_PAGE,
     Answer,
@@ -207,7 +208,7 @@ def _described(request: ApiRequest, part: Page) -> Steps[EncodedAnswer]:
     streams, missing = yield from request.account.catalog.infos(part.items)
     offline = request.account.catalog.reasons(missing)
     answer = {**part.fields, "streams": streams, **omit_empty(missing=missing, offline=offline)}
-    return (yield from request.encode(answer))
+    return (yield from encode_list(request, answer, "streams"))
 
 
 def _info(request: ApiRequest) -> Answer:
