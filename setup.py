@@ -66,7 +66,7 @@ LEVELS = {
     # loops over bytes or subscribers; with -O2, core delivery takes 6 % more instructions
     "-O3": {
         "router": "delivery gateway_delivery matching parser server_delivery server_lines",
-        "jetstream": "progress records",
+        "jetstream": "progress records selection",
         "wire": "crc32 frame_reader highwayhash s2_blocks",
     },
     # other C for each message or subscription
@@ -74,7 +74,7 @@ LEVELS = {
         "router": """
             batches deferred_free index interest literal_index output subscribing trie turns verbs
         """,
-        "jetstream": "answers headers index_tail intake log_tail",
+        "jetstream": "answers chains headers index_tail intake log_tail subject_tree subjects",
     },
     # in the path of messages, but with a small share of its time, or mostly calling Python
     "-O1": {
@@ -84,8 +84,8 @@ LEVELS = {
             sockets unsubscribe_all
         """,
         "jetstream": """
-            acks atomic_batches columns copying delivery fast_batches pages reader removal replay
-            republishing runs stored subject_cache
+            acks atomic_batches columns copying delivery fast_batches keys pages reader removal
+            replay republishing runs sequence_sets stored
         """,
     },
 }

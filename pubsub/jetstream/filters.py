@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from zope.interface import implementer
 
 from pubsub.jetstream.patterns import PatternTree, in_parts
-from pubsub.router.subjects import has_wildcard, is_valid_pattern
+from pubsub.jetstream.subject_tree import matcher
+from pubsub.router.subjects import has_empty_token, has_wildcard, is_valid_pattern
 from pubsub.steps import complete
 from pubsub.store_interfaces import ISubjectFilter
 
@@ -20,11 +20,11 @@ __all__ = ["SubjectFilter", "make_filter"]
 
 #: The number of results that a filter caches. Most streams have fewer subjects.
 _REMEMBERED = 65_536
-#: The number of patterns, and their bytes, up to which a regular expression is faster than a tree.
-#: Compiling a long one takes much longer.
+#: The number of patterns, and their bytes, up to which it is faster to try each than to use a tree.
 _FEW, _SHORT = 4, 256
-#: The regular expressions for one token, and for one or more tokens. No token is empty.
-_TOKENS = {b"*": rb"[^.]+", b">": rb"[^.]+(?:\.[^.]+)*"}
+#: The number of patterns, and their bytes, up to which they are looked up in a tree of subjects.
+#: Checking them takes about a millisecond.
+_LISTED, _LISTED_BYTES = 2048, 256 * 1024
 
 
 @implementer(ISubjectFilter)
@@ -34,14 +34,21 @@ class SubjectFilter:
     :param patterns: subjects with or without wildcards; at least one. Texts are encoded when the
         filter is prepared, since there may be 100,000 of them.
     :ivar literal: the only subject that the filter selects, ``b""`` if there can be several.
+    :ivar valid_patterns: the encoded patterns without those that are invalid and match nothing;
+        ``None`` if they are too many, or if only :meth:`matches` can tell what is selected.
     """
 
-    __slots__ = ("_known", "_match", "literal", "patterns")
+    __slots__ = ("_known", "_match", "literal", "patterns", "valid_patterns")
 
     def __init__(self, patterns: Sequence[bytes] | Sequence[str]) -> None:
         self.patterns: Sequence[bytes | str] = tuple(patterns)
         only = _encoded(patterns[0]) if len(patterns) == 1 else b""
         self.literal = b"" if has_wildcard(only) else only
+        self.valid_patterns: tuple[bytes, ...] | None = None
+        if self.literal:
+            self.valid_patterns = None if has_empty_token(only) else (only,)
+        elif len(patterns) <= _LISTED and sum(map(len, patterns)) <= _LISTED_BYTES:
+            self.valid_patterns = tuple(filter(is_valid_pattern, map(_encoded, patterns)))
         self._known: dict[bytes, bool] = {}
         self._match: Callable[[bytes], object] | None = None
 
@@ -71,8 +78,7 @@ def _encoded(pattern: bytes | str) -> bytes:
 def _matcher(patterns: Sequence[bytes | str]) -> Steps[Callable[[bytes], object]]:
     """Create a function whose result is true for subjects that match one of the patterns."""
     if len(patterns) <= _FEW and sum(map(len, patterns)) <= _SHORT:
-        valid = [each for each in map(_encoded, patterns) if is_valid_pattern(each)]
-        return re.compile(b"|".join(map(_expression, valid)) if valid else b"(?!)").fullmatch
+        return matcher([each for each in map(_encoded, patterns) if is_valid_pattern(each)])
     literals: set[bytes] = set()
     tree: PatternTree[int] = PatternTree()
     for each, pause in in_parts(map(_encoded, patterns)):
@@ -82,14 +88,17 @@ def _matcher(patterns: Sequence[bytes | str]) -> Steps[Callable[[bytes], object]
             tree.add(each.decode("latin-1"), 0)
         if pause:
             yield
-    return lambda subject: (
-        subject in literals or any(True for _ in tree.covering(subject.decode("latin-1")))
-    )
 
+    def matches(subject: bytes) -> bool:
+        if has_empty_token(subject):
+            return False
+        text = subject.decode("latin-1")
+        if ">" in text:
+            # in a subject, this is one token, which only wildcards match
+            text = ".".join(["*" if token == ">" else token for token in text.split(".")])
+        return subject in literals or any(True for _ in tree.covering(text))
 
-def _expression(pattern: bytes) -> bytes:
-    """A regular expression for the subjects that match a valid pattern."""
-    return rb"\.".join(_TOKENS.get(token) or re.escape(token) for token in pattern.split(b"."))
+    return matches
 
 
 def make_filter(patterns: Sequence[str]) -> SubjectFilter | None:

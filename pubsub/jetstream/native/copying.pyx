@@ -12,10 +12,10 @@ from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 
 from pubsub.jetstream.streams.config import NEW
 
-from pubsub.jetstream.native.index_parts cimport IndexedSubject
 from pubsub.jetstream.native.index_tail cimport IndexTail
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.records cimport Record
+from pubsub.jetstream.native.subjects cimport Subject
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
 
 cdef extern from "string.h" nogil:
@@ -274,7 +274,7 @@ cdef class CompiledCopies:
         :param left: the bytes of this entry and all later ones in the batch.
         """
         cdef size_t counted
-        cdef IndexedSubject known
+        cdef Subject* known
         cdef Record record
         cdef bytes subject
         cdef uint64_t place
@@ -314,12 +314,12 @@ cdef class CompiledCopies:
             return False
         known = self.index.find(record.subject, record.slen)
         if (
-            self.max_msgs_per_subject >= 0 and known is not None
+            self.max_msgs_per_subject >= 0 and known != NULL
             and <int64_t>known.messages >= self.max_msgs_per_subject
         ):
             if self.refuses:
                 return False
-            self.crowded[known.text] = None
+            self.crowded[record.subject[:record.slen]] = None
         place = self.log.prepare(&record)
         # the sequence of the record implies that those before it have no message
         self.index.last_seq = record.seq - 1

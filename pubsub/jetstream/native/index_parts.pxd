@@ -17,11 +17,3 @@ cdef class BlockFields:
     cdef public uint32_t room
     cdef public uint32_t live
     cdef public bint frozen
-
-
-cdef class IndexedSubject:
-    cdef public uint32_t number
-    cdef public bytes text
-    cdef public uint64_t first
-    cdef public uint64_t last
-    cdef public uint64_t messages

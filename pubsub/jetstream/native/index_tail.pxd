@@ -1,18 +1,16 @@
 # cython: language_level=3
 from libc.stdint cimport uint32_t, uint64_t
 
-from pubsub.jetstream.native.index_parts cimport BlockFields, IndexedSubject
-from pubsub.jetstream.native.subject_cache cimport SubjectCache
-from pubsub.router.native.large_dicts cimport HashParts
+from pubsub.jetstream.native.index_parts cimport BlockFields
+from pubsub.jetstream.native.subjects cimport Subject, SubjectTable
 
 
 cdef class IndexTail:
     cdef object index
-    cdef HashParts subjects
-    # for a stream with many subjects, else None
-    cdef SubjectCache cache
+    cdef SubjectTable subjects
     cdef BlockFields block
-    cdef IndexedSubject recent
+    # the subject of the last message, or NULL
+    cdef Subject* recent
     # the number of sequences in a block
     cdef uint64_t length
     # the first sequence and the columns of the block
@@ -29,8 +27,9 @@ cdef class IndexTail:
     cdef uint64_t size
     cdef int begin(self, object index, uint64_t length=*) except -1
     cdef int end(self) except -1
-    cdef IndexedSubject find(self, const char* subject, int length, uint64_t h=*)
+    cdef Subject* find(self, const char* subject, int length, uint32_t h=*) noexcept
+    cdef bytes text_of(self, Subject* known)
     cdef int enter_block(self, uint64_t seq) except -1
     cdef int append(
-        self, IndexedSubject known, const char* subject, int length, uint32_t size, uint64_t place
+        self, Subject* known, const char* subject, int length, uint32_t size, uint64_t place
     ) except -1

@@ -6,34 +6,16 @@ the index.
 """
 
 from cpython.array cimport array
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp
 
-from pubsub.jetstream.native.index_parts cimport BLOCK, BlockFields, IndexedSubject
-from pubsub.jetstream.native.subject_cache cimport SubjectCache
-from pubsub.router.native.large_dicts cimport Parts
+from pubsub.jetstream.native.index_parts cimport BLOCK, BlockFields
+from pubsub.jetstream.native.subject_tree cimport Leaf, leaf_at, text_at
+from pubsub.jetstream.native.subjects cimport Subject
 
 cdef enum:
-    # The number of subjects from which a cache is faster than the dictionary alone.
-    MANY = 4096
     # the value of ``preceding`` for a distance that does not fit
     FARTHEST = 0xFFFFFFFF
-
-
-cdef IndexedSubject add_subject(object index, Parts by_text, bytes text, uint64_t seq):
-    """The same as ``index._add_subject``. In some streams, each message has a new subject."""
-    cdef Parts by_number = <Parts?>index._by_number
-    cdef IndexedSubject known = IndexedSubject.__new__(IndexedSubject)
-    number = index._numbers + 1
-    known.number = number
-    known.text = text
-    known.first = known.last = seq
-    known.messages = 1
-    index._numbers = number
-    by_text.put(text, known)
-    by_number.put(number, known)
-    return known
 
 
 cdef class IndexTail:
@@ -46,20 +28,13 @@ cdef class IndexTail:
         """
         self.index = index
         self.length = length
-        self.subjects = index._subjects
-        self.cache = index._cache
-        if self.subjects.size >= MANY and (
-            self.cache is None or not self.cache.fits(self.subjects.size)
-        ):
-            if self.cache is not None:
-                index.discard(self.cache)
-            index._cache = self.cache = SubjectCache(self.subjects.size)
+        self.subjects = index.table
         self.first_seq = index.first_seq
         self.last_seq = index.last_seq
         self.messages = index.messages
         self.size = index.size
         self.block = None
-        self.recent = None
+        self.recent = NULL
         self.start = 0
         self.room = 0
         return 0
@@ -71,30 +46,24 @@ cdef class IndexTail:
         self.index.messages = self.messages
         self.index.size = self.size
         self.block = None
-        self.recent = None
+        self.recent = NULL
         self.room = 0
         return 0
 
-    cdef IndexedSubject find(self, const char* subject, int length, uint64_t h=0):
-        """The entry of a subject; None if it has no messages.
+    cdef Subject* find(self, const char* subject, int length, uint32_t h=0) noexcept:
+        """The entry of a subject, until a new one is added; NULL if it has no messages.
 
-        :param h: what ``cache.expect`` has returned for the subject; 0 to search without the cache.
+        :param h: what ``SubjectTable.expect`` has returned for the subject, or 0.
         """
-        cdef IndexedSubject recent = self.recent
-        if (
-            recent is not None and PyBytes_GET_SIZE(recent.text) == length
-            and memcmp(PyBytes_AS_STRING(recent.text), subject, length) == 0
-        ):
-            return recent
-        if h and self.cache is not None:
-            recent = self.cache.find(subject, length, h)
-            if recent is not None:
-                return recent
-        # A dictionary resists crafted collisions, as Python's hashes have a secret seed.
-        recent = self.subjects.find(subject[:length], None)
-        if h and self.cache is not None and recent is not None:
-            self.cache.add(recent, h)
-        return recent
+        cdef Leaf* recent
+        if self.recent != NULL:
+            recent = leaf_at(self.subjects.tree, self.recent.slot)
+            if recent.length == <uint32_t>length and memcmp(recent.text, subject, length) == 0:
+                return self.recent
+        return self.subjects.find(subject, length, h)
+
+    cdef bytes text_of(self, Subject* known):
+        return text_at(self.subjects.tree, known.slot)
 
     cdef int enter_block(self, uint64_t seq) except -1:
         """Load the columns of the block for a sequence."""
@@ -118,7 +87,7 @@ cdef class IndexTail:
         return 0
 
     cdef int append(
-        self, IndexedSubject known, const char* subject, int length, uint32_t size, uint64_t place
+        self, Subject* known, const char* subject, int length, uint32_t size, uint64_t place
     ) except -1:
         """Add a message.
 
@@ -130,8 +99,10 @@ cdef class IndexTail:
         if seq < self.start or at >= self.room:
             self.enter_block(seq)
             at = seq - self.start
-        if known is None:
-            known = add_subject(self.index, self.subjects, subject[:length], seq)
+        if known == NULL:
+            # the entries may move
+            self.recent = NULL
+            known = self.subjects.insert(subject, length, seq)
         else:
             self.preceding[at] = <uint32_t>min(seq - known.last, <uint64_t>FARTHEST)
             known.last = seq

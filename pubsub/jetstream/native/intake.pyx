@@ -15,19 +15,18 @@ from pubsub.jetstream.streams.headers import MSG_ID
 
 from cpython.array cimport array, resize_smart
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
 from pubsub.jetstream.native.atomic_batches cimport AtomicTail
 from pubsub.jetstream.native.fast_batches cimport FastTail, is_fast
 from pubsub.jetstream.native.headers cimport Wishes, read_wishes
-from pubsub.jetstream.native.index_parts cimport IndexedSubject
 from pubsub.jetstream.native.index_tail cimport IndexTail
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.records cimport UNCOUNTED, Record
 from pubsub.jetstream.native.republishing cimport RepublishedMessages
-from pubsub.jetstream.native.subject_cache cimport SubjectCache
+from pubsub.jetstream.native.subjects cimport Subject, SubjectTable
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
 from pubsub.router.native.engine cimport NativeLink
 from pubsub.router.native.large_dicts cimport HashParts
@@ -124,7 +123,7 @@ cdef class CompiledIntake:
     cdef set wanted
     cdef object selection
     # the hashes of the subjects of the next messages
-    cdef uint64_t hashes[AHEAD]
+    cdef uint32_t hashes[AHEAD]
     cdef FastTail batches
     cdef AtomicTail waiting
     # the headers and the payload of a message of an atomic batch
@@ -239,22 +238,22 @@ cdef class CompiledIntake:
 
     cdef const char* look_ahead(self, const char* at, const char* end) except NULL:
         """Load what the index has about the subjects of the next messages; return their end."""
-        cdef SubjectCache cache = self.index.cache
+        cdef SubjectTable subjects = self.index.subjects
         cdef Entry* entry
         cdef int count = 0
         cdef int i
         while at < end and count < AHEAD:
             entry = <Entry*>at
             at += entry.size
-            self.hashes[count] = 0 if cache is None else cache.expect(
+            self.hashes[count] = 0 if subjects is None else subjects.expect(
                 text_of(entry) + entry.sid_len, entry.slen
             )
             count += 1
-        if cache is not None:
+        if count and self.hashes[0]:
             for i in range(count):
-                cache.load(self.hashes[i])
+                subjects.load_state(self.hashes[i])
             for i in range(count):
-                cache.load_text(self.hashes[i])
+                subjects.load_text(self.hashes[i])
         return at
 
     cdef bytes leave_to_intake(self, Entry* entry):
@@ -334,9 +333,9 @@ cdef class CompiledIntake:
             self.converted[published] = self.subject
         return 0
 
-    cdef bint is_wanted(self, Record* record, IndexedSubject known) except -1:
+    cdef bint is_wanted(self, Record* record) except -1:
         """Whether a consumer selects the subject of a message."""
-        cdef bytes subject = record.subject[:record.slen] if known is None else known.text
+        cdef bytes subject = record.subject[:record.slen]
         if subject in self.wanted:
             return True
         # That can change: a consumer may begin with a sequence that the stream has not reached.
@@ -347,7 +346,7 @@ cdef class CompiledIntake:
         self.wanted.add(subject)
         return True
 
-    cdef bint is_fulfilled(self, Record* record, Wishes* wishes, IndexedSubject known) except -1:
+    cdef bint is_fulfilled(self, Record* record, Wishes* wishes, Subject* known) except -1:
         """Whether the stream meets the conditions in the headers."""
         if wishes.stream_length and (
             wishes.stream_length != len(self.name)
@@ -358,7 +357,7 @@ cdef class CompiledIntake:
             return False
         # the intake handles subjects with wildcards
         return not wishes.has_last_subject_seq or (
-            wishes.last_subject_seq == (0 if known is None else known.last)
+            wishes.last_subject_seq == (0 if known == NULL else known.last)
             and memchr(record.subject, c'*', record.slen) == NULL
             and memchr(record.subject, c'>', record.slen) == NULL
         )
@@ -388,7 +387,7 @@ cdef class CompiledIntake:
             and record.slen <= MAX_SUBJECT and record.hlen <= MAX_HEADERS
         )
 
-    cdef bint append(self, Entry* entry, size_t left, uint64_t h, bint fast) except -1:
+    cdef bint append(self, Entry* entry, size_t left, uint32_t h, bint fast) except -1:
         """Store a message if it is ordinary, or keep it for its batch; return whether it is done.
 
         :param left: the bytes of this entry and all later ones in the batch.
@@ -396,7 +395,7 @@ cdef class CompiledIntake:
         :param fast: whether it belongs to a fast batch.
         """
         cdef size_t counted
-        cdef IndexedSubject known
+        cdef Subject* known
         cdef Wishes wishes
         cdef bytes message_id = b""
         cdef Record record
@@ -428,14 +427,14 @@ cdef class CompiledIntake:
             return False
         if record.hlen and not self.is_fulfilled(&record, &wishes, known):
             return False
-        if self.wanted is not None and not self.is_wanted(&record, known):
+        if self.wanted is not None and not self.is_wanted(&record):
             return False
         self.put(&record, known, counted, limits, message_id)
         return True
 
-    cdef inline bint ends_schedule(self, IndexedSubject known) except -1:
+    cdef inline bint ends_schedule(self, Subject* known) except -1:
         """Whether the subject of a message has a schedule."""
-        return self.scheduled and known is not None and known.text in self.schedules
+        return self.scheduled and known != NULL and self.index.text_of(known) in self.schedules
 
     cdef bint is_new(self, bytes message_id) except -1:
         """Whether no recent message has this id."""
@@ -443,11 +442,11 @@ cdef class CompiledIntake:
             self.find_duplicates()
         return self.known_ids.find(message_id, None) is None and self.duplicates.window > 0
 
-    cdef Reached reached(self, size_t counted, IndexedSubject known) noexcept:
+    cdef Reached reached(self, size_t counted, Subject* known) noexcept:
         """The limits that the stream exceeds with one more message.
 
         :param counted: the bytes that the message adds to the stream.
-        :param known: its subject, None if that has no messages.
+        :param known: its subject, NULL if that has no messages.
         """
         cdef Reached limits
         limits.size = (
@@ -457,13 +456,13 @@ cdef class CompiledIntake:
             self.max_msgs >= 0 and <int64_t>self.index.messages >= self.max_msgs
         )
         limits.of_subject = (
-            self.max_msgs_per_subject >= 0 and known is not None
+            self.max_msgs_per_subject >= 0 and known != NULL
             and <int64_t>known.messages >= self.max_msgs_per_subject
         )
         return limits
 
     cdef int put(
-        self, Record* record, IndexedSubject known, size_t counted, Reached limits, bytes message_id
+        self, Record* record, Subject* known, size_t counted, Reached limits, bytes message_id
     ) except -1:
         """Store a message.
 
@@ -474,7 +473,7 @@ cdef class CompiledIntake:
         record.seq = self.index.last_seq + 1
         if self.republisher is not None:
             self.again.add(
-                record, record.subject[:record.slen], 0 if known is None else known.last
+                record, record.subject[:record.slen], 0 if known == NULL else known.last
             )
         place = self.log.prepare(record)
         self.index.append(known, record.subject, record.slen, counted, place)
@@ -483,7 +482,7 @@ cdef class CompiledIntake:
         if limits.any and not self.refuses:
             self.full = True
         if limits.of_subject:
-            self.crowded[known.text] = None
+            self.crowded[record.subject[:record.slen]] = None
         if message_id:
             self.known_ids.put(message_id, record.seq)
             append_number(self.id_seqs, record.seq)
@@ -504,7 +503,7 @@ cdef class CompiledIntake:
             self.now = now
         self.load_state()
         cdef Py_ssize_t size = self.check_together(messages)
-        cdef IndexedSubject known
+        cdef Subject* known
         cdef Record record
         cdef size_t counted
         if size:
@@ -536,7 +535,7 @@ cdef class CompiledIntake:
         """
         cdef size_t total = 0
         cdef size_t count = 0
-        cdef IndexedSubject known
+        cdef Subject* known
         cdef Record record
         cdef set ids = set()
         # the number of messages of each subject, if a check needs it
@@ -552,13 +551,13 @@ cdef class CompiledIntake:
                 return 0
             if given_of(message) and not self.meets(&record, known, subjects, ids):
                 return 0
-            if self.wanted is not None and not self.is_wanted(&record, known):
+            if self.wanted is not None and not self.is_wanted(&record):
                 return 0
             if subjects is not None:
                 subject = record.subject[:record.slen]
                 subjects[subject] = subjects.get(subject, 0) + 1
                 if self.refuses_each and self.max_msgs_per_subject < <int64_t>(
-                    <uint64_t>subjects[subject] + (0 if known is None else known.messages)
+                    <uint64_t>subjects[subject] + (0 if known == NULL else known.messages)
                 ):
                     return 0
             total += self.log.counted(&record)
@@ -599,7 +598,7 @@ cdef class CompiledIntake:
         return self.is_small(record)
 
     cdef bint meets(
-        self, Record* record, IndexedSubject known, dict subjects, set ids
+        self, Record* record, Subject* known, dict subjects, set ids
     ) except -1:
         """Whether the stream meets the conditions of a message in an atomic batch.
 

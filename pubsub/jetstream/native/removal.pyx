@@ -11,9 +11,10 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from pubsub.jetstream.store.blocks import Removed
 
-from pubsub.jetstream.native.index_parts cimport BlockFields, IndexedSubject
+from pubsub.jetstream.native.index_parts cimport BlockFields
 from pubsub.jetstream.native.named_pairs cimport new_tuple
-from pubsub.router.native.large_dicts cimport HashParts, RangeParts
+from pubsub.jetstream.native.subject_tree cimport text_at
+from pubsub.jetstream.native.subjects cimport Subject, SubjectTable
 
 cdef enum:
     # ``_STEPS`` and ``_FARTHEST`` in ``store/index.py``
@@ -96,8 +97,7 @@ cdef class Removal:
     cdef BlockView view
     # the block that is searched for other messages of the same subject
     cdef BlockView searched
-    cdef HashParts subjects
-    cdef RangeParts by_number
+    cdef SubjectTable subjects
     # None if the index does not have them
     cdef list removed
     cdef dict live
@@ -117,8 +117,7 @@ cdef class Removal:
         self.index = index
         self.view = BlockView(index._blocks, length)
         self.searched = BlockView(index._blocks, length)
-        self.subjects = index._subjects
-        self.by_number = index._by_number
+        self.subjects = index.table
         self.removed = getattr(index, "_removed", None)
         self.live = getattr(index, "live", None)
         self.first_seq = index.first_seq
@@ -165,15 +164,17 @@ cdef class Removal:
     cdef bytes remove(self, uint64_t seq):
         """Remove a message; return its subject, ``b""`` if it does not exist."""
         cdef BlockView view = self.view
-        cdef IndexedSubject known
+        cdef Subject* known
         cdef uint64_t at
         cdef uint32_t size
+        cdef bytes text
         if not view.enter(seq, True) or view.subject_at(seq) == 0:
             return b""
         at = seq - view.start
-        known = self.by_number[view.subject_at(seq)]
+        known = self.subjects.existing(view.subject_at(seq))
+        text = text_at(self.subjects.tree, known.slot)
         size = view.sizes.data.as_uints[at]
-        self.record(seq, known.text, size, view.places.data.as_ulonglongs[at])
+        self.record(seq, text, size, view.places.data.as_ulonglongs[at])
         view.subjects.data.as_uints[at] = 0
         view.block.version += 1
         view.block.live -= 1
@@ -181,10 +182,7 @@ cdef class Removal:
         self.size -= size
         known.messages -= 1
         if known.messages == 0:
-            del self.by_number[known.number]
-            # while hints are read, a newer number may have this subject (see ``learn_subjects``)
-            if self.subjects.find(known.text, None) is known:
-                del self.subjects[known.text]
+            self.subjects.delete(known)
         elif known.first == seq:
             # 0 stands for an unknown one, which is searched for when it is needed
             known.first = self.second(seq, known) if self.firsts else 0
@@ -195,7 +193,7 @@ cdef class Removal:
             view.block = self.searched.block = None
         if seq == self.first_seq:
             self.first_seq = self.next_live(seq + 1)
-        return known.text
+        return text
 
     cdef uint64_t next_live(self, uint64_t seq) except? 0:
         """The first sequence at or after ``seq`` with a message, ``last_seq + 1`` if none."""
@@ -208,7 +206,7 @@ cdef class Removal:
             found = self.index._next_live(seq)
         return found
 
-    cdef uint64_t before(self, uint64_t seq, IndexedSubject known, uint64_t steps) except? 0:
+    cdef uint64_t before(self, uint64_t seq, Subject* known, uint64_t steps) except? 0:
         """Go back ``steps`` messages of a subject from ``seq``, which has or had it, too."""
         cdef BlockView view = self.searched
         cdef uint64_t start
@@ -224,17 +222,17 @@ cdef class Removal:
                 seq -= way
                 found = view.enter(seq, False) and view.subject_at(seq) == known.number
             if not found:
-                seq = self.index._preceding(start, known)
+                seq = self.index._preceding(start, self.subjects.numbered(known.number))
             steps -= 1
         return seq
 
-    cdef uint64_t second(self, uint64_t seq, IndexedSubject known) except? 0:
+    cdef uint64_t second(self, uint64_t seq, Subject* known) except? 0:
         """The new first message of a subject after the first one, ``seq``, was removed."""
         cdef uint64_t parts = (known.last - seq) // known.messages // self.view.length + 1
         cdef uint64_t found
         if known.messages > STEPS * parts:
             found = self.searched.find_from(seq + 1, known.number)
-            return found or self.index._second(seq, known)
+            return found or self.index._second(seq, self.subjects.numbered(known.number))
         return self.before(known.last, known, known.messages - 1)
 
 
@@ -264,49 +262,21 @@ def remove_each(index, seqs not None, uint64_t length, bint firsts):
         removal.end()
 
 
-def remove_from_subjects(
-    HashParts by_text not None, RangeParts by_number not None, array numbers not None,
-    uint64_t start,
-):
-    """Subtract removed messages from their subjects: see ``store/subjects.py``."""
-    cdef dict texts = {}
-    cdef list without_last = []
-    cdef IndexedSubject known = None
-    cdef Py_ssize_t at
-    cdef uint32_t number
-    if numbers.typecode != "I":
-        raise TypeError("the numbers of subjects have 32 bits")
-    for at in range(len(numbers)):
-        number = numbers.data.as_uints[at]
-        if number == 0:
-            continue
-        if known is None or known.number != number:
-            key = number
-            known = <IndexedSubject?>by_number[key]
-            texts[key] = known.text
-        known.messages -= 1
-        known.first = 0
-        if known.messages == 0:
-            del by_text[known.text], by_number[number]
-        elif known.last == start + at:
-            without_last.append(known)
-    return texts, without_last
-
-
 def find_firsts(index, subjects, uint64_t most):
     """The first messages of the subjects that have one more than ``most``, and other subjects.
 
     The messages are in the order of the stream.
     """
-    cdef HashParts known_subjects = index._subjects
+    cdef SubjectTable table = index.table
+    cdef bytes subject
     cdef uint64_t first_seq = index.first_seq
-    cdef IndexedSubject known
+    cdef Subject* known
     cdef list firsts = []
     cdef list others = []
     for subject in subjects:
-        known = known_subjects.find(subject, None)
+        known = table.find(subject, len(subject), 0)
         # lower numbers mean that the first message is unknown
-        if known is not None and known.messages == most + 1 and known.first >= first_seq:
+        if known != NULL and known.messages == most + 1 and known.first >= first_seq:
             firsts.append(known.first)
         else:
             others.append(subject)

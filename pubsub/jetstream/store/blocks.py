@@ -80,9 +80,11 @@ class Block(_Fields):
     :ivar base: a number to add to each ``place``.
     :ivar frozen: whether the columns are read-only.
     :ivar version: changes with each modification, except for new messages.
+    :ivar counts: the messages of each subject, if a search has counted them, and they have few
+        subjects. ``counted`` is the state of the block at that time.
     """
 
-    __slots__ = ()
+    __slots__ = ("counted", "counts")
 
     def __init__(self) -> None:
         self.subject = array("I")
@@ -91,6 +93,8 @@ class Block(_Fields):
         self.place = array("Q")
         self.room = self.live = self.base = self.version = 0
         self.frozen = False
+        self.counts: array[int] | None = None
+        self.counted = -1
 
     def grow(self, at: int) -> None:
         """Make room for the position ``at``."""

@@ -6,6 +6,8 @@ messages of a subject can be found from any of them. Blocks without messages are
 
 When many messages are removed together, the ``first`` of their subjects becomes 0, which means that
 it is unknown: :meth:`MessageIndex.subject_state` finds it when it is needed.
+
+The searches with filters are in :mod:`pubsub.jetstream.store.queries`.
 """
 
 from __future__ import annotations
@@ -13,17 +15,16 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import accumulate, compress, islice
+from itertools import accumulate, compress
 from typing import TYPE_CHECKING, Any
 
+from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.blocks import BLOCK, Block, RemovedPart
-from pubsub.jetstream.store.subjects import IndexedSubject, remove_from_subjects
-from pubsub.router.large_dicts import BytesDict, SequenceDict
-from pubsub.steps import current_items
-from pubsub.store_interfaces import SubjectState
+from pubsub.jetstream.store.selection import Selection
+from pubsub.jetstream.store.subjects import IndexedSubject, SubjectTable
 
 if TYPE_CHECKING:
-    from pubsub.store_interfaces import ISubjectFilter
+    from pubsub.store_interfaces import ISubjectFilter, SubjectState
 
 __all__ = ["MessageIndex"]
 
@@ -31,8 +32,6 @@ __all__ = ["MessageIndex"]
 _FARTHEST = 2**32 - 1
 #: The number of steps between messages of a subject that take as long as a search of one block.
 _STEPS = 8
-#: The number of messages that are compared with a filter at once.
-_PART = 512
 #: The number of messages from which on removing them together is faster.
 _TOGETHER = 32
 #: The number of missing blocks after which the next one is searched among all blocks.
@@ -54,28 +53,25 @@ class MessageIndex:
         self.messages = 0
         self.size = 0
         self._blocks: dict[int, Block] = {}
-        self._subjects: BytesDict[bytes, IndexedSubject] = BytesDict()
-        self._by_number: SequenceDict[IndexedSubject] = SequenceDict()
-        #: finds subjects faster, see ``native/subject_cache.pyx``
-        self._cache: Any = None
-        self._numbers = 0
-        #: called with large dictionaries that are not needed any more
-        self.discard: Callable[[dict[Any, Any]], object] = lambda items: None
+        #: the subjects of the messages; another table replaces it when all are removed at once
+        self.table = SubjectTable()
+        #: called with large dictionaries and tables that are not needed any more
+        self.discard: Callable[[Any], object] = lambda items: None
         #: the last frozen block that was read, its version, and its copy with arrays
         self._copied: tuple[Block, int, Block] | None = None
 
     @property
     def subject_numbers(self) -> int:
         """How many subject numbers have been assigned so far."""
-        return self._numbers
+        return self.table.numbers
 
     @property
     def subject_count(self) -> int:
         """The number of different subjects."""
-        return len(self._subjects)
+        return len(self.table)
 
     @property
-    def _is_whole(self) -> bool:
+    def is_whole(self) -> bool:
         """Whether no message is missing between the first and the last one."""
         return self.messages == self.last_seq - self.first_seq + 1
 
@@ -90,9 +86,9 @@ class MessageIndex:
             block = self._begin_block(number)
         if at >= block.room:
             block.grow(at)
-        known = self._subjects.get(subject)
+        known = self.table.get(subject)
         if known is None:
-            known = self._add_subject(subject, seq)
+            known = self.table.add(subject, seq)
         else:
             way = seq - known.last
             block.preceding[at] = way if way < _FARTHEST else _FARTHEST
@@ -107,13 +103,6 @@ class MessageIndex:
         self.messages += 1
         self.size += size
         return seq
-
-    def _add_subject(self, subject: bytes, seq: int, number: int = 0) -> IndexedSubject:
-        if not number:
-            self._numbers = number = self._numbers + 1
-        known = IndexedSubject(number, subject, seq)
-        self._subjects[subject] = self._by_number[known.number] = known
-        return known
 
     def _begin_block(self, number: int) -> Block:
         before = self._blocks.get(number - 1)
@@ -153,18 +142,16 @@ class MessageIndex:
         block = self._writable(seq // BLOCK)
         assert block is not None
         at = seq % BLOCK
-        number = block.subject[at]
-        known = self._by_number[number]
+        known = self.table.numbered(block.subject[at])
+        assert known is not None
+        subject = known.text
         block.subject[at] = 0
         block.live -= 1
         self.messages -= 1
         self.size -= block.size[at]
         known.messages -= 1
         if not known.messages:
-            del self._by_number[number]
-            # while hints are read, a newer number may have this subject (see ``learn_subjects``)
-            if self._subjects.get(known.text) is known:
-                del self._subjects[known.text]
+            self.table.remove(known)
         elif known.first == seq:
             known.first = self._second(seq, known)
         elif known.last == seq:
@@ -173,7 +160,7 @@ class MessageIndex:
             del self._blocks[seq // BLOCK]
         if seq == self.first_seq:
             self.first_seq = self._next_live(seq + 1)
-        return known.text
+        return subject
 
     def remove_all(self, seqs: Sequence[int]) -> None:
         """Remove several existing messages, which are in the order of the stream."""
@@ -201,9 +188,7 @@ class MessageIndex:
                 numbers[seq - start] = block.subject[seq - start]
                 block.subject[seq - start] = 0
             block.live -= len(seqs)
-        subjects, without_last = remove_from_subjects(
-            self._subjects, self._by_number, numbers, start
-        )
+        subjects, without_last = self.table.subtract(numbers, start)
         for known in without_last:
             known.last = self._preceding(known.last, known)
         self.messages -= len(seqs)
@@ -245,12 +230,11 @@ class MessageIndex:
         self._discard(self.__dict__)
         self.first_seq = self.last_seq + 1
         self.messages = self.size = 0
-        self._blocks, self._cache = {}, None
-        self._subjects, self._by_number = BytesDict(), SequenceDict()
+        self._blocks, self.table = {}, SubjectTable(self.table.numbers)
 
     def _discard(self, state: Mapping[str, Any]) -> None:
         """Free the dictionaries of an earlier state."""
-        for items in filter(None, map(state.get, ("_subjects", "_by_number", "_cache", "_blocks"))):
+        for items in filter(None, map(state.get, ("table", "_blocks"))):
             self.discard(items)
 
     # reverting changes, in the reverse order
@@ -258,9 +242,9 @@ class MessageIndex:
     def restore(self, seq: int, subject: bytes, size: int, place: int) -> None:
         """Add a removed message again."""
         block = self._writable(seq // BLOCK) or self._begin_block(seq // BLOCK)
-        known = self._subjects.get(subject)
+        known = self.table.get(subject)
         if known is None:
-            known = self._add_subject(subject, seq)
+            known = self.table.add(subject, seq)
         else:
             known.first = min(known.first, seq)
             known.last = max(known.last, seq)
@@ -371,85 +355,79 @@ class MessageIndex:
         number = block.number(seq % BLOCK) if block is not None else 0
         if block is None or not number:
             return None
-        return self._by_number[number].text, block.base + block.place[seq % BLOCK]
+        return self.table.text_of(number), block.base + block.place[seq % BLOCK]
+
+    def subjects_of(self, seqs: Sequence[int]) -> list[bytes]:
+        """The subjects of several messages; ``b""`` for those that do not exist."""
+        return self.table.texts_at(self._blocks, BLOCK, seqs)
 
     def size_at(self, seq: int) -> int:
         """The bytes that an existing message adds to the stream."""
         return self._blocks[seq // BLOCK].size[seq % BLOCK]
+
+    def blocks_from(self, seq: int) -> Iterator[tuple[int, Block]]:
+        """The blocks for ``seq`` and later sequences, each with its first one. Only read them."""
+        return ((number * BLOCK, self._blocks[number]) for number in self._numbers_from(seq))
+
+    def blocks_back(self, seq: int) -> Iterator[tuple[int, Block]]:
+        """The same for ``seq`` and earlier sequences, the last block first."""
+        return ((each * BLOCK, self._blocks[each]) for each in self._numbers_back(seq // BLOCK))
+
+    def walk_back(self, number: int, seq: int) -> list[int] | None:
+        """The messages of a subject with one at or after ``seq``, from its last one back to there.
+
+        :return: ``None`` if a distance is unknown, or many messages between them were removed.
+        """
+        known = self.table.numbered(number)
+        assert known is not None
+        found: list[int] = []
+        each, messages = known.last, known.messages
+        for _ in range(2 * messages + _STEPS):
+            block, at = self._blocks.get(each // BLOCK), each % BLOCK
+            if block is None or at >= block.room:
+                break
+            if block.subject[at] == number:
+                found.append(each)
+            way = block.preceding[at]
+            if len(found) == messages or each - way < seq:
+                return found
+            if not 0 < way < _FARTHEST:
+                break
+            each -= way
+        return None
 
     def each_from(self, selected: ISubjectFilter | None, seq: int) -> Iterator[int]:
         """The sequences at or after ``seq`` of the messages that a filter selects.
 
         Do not remove messages before requesting the next sequence.
         """
-        seq = max(seq, self.first_seq)
-        if selected is not None and selected.literal:
-            yield from self._each_of(selected.literal, seq)
-            return
-        chosen: dict[int, bool] = {0: False}
-        for key in self._numbers_from(seq):
-            block = self.readable(key)
-            assert block is not None
-            subjects = block.subject
-            for at in range(max(seq - key * BLOCK, 0), len(subjects)):
-                number = subjects[at]
-                wanted = chosen.get(number)
-                if wanted is None:
-                    text = self._by_number[number].text
-                    wanted = selected is None or selected.matches(text)
-                    chosen[number] = wanted
-                if wanted:
-                    yield key * BLOCK + at
-
-    def _each_of(self, subject: bytes, seq: int) -> Iterator[int]:
-        known = self._subjects.get(subject)
-        if known is None or seq > known.last:
-            return
-        for found in self._each(known.number, max(seq, known.first)):
-            yield found
-            if found >= known.last:
-                return
+        # many callers need only the first ones
+        seq, most = max(seq, 1), _TOGETHER
+        while seq:
+            found, seq = queries.search(self, selected, seq, most)
+            yield from found
+            most = min(2 * most, BLOCK)
 
     def next_seq(self, selected: ISubjectFilter | None, seq: int) -> int:
         """The first message at or after ``seq`` that a filter selects; 0 if there is none."""
         block = self._blocks.get(seq // BLOCK)
         number = block.number(seq % BLOCK) if block is not None else 0
-        if number and (selected is None or selected.matches(self._by_number[number].text)):
+        if number and (selected is None or selected.matches(self.table.text_of(number))):
             return seq
-        return next(self.each_from(selected, seq), 0)
+        found, seq = queries.search(self, selected, seq, 1)
+        while seq and not found:
+            found, seq = queries.search(self, selected, seq, 1)
+        return found[0] if found else 0
 
     def search(
         self, selected: ISubjectFilter | None, seq: int, most: int = BLOCK
     ) -> tuple[Sequence[int], int]:
-        """Search one block for messages at or after ``seq`` that a filter selects.
+        """Search a part of the stream for messages at or after ``seq`` that a filter selects.
 
         :param most: the maximum number of messages to find.
         :return: the sequences, and the sequence at which to continue; 0 at the end of the stream.
         """
-        number = self._next_block(max(seq, self.first_seq) // BLOCK)
-        if number < 0 or seq > self.last_seq:
-            return (), 0
-        block, start, end = self._blocks[number], number * BLOCK, BLOCK
-        at = max(seq - start, 0)
-        if selected is not None and selected.literal:
-            known = self._subjects.get(selected.literal)
-            if known is None or known.last < start + at:
-                return (), 0
-            found = list(islice(block.each_of(known.number, at), most))
-        elif selected is None and self._is_whole:
-            seq = max(seq, self.first_seq)
-            end = min(seq + most, start + BLOCK, self.last_seq + 1)
-            return range(seq, end), end if end <= self.last_seq else 0
-        elif most <= _PART:
-            chosen = (each for each in range(at, block.room) if self._is_at(selected, block, each))
-            found = list(islice(chosen, most))
-        else:
-            # a filter takes as long as the rest together
-            end = min(BLOCK, at + _PART) if selected is not None else BLOCK
-            found = self._all_in(selected, block, at, end)[:most]
-        if len(found) == most:
-            end = found[-1] + 1
-        return [start + each for each in found], start + end if start + end <= self.last_seq else 0
+        return queries.search(self, selected, seq, most)
 
     def oldest(self, size: int) -> list[int]:
         """The oldest messages of one block, up to the one with which they have ``size`` bytes."""
@@ -471,39 +449,15 @@ class MessageIndex:
             found += [start + at for at in rest[: bisect_left(sizes, size) + 1]]
         return found
 
-    def _is_at(self, selected: ISubjectFilter | None, block: Block, at: int) -> bool:
-        number = block.subject[at]
-        return number > 0 and (
-            selected is None or bool(selected.matches(self._by_number[number].text))
-        )
-
-    def _all_in(
-        self, selected: ISubjectFilter | None, block: Block, at: int, end: int
-    ) -> list[int]:
-        """All positions of a block, from ``at`` up to ``end``, that a filter selects."""
-        numbers = block.numbers()[at:end]
-        if selected is not None:
-            chosen = {0: False}
-            for number in {*numbers} - {0}:
-                chosen[number] = selected.matches(self._by_number[number].text)
-            return [*compress(range(at, end), map(chosen.__getitem__, numbers))]
-        return [*compress(range(at, end), numbers)]
-
     def last_matching(self, selected: ISubjectFilter | None, seq: int) -> int:
         """The last message at or before ``seq`` that a filter selects; 0 if there is none."""
         if selected is not None and selected.literal:
-            return self._last_of(selected.literal, seq)
-        if selected is not None and seq >= self.last_seq:
-            return max((state.last for _, state in self.subjects(selected)), default=0)
-        for number in self._numbers_back(min(seq, self.last_seq) // BLOCK):
-            end = min(seq - number * BLOCK + 1, self._blocks[number].room)
-            if found := self._all_in(selected, self._blocks[number], 0, end):
-                return number * BLOCK + found[-1]
-        return 0
+            return self.last_of(selected.literal, seq)
+        return queries.last_up_to(self, selected, seq)
 
-    def _last_of(self, subject: bytes, seq: int) -> int:
+    def last_of(self, subject: bytes, seq: int) -> int:
         """The last message of a subject at or before ``seq``; 0 if there is none."""
-        known, state = self._subjects.get(subject), self.subject_state(subject)
+        known, state = self.table.get(subject), self.subject_state(subject)
         if known is None or state is None or state.first > seq:
             return 0
         if known.last <= seq:
@@ -517,7 +471,7 @@ class MessageIndex:
 
     def subject_state(self, subject: bytes) -> SubjectState | None:
         """The first and last message of a subject, and their number; ``None`` without messages."""
-        known = self._subjects.get(subject)
+        known = self.table.get(subject)
         return None if known is None else self._state_of(known)
 
     def _state_of(self, known: IndexedSubject) -> SubjectState:
@@ -530,33 +484,36 @@ class MessageIndex:
 
         Messages may be added and removed before the next subject is requested.
         """
-        if selected is not None and selected.literal:
-            state = self.subject_state(selected.literal)
-            if state is not None:
-                yield selected.literal, state
-            return
-        # a subject that is removed and added again gets a higher number
-        highest = self._numbers
-        for number, known in current_items(self._by_number):
-            if number <= highest and (selected is None or selected.matches(known.text)):
+        for numbers in queries.subject_parts(self, selected):
+            yield from self.states(numbers)
+
+    def states(self, numbers: array[int]) -> Iterator[tuple[bytes, SubjectState]]:
+        """The same for the subjects with these numbers, as far as they still exist."""
+        table = self.table
+        for number in numbers:
+            if table is self.table and (known := table.numbered(number)) is not None:
                 yield known.text, self._state_of(known)
 
     def count(self, selected: ISubjectFilter | None, seq: int) -> int:
         """The number of messages at or after ``seq`` that a filter selects."""
         if seq > self.last_seq:
             return 0
-        if seq <= self.first_seq:
-            if selected is None:
-                return self.messages
-            return sum(state.messages for _, state in self.subjects(selected))
         if selected is not None:
-            return sum(1 for _ in self.each_from(selected, seq))
-        if self._is_whole:
+            return sum([count for count, _ in queries.counts(self, selected, seq)])
+        if seq <= self.first_seq:
+            return self.messages
+        if self.is_whole:
             return self.last_seq - seq + 1
-        key = seq // BLOCK
-        rest = sum(block.live for number, block in self._blocks.items() if number > key)
-        own = self._blocks.get(key)
-        return rest if own is None else rest + sum(map(bool, own.subject[seq % BLOCK :]))
+        key, last = seq // BLOCK, self.last_seq // BLOCK
+        if last - key < len(self._blocks):
+            later = filter(None, map(self._blocks.get, range(key + 1, last + 1)))
+            rest = sum([block.live for block in later])
+        else:
+            rest = sum([block.live for number, block in self._blocks.items() if number > key])
+        if (own := self._blocks.get(key)) is None:
+            return rest
+        end = min(self.last_seq + 1 - key * BLOCK, BLOCK)
+        return rest + Selection(self.table, None).count(own.subject, seq % BLOCK, end)
 
     def seq_at(self, time: int, time_of: Callable[[int], int]) -> int:
         """The first message stored at or after ``time``, else ``last_seq + 1``.

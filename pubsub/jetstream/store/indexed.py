@@ -30,6 +30,11 @@ class IndexedStream:
     _index: MessageIndex
 
     @property
+    def message_index(self) -> MessageIndex:
+        """The index of the messages."""
+        return self._index
+
+    @property
     def first_seq(self) -> int:
         """The sequence of the oldest message."""
         return self._index.first_seq
@@ -74,6 +79,10 @@ class IndexedStream:
         """The subject of a message; ``b""`` if it does not exist."""
         found = self._index.find(seq)
         return b"" if found is None else found[0]
+
+    def subjects_of(self, seqs: Sequence[int]) -> list[bytes]:
+        """The same for several messages, which is much faster."""
+        return self._index.subjects_of(seqs)
 
     def size_at(self, seq: int) -> int:
         """The bytes that an existing message adds to the stream."""

@@ -15,7 +15,6 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.store.files.consumers import FileConsumer
-    from pubsub.jetstream.store.index import MessageIndex
     from pubsub.jetstream.store.interfaces import IReplicaObserver, IReplicatedStream
     from pubsub.jetstream.store.proposals import Proposal, Proposals
     from pubsub.store_interfaces import StoredMessage
@@ -99,11 +98,6 @@ class ReplicatedStream(IndexedStream):
         raise Diverged(reason)
 
     # state
-
-    @property
-    def message_index(self) -> MessageIndex:
-        """The index of the messages."""
-        return self._index
 
     @property
     def uncommitted(self) -> int:

@@ -1,4 +1,8 @@
-"""Searches a whole stream in steps. The stream may change between two steps."""
+"""Searches a whole stream in steps. The stream may change between two steps.
+
+The index of our own stores answers most of these questions in one step, by its tree of subjects.
+The stores of plugins have only the methods of ``IStreamStore``: each subject is compared here.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +12,11 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.sequence_sets import SequenceSet
+from pubsub.jetstream.store import queries
+from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams.fetching import fetched
-from pubsub.steps import Collected, for_each, sort, sort_sequences
+from pubsub.steps import Collected, for_each, sort
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
@@ -27,6 +34,7 @@ __all__ = [
     "each_new_message",
     "each_subject",
     "last_message",
+    "last_sequence",
     "last_sequences",
     "next_message",
 ]
@@ -35,6 +43,10 @@ __all__ = [
 _SUBJECTS = 64
 #: The number of messages that are searched at once.
 _MESSAGES = 32
+#: The number of subjects for which an older message is searched in one step.
+_OLDER = 16
+#: The number of sorted parts that are joined in one step.
+_RANGES = 4
 #: How often a reader looks for the messages that were stored during its last search. Publishers
 #: can be faster than that for any time.
 _ROUNDS = 8
@@ -50,6 +62,13 @@ def each_subject(
         state = store.subject_state(selected.literal)
         if state is not None:
             act(selected.literal, state)
+        return
+    if isinstance(store, IndexedStream):
+        index = store.message_index
+        for part, numbers in enumerate(queries.subject_parts(index, selected)):
+            yield from for_each(index.states(numbers), lambda each: act(*each))
+            if part:
+                yield
         return
     for number, (subject, state) in enumerate(store.subjects(None), 1):
         if selected is None or selected.matches(subject):
@@ -87,18 +106,71 @@ def last_sequences(
 
     Messages that are removed between two steps may be among them.
     """
-    found = array("Q")
+    found, ordered = SequenceSet(), array("Q")
+    yield from _each_last(store, selected, up_to, found.add)
+    for number, part in enumerate(found.take(), 1):
+        ordered += part
+        if number % _RANGES == 0:
+            yield
+    return ordered
+
+
+def last_sequence(store: IStreamStore, selected: ISubjectFilter) -> Steps[int]:
+    """Return the last message that a filter selects, as it is in the last step; 0 for none."""
+    last = 0
+
+    def add_subject(subject: bytes, state: SubjectState) -> None:
+        add_message(state.last)
+
+    def add_message(seq: int) -> None:
+        nonlocal last
+        last = max(last, seq)
+
+    while True:
+        last, start = 0, store.last_seq
+        if isinstance(store, IndexedStream):
+            index = store.message_index
+            if (found := queries.last_at_once(index, selected)) is not None:
+                return found
+            for numbers in queries.subject_parts(index, selected):
+                add_message(index.table.span(numbers, 0)[1].last)
+                yield
+        else:
+            yield from each_subject(store, selected, add_subject)
+        # the subjects that were examined first may have new messages by now
+        yield from each_new_message(store, selected, start, add_message)
+        if not last or store.subject_of(last):
+            return last
+
+
+def _each_last(
+    store: IStreamStore,
+    selected: ISubjectFilter | None,
+    up_to: int,
+    act: Callable[[array[int]], object],
+) -> Steps[None]:
+    """Call ``act`` with parts of the result of :func:`last_sequences`, in any order."""
 
     def add(subject: bytes, state: SubjectState) -> None:
         if state.last <= up_to:
-            found.append(state.last)
+            act(array("Q", (state.last,)))
         elif (older := store.last_message(SubjectFilter([subject]), up_to)) is not None:
-            found.append(older.seq)
+            act(array("Q", (older.seq,)))
 
-    yield from each_subject(store, selected, add)
-    ordered = array("Q")
-    yield from for_each((yield from sort_sequences(found)), ordered.append)
-    return ordered
+    if not isinstance(store, IndexedStream):
+        yield from each_subject(store, selected, add)
+        return
+    index = store.message_index
+    for part, numbers in enumerate(queries.subject_parts(index, selected)):
+        seqs, later = index.table.lasts(numbers, up_to)
+        act(seqs)
+        for number, subject in enumerate(later, 1):
+            if older := index.last_of(subject, up_to):
+                act(array("Q", (older,)))
+            if number % _OLDER == 0:
+                yield
+        if part:
+            yield
 
 
 def counts(
@@ -110,6 +182,13 @@ def counts(
     begins; 0 after the last one. The stream may change before the next item is requested.
     """
     seq = max(seq, 1)
+    while seq and isinstance(store, IndexedStream):
+        index = store.message_index
+        for count, seq in queries.counts(index, selected, seq):  # noqa: B020
+            yield count, seq
+            if store.message_index is not index:
+                # the store has read its files again
+                break
     while seq:
         found, seq = store.search(selected, seq)
         yield len(found), seq
@@ -120,7 +199,7 @@ def count(store: IStreamStore, selected: ISubjectFilter | None, seq: int) -> Ste
     if selected is None:
         return store.count(None, seq)
     total = 0
-    if seq <= store.first_seq:
+    if seq <= store.first_seq and not isinstance(store, IndexedStream):
 
         def add(subject: bytes, state: SubjectState) -> None:
             nonlocal total
@@ -128,10 +207,9 @@ def count(store: IStreamStore, selected: ISubjectFilter | None, seq: int) -> Ste
 
         yield from each_subject(store, selected, add)
         return total
-    while seq:
-        found, seq = store.search(selected, seq)
-        total += len(found)
-        if seq:
+    for part, following in counts(store, selected, seq):
+        total += part
+        if following:
             yield
     return total
 
@@ -240,21 +318,8 @@ def last_message(
         if fetching and known is not None:
             yield from fetched(store, known.last)
         return store.last_message(selected)
-    last = 0
-
-    def add_subject(subject: bytes, state: SubjectState) -> None:
-        nonlocal last
-        last = max(last, state.last)
-
-    def add_message(seq: int) -> None:
-        nonlocal last
-        last = max(last, seq)
-
     while True:
-        last, start = 0, store.last_seq
-        yield from each_subject(store, selected, add_subject)
-        # the subjects that were examined first may have new messages by now
-        yield from each_new_message(store, selected, start, add_message)
+        last = yield from last_sequence(store, selected)
         if fetching:
             yield from fetched(store, last)
         try:

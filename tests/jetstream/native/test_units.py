@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pubsub.jetstream.store import index, memory
+from pubsub.jetstream import sequence_sets, subject_tree
+from pubsub.jetstream.store import index, memory, selection
 from pubsub.jetstream.store.files import records, runs
 from pubsub.jetstream.streams import batches, headers
 
@@ -22,7 +23,11 @@ COVERS = {
     "records": "jetstream/store/files/test_recovery.py",
     "index_parts": "jetstream/store/test_stores.py",
     "columns": "jetstream/store/files/test_hints.py",
-    "subject_cache": "jetstream/native/test_agreement.py",
+    "chains": "jetstream/test_subject_tree.py",
+    "subject_tree": "jetstream/test_subject_tree.py",
+    "subjects": "jetstream/store/test_queries.py",
+    "selection": "jetstream/store/test_queries.py",
+    "sequence_sets": "jetstream/store/test_queries.py",
     "index_tail": "jetstream/native/test_agreement.py",
     "removal": "jetstream/store/test_stores.py",
     "log_tail": "jetstream/native/test_agreement.py",
@@ -78,6 +83,10 @@ def test_numbers_are_those_of_python() -> None:
     assert _numbers("index_parts") == {"BLOCK": index.BLOCK}
     assert _numbers("removal") == {"STEPS": index._STEPS, "FARTHEST": index._FARTHEST}
     assert _numbers("index_tail")["FARTHEST"] == index._FARTHEST
+    for name in ("DEEPEST", "FIRST_TRY"):
+        assert _numbers("subject_tree")[name] == getattr(subject_tree, f"_{name}")
+    assert _numbers("selection")["COUNTED"] == selection._COUNTED
+    assert _numbers("sequence_sets") == {"RANGE": sequence_sets._RANGE}
     assert _numbers("log_tail") == {"IN_MEMORY": memory._OVERHEAD}
     for name, value in _numbers("runs").items():
         assert getattr(runs, f"_{name}") == value

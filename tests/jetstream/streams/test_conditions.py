@@ -8,11 +8,18 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.streams import last_sequences
+from pubsub.jetstream.store import queries
 from tests.jetstream.world import World
 
 _SEQ = "Nats-Expected-Last-Subject-Sequence"
 _WRONG = 10071
+
+
+@pytest.fixture(params=["at once", "in steps"])
+def either_way(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also search as for a pattern with which the tree of subjects gives up."""
+    if request.param == "in steps":
+        monkeypatch.setattr(queries, "last_at_once", lambda index, selected: None)
 
 
 def expect(seq: int, pattern: str) -> tuple[str, str]:
@@ -64,6 +71,7 @@ def test_the_subject_of_the_message_itself_can_have_wildcards(world: World) -> N
     assert world.publish("S.*", b"", f"{_SEQ}: 1")["seq"] == 2
 
 
+@pytest.mark.usefixtures("either_way")
 def test_later_messages_wait_while_the_subjects_are_searched(world: World) -> None:
     world.stream()
     publish_carts(world, 500)
@@ -77,6 +85,7 @@ def test_later_messages_wait_while_the_subjects_are_searched(world: World) -> No
     assert [each.json["seq"] for (each,) in answers] == [501, 502, 0, 503]
 
 
+@pytest.mark.usefixtures("either_way")
 def test_a_server_that_stops_answers_the_messages_that_wait(world: World) -> None:
     world.stream()
     publish_carts(world, 500)
@@ -86,13 +95,13 @@ def test_a_server_that_stops_answers_the_messages_that_wait(world: World) -> Non
     assert [each.json["seq"] for (each,) in answers] == [501, 502]
 
 
-def test_the_subjects_are_searched_once_for_all_patterns_of_a_shape(
+def test_a_condition_does_not_compare_all_subjects(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world.stream()
     publish_carts(world, 500)
     world.publish("S.0.paid", b"", *expect(1, "S.0.*"))
-    monkeypatch.setattr(last_sequences, "each_subject", None)
+    monkeypatch.setattr(queries, "subject_parts", None)
     for cart in range(1, 20):
         answer = world.publish(f"S.{cart}.paid", b"", *expect(cart + 1, f"S.{cart}.*"))
         assert answer["seq"] == 501 + cart

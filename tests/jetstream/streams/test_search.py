@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pubsub.jetstream.filters import make_filter
+from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams.search import (
     count,
@@ -59,7 +62,10 @@ def test_subject_that_is_removed_meanwhile_is_omitted() -> None:
     assert found == [b"s.%d" % number for number in range(199)]
 
 
-def test_the_last_message_is_found_again_if_it_is_removed_meanwhile() -> None:
+def test_the_last_message_is_found_again_if_it_is_removed_meanwhile(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(queries, "last_at_once", lambda index, selected: None)
     stream = _stream(*(b"s.%d" % number for number in range(100)))
     work = last_message(stream, make_filter(["s.*"]))
     next(work)

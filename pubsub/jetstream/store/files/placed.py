@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from array import array
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from itertools import compress, takewhile
+from itertools import compress, islice, takewhile
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
@@ -16,7 +15,6 @@ from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.subjects import PackedSubjects
 
 if COMPILED:
-    from pubsub.jetstream.native.columns import count_subjects
     from pubsub.jetstream.native.removal import remove
 
 if TYPE_CHECKING:
@@ -24,6 +22,9 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.hints import Hint
 
 __all__ = ["PlacedIndex", "offset_of", "place_at", "segment_of"]
+
+#: The number of subjects that are packed at once: a millisecond.
+_PACKED = 4096
 
 
 def place_at(segment: int, offset: int) -> int:
@@ -185,15 +186,15 @@ class PlacedIndex(RevocableIndex):
     @property
     def has_old_numbers(self) -> bool:
         """Whether a message has a number that its subject does not have any more."""
-        return len(self._by_number) != len(self._subjects)
+        return self.table.has_old_numbers
 
     def pack_subjects(self, numbers: Iterable[int]) -> PackedSubjects:
         """The subjects with these numbers that have messages. A thread may call this."""
-        found = {n: known.text for n in numbers if (known := self._by_number.get(n)) is not None}
-        lengths = array("I", map(len, found.values()))
-        return PackedSubjects(
-            array("I", found).tobytes(), lengths.tobytes(), b"".join(found.values())
-        )
+        rest, parts = iter(numbers), []
+        # the reactor cannot run during a call of the table
+        while some := [*islice(rest, _PACKED)]:
+            parts.append(self.table.pack(some))
+        return PackedSubjects(*map(b"".join, zip(*parts, strict=True)))
 
     # loading hints: first the blocks of all segments, then the subjects
 
@@ -242,24 +243,6 @@ class PlacedIndex(RevocableIndex):
             self.size -= size
             self.live[place >> 32] -= size
 
-    def _count_subjects(self) -> list[tuple[int, int, int, int]]:
-        """The number of each subject, of its messages, and its first and last one."""
-        blocks = sorted(self._blocks.items())
-        if COMPILED:
-            found: list[tuple[int, int, int, int]] = count_subjects(
-                (number * BLOCK, block.subject) for number, block in blocks
-            )
-            return found
-        counts: Counter[int] = Counter()
-        first: dict[int, int] = {}
-        last: dict[int, int] = {}
-        for number, block in blocks:
-            block.add_last(number * BLOCK, counts, last)
-        for number, block in reversed(blocks):
-            block.add_first(number * BLOCK, first)
-        del counts[0]
-        return [(number, count, first[number], last[number]) for number, count in counts.items()]
-
     def learn_subjects(
         self, parts: Sequence[PackedSubjects], read: Callable[[int, int], bytes]
     ) -> bool:
@@ -272,18 +255,10 @@ class PlacedIndex(RevocableIndex):
         :param parts: the subjects in the hints, in order.
         :param read: reads the subject of a message by its place and size; ``b""`` if damaged.
         """
-        found = self._count_subjects()
-        texts = {number: text for part in parts for number, text in part.items()}
-        for number, count, first, last in found:
-            text = texts.get(number) or read(self.place_of(last), self.size_at(last))
-            if not text:
-                return False
-            newer = self._subjects.get(text)
-            known = self._add_subject(text, first, number)
-            known.last = last
-            known.messages = count
-            if newer is not None and newer.number > number:
-                self._subjects[text] = newer
-        self._numbers = max((*(each[0] for each in found), *texts), default=0)
-        self.first_seq = min((each[2] for each in found), default=self.last_seq + 1)
+        blocks = [(number * BLOCK, block) for number, block in sorted(self._blocks.items())]
+        if not self.table.load(
+            blocks, parts, lambda seq: read(self.place_of(seq), self.size_at(seq))
+        ):
+            return False
+        self.first_seq = self._next_live(blocks[0][0] if blocks else 0)
         return True

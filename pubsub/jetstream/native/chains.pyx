@@ -1,0 +1,112 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Arrays and hash tables for millions of small items, which grow without a pause.
+
+An array grows by a page, and a table by a bucket, so nothing large is ever copied. Items refer to
+each other by ids of 32 bits: a table takes 12 bytes for each.
+"""
+
+from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Realloc
+from libc.stdint cimport uint32_t
+from libc.string cimport memset
+
+
+cdef int reserve(Pages* pages, uint32_t at, size_t size) except -1:
+    """Make room for the items up to ``at``, each of ``size`` bytes."""
+    cdef size_t count, room
+    cdef void* grown
+    while at >= pages.room:
+        count = pages.room >> PAGE_BITS
+        if pages.pages == NULL or count:
+            grown = PyMem_Realloc(pages.pages, (count + 1) * sizeof(char*))
+            if grown == NULL:
+                raise MemoryError("no memory for subjects")
+            pages.pages = <char**>grown
+            pages.pages[count] = NULL
+        if count:
+            room = pages.room + PAGE
+            grown = PyMem_Calloc(PAGE, size)
+        else:
+            # most streams have only a few subjects
+            room = 4 * pages.room if pages.room else 4
+            grown = PyMem_Realloc(pages.pages[0], room * size)
+            if grown != NULL:
+                memset(<char*>grown + pages.room * size, 0, (room - pages.room) * size)
+        if grown == NULL:
+            raise MemoryError("no memory for subjects")
+        pages.pages[count] = <char*>grown
+        pages.room = room
+    return 0
+
+
+cdef void free_pages(Pages* pages) noexcept:
+    cdef size_t i
+    for i in range((pages.room + PAGE - 1) >> PAGE_BITS):
+        PyMem_Free(pages.pages[i])
+    PyMem_Free(pages.pages)
+    pages.pages = NULL
+    pages.room = 0
+
+
+cdef int reserve_link(Chains* chains, uint32_t id) except -1:
+    """Make room, so that ``link`` cannot fail for the ids up to this one."""
+    # there are never more buckets than ids
+    if id >= chains.heads.room:
+        reserve(&chains.links, id, sizeof(Link))
+        reserve(&chains.heads, id, 4)
+    return 0
+
+
+cdef void link(Chains* chains, uint32_t id, uint32_t h) noexcept:
+    """Add an id that the table does not have, after ``reserve_link``."""
+    cdef Link* own = link_of(chains, id)
+    cdef uint32_t* head
+    chains.count += 1
+    if chains.count > chains.size:
+        add_bucket(chains)
+    head = head_of(chains, h)
+    own.hash = h
+    own.next = head[0]
+    head[0] = id
+
+
+cdef void add_bucket(Chains* chains) noexcept:
+    """Add a bucket, which takes over about half of the ids of another one."""
+    cdef uint32_t added = chains.size
+    cdef uint32_t id
+    cdef uint32_t* place
+    cdef uint32_t* head = <uint32_t*>item_at(&chains.heads, added, 4)
+    cdef Link* each
+    chains.size += 1
+    if added == 0:
+        return
+    if added > chains.mask:
+        chains.mask = 2 * chains.mask + 1
+    place = <uint32_t*>item_at(&chains.heads, added & (chains.mask >> 1), 4)
+    while place[0]:
+        id = place[0]
+        each = link_of(chains, id)
+        if (each.hash & chains.mask) == added:
+            place[0] = each.next
+            each.next = head[0]
+            head[0] = id
+        else:
+            place = &each.next
+
+
+cdef void unlink(Chains* chains, uint32_t id) noexcept:
+    """Remove an id for which room was reserved, if the table has it."""
+    cdef uint32_t* place
+    if chains.count == 0:
+        return
+    place = head_of(chains, link_of(chains, id).hash)
+    while place[0] and place[0] != id:
+        place = &link_of(chains, place[0]).next
+    if place[0]:
+        place[0] = link_of(chains, id).next
+        chains.count -= 1
+
+
+cdef void free_chains(Chains* chains) noexcept:
+    free_pages(&chains.heads)
+    free_pages(&chains.links)
+    chains.count = chains.size = chains.mask = 0

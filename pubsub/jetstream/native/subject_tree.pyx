@@ -1,0 +1,473 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Finds the subjects that match a pattern: the compiled version of ``subject_tree.py``.
+
+Nodes and lists know only the hashes of tokens. Two tokens with the same hash share their node or
+list, which does no harm, as each subject that is found there is compared with the pattern.
+"""
+
+from array import array as make_array
+
+from cpython.array cimport array, clone, resize_smart
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.mem cimport PyMem_Free, PyMem_Malloc
+from libc.stdint cimport UINT32_MAX, uint32_t
+from libc.string cimport memcmp, memcpy, memset
+
+from pubsub.jetstream.native.chains cimport (
+    PAGE, first_with, free_chains, free_pages, link, link_of, next_with, reserve, reserve_link,
+    unlink,
+)
+from pubsub.router.native.hashing cimport HashKey, hash_bytes, secret_key
+
+cdef enum:
+    # as in ``subject_tree.py``
+    DEEPEST = 32
+    FIRST_TRY = 64
+
+cdef enum:
+    ROOT = 1
+
+cdef array SLOTS = make_array("I")
+# One for all trees, so that a hash stays valid when a stream gets a new tree.
+cdef HashKey key = secret_key()
+
+
+cdef uint32_t hash_of(const char* text, size_t length) noexcept:
+    return <uint32_t>hash_bytes(text, length, &key)
+
+
+cdef inline uint32_t hash_with(const char* token, size_t length, uint32_t number) noexcept:
+    """The hash of a token together with its parent, or with its position."""
+    return hash_of(token, length) + number * <uint32_t>0x9E3779B1
+
+
+cdef inline const char* token_end(const char* at, const char* end) noexcept:
+    while at < end and at[0] != c'.':
+        at += 1
+    return at
+
+
+cdef bint has_empty_token(const char* at, const char* end) noexcept:
+    cdef const char* dot
+    while True:
+        dot = token_end(at, end)
+        if dot == at or dot == end:
+            return dot == at
+        at = dot + 1
+
+
+cdef uint32_t hash_of_last(const char* text, size_t length) noexcept:
+    """The hash of the last token, together with the number of those before it."""
+    cdef uint32_t dots = 0
+    cdef size_t i
+    cdef size_t start = 0
+    for i in range(length):
+        if text[i] == c'.':
+            dots += 1
+            start = i + 1
+    return hash_with(text + start, length - start, dots)
+
+
+cdef inline bint is_wildcard(const char* token, const char* end, char which) noexcept:
+    return token[0] == which and (token + 1 == end or token[1] == c'.')
+
+
+cdef bint is_match(bytes pattern, const char* text, size_t length) noexcept:
+    """Whether a subject matches a valid pattern."""
+    cdef const char* wanted = PyBytes_AS_STRING(pattern)
+    cdef const char* wanted_end = wanted + PyBytes_GET_SIZE(pattern)
+    cdef const char* end = text + length
+    while True:
+        if is_wildcard(wanted, wanted_end, c'>'):
+            return not has_empty_token(text, end)
+        if is_wildcard(wanted, wanted_end, c'*'):
+            if text == end or text[0] == c'.':
+                return False
+            wanted += 1
+            text = token_end(text, end)
+        else:
+            while wanted < wanted_end and wanted[0] != c'.':
+                if text == end or text[0] != wanted[0]:
+                    return False
+                wanted += 1
+                text += 1
+        if wanted == wanted_end or text == end or text[0] != c'.':
+            return wanted == wanted_end and text == end
+        wanted += 1
+        text += 1
+
+
+cdef class Matcher:
+    """Tells whether a subject matches one of a few valid patterns."""
+
+    cdef tuple patterns
+
+    def __init__(self, patterns):
+        self.patterns = tuple(patterns)
+
+    def __call__(self, bytes subject not None):
+        for pattern in self.patterns:
+            if is_match(<bytes?>pattern, subject, len(subject)):
+                return True
+        return False
+
+
+cdef inline Node* node_at(SubjectTree tree, uint32_t id) noexcept:
+    return <Node*>item_at(&tree.nodes, id, sizeof(Node))
+
+
+cdef uint32_t child_of(SubjectTree tree, uint32_t parent, uint32_t h) noexcept:
+    cdef uint32_t id = first_with(&tree.by_token, h)
+    while id and node_at(tree, id).parent != parent:
+        id = next_with(&tree.by_token, id)
+    return id
+
+
+cdef uint32_t add_child(SubjectTree tree, uint32_t parent, uint32_t h) noexcept:
+    """Add a node, for which there has to be room."""
+    cdef uint32_t id = tree.free_nodes
+    cdef Node* above = node_at(tree, parent)
+    cdef Node* node
+    if id:
+        tree.free_nodes = node_at(tree, id).next
+    else:
+        tree.top_node += 1
+        id = tree.top_node
+    node = node_at(tree, id)
+    memset(node, 0, sizeof(Node))
+    node.parent = parent
+    node.next = above.children
+    if node.next:
+        node_at(tree, node.next).previous = id
+    above.children = id
+    link(&tree.by_token, id, h)
+    return id
+
+
+cdef void add_to_node(SubjectTree tree, uint32_t slot) noexcept:
+    cdef Leaf* leaf = leaf_at(tree, slot)
+    cdef const char* at = leaf.text
+    cdef const char* end = at + leaf.length
+    cdef const char* dot = token_end(at, end)
+    cdef uint32_t id = ROOT
+    cdef uint32_t child, h
+    cdef int depth = 0
+    cdef Node* node
+    while dot < end and depth < DEEPEST:
+        h = hash_with(at, dot - at, id)
+        child = child_of(tree, id, h)
+        id = child if child else add_child(tree, id, h)
+        depth += 1
+        at = dot + 1
+        dot = token_end(at, end)
+        if child == 0 and dot < end:
+            leaf.node = id
+            node_at(tree, id).tail = slot
+            return
+    node = node_at(tree, id)
+    leaf.node = id
+    leaf.next = node.ends
+    if leaf.next:
+        leaf_at(tree, leaf.next).previous = slot
+    node.ends = slot
+
+
+cdef void remove_from_node(SubjectTree tree, uint32_t slot) noexcept:
+    cdef Leaf* leaf = leaf_at(tree, slot)
+    cdef uint32_t id = leaf.node
+    cdef Node* node = node_at(tree, id)
+    if node.tail == slot:
+        node.tail = 0
+    elif leaf.previous:
+        leaf_at(tree, leaf.previous).next = leaf.next
+    else:
+        node.ends = leaf.next
+    if leaf.next:
+        leaf_at(tree, leaf.next).previous = leaf.previous
+    while id != ROOT and not (node.tail or node.ends or node.children):
+        unlink(&tree.by_token, id)
+        if node.previous:
+            node_at(tree, node.previous).next = node.next
+        else:
+            node_at(tree, node.parent).children = node.next
+        if node.next:
+            node_at(tree, node.next).previous = node.previous
+        node.next = tree.free_nodes
+        tree.free_nodes = id
+        id = node.parent
+        node = node_at(tree, id)
+
+
+cdef void add_to_alike(SubjectTree tree, uint32_t slot) noexcept:
+    cdef Leaf* leaf = leaf_at(tree, slot)
+    cdef uint32_t h = hash_of_last(leaf.text, leaf.length)
+    cdef uint32_t first = first_with(&tree.by_last, h)
+    if first == 0:
+        link(&tree.by_last, slot, h)
+        return
+    leaf.previous_alike = first
+    leaf.next_alike = leaf_at(tree, first).next_alike
+    leaf_at(tree, first).next_alike = slot
+    if leaf.next_alike:
+        leaf_at(tree, leaf.next_alike).previous_alike = slot
+
+
+cdef void remove_from_alike(SubjectTree tree, uint32_t slot) noexcept:
+    cdef Leaf* leaf = leaf_at(tree, slot)
+    if leaf.next_alike:
+        leaf_at(tree, leaf.next_alike).previous_alike = leaf.previous_alike
+    if leaf.previous_alike:
+        leaf_at(tree, leaf.previous_alike).next_alike = leaf.next_alike
+        return
+    unlink(&tree.by_last, slot)
+    if leaf.next_alike:
+        link(&tree.by_last, leaf.next_alike, link_of(&tree.by_last, slot).hash)
+
+
+cdef int share(SubjectTree tree, const char* text, size_t length) except -1:
+    """Shorten the common beginning of all subjects for a new one."""
+    cdef size_t same = 0
+    cdef const char* shared
+    if tree.shared is None:
+        tree.shared = text[:length]
+    shared = PyBytes_AS_STRING(tree.shared)
+    if PyBytes_GET_SIZE(tree.shared) and not has_empty_token(text, text + length):
+        length = min(length, <size_t>PyBytes_GET_SIZE(tree.shared))
+        while same < length and shared[same] == text[same]:
+            same += 1
+    if same < <size_t>PyBytes_GET_SIZE(tree.shared):
+        tree.shared = shared[:same]
+    return 0
+
+
+cdef class Lookup:
+    """Collects the slots of the subjects that match patterns.
+
+    Its methods return false when they would have to look at more than ``left`` nodes and subjects.
+    """
+
+    cdef SubjectTree tree
+    cdef bytes pattern
+    cdef const char* end
+    cdef Py_ssize_t left
+    cdef array found
+    cdef Py_ssize_t count
+
+    cdef bint check(self, uint32_t slot) except -1:
+        cdef Leaf* leaf = leaf_at(self.tree, slot)
+        self.left -= 1
+        if is_match(self.pattern, leaf.text, leaf.length):
+            resize_smart(self.found, self.count + 1)
+            self.found.data.as_uints[self.count] = slot
+            self.count += 1
+        return self.left >= 0
+
+    cdef bint walk(self, uint32_t id, const char* token, int depth) except -1:
+        """Search from a node, with the token of the pattern that follows it."""
+        cdef SubjectTree tree = self.tree
+        cdef Node* node = node_at(tree, id)
+        cdef const char* dot = token_end(token, self.end)
+        cdef bint is_rest = is_wildcard(token, self.end, c'>')
+        cdef uint32_t each = node.ends if dot == self.end or depth == DEEPEST else 0
+        self.left -= 1
+        if self.left < 0 or (node.tail and not self.check(node.tail)):
+            return False
+        while each:
+            if not self.check(each):
+                return False
+            each = leaf_at(tree, each).next
+        if dot == self.end and not is_rest:
+            return True
+        if not is_rest and not is_wildcard(token, self.end, c'*'):
+            each = child_of(tree, id, hash_with(token, dot - token, id))
+            return each == 0 or self.walk(each, dot + 1, depth + 1)
+        each = node.children
+        while each:
+            if not self.walk(each, token if is_rest else dot + 1, depth + 1):
+                return False
+            each = node_at(tree, each).next
+        return True
+
+    cdef bint walk_alike(self) except -1:
+        """Search the subjects with the last token of the pattern."""
+        cdef uint32_t h = hash_of_last(self.pattern, len(self.pattern))
+        cdef uint32_t each = first_with(&self.tree.by_last, h)
+        while each:
+            if not self.check(each):
+                return False
+            each = leaf_at(self.tree, each).next_alike
+        return True
+
+    cdef bint add(self, bytes pattern) except -1:
+        """Search for a valid pattern."""
+        cdef const char* start = pattern
+        cdef const char* last = start
+        cdef const char* dot
+        cdef bint has_star = False
+        cdef uint32_t slot
+        self.pattern = pattern
+        self.end = start + len(pattern)
+        dot = token_end(last, self.end)
+        while dot < self.end:
+            has_star = has_star or is_wildcard(last, self.end, c'*')
+            last = dot + 1
+            dot = token_end(last, self.end)
+        if is_wildcard(last, self.end, c'*') or is_wildcard(last, self.end, c'>'):
+            return self.walk(ROOT, start, 0)
+        if has_star:
+            return self.race()
+        slot = self.tree.find(start, len(pattern), hash_of(start, len(pattern)))
+        return slot == 0 or self.check(slot)
+
+    cdef bint race(self) except -1:
+        """Try both ways with growing limits, until one of them ends."""
+        cdef Py_ssize_t allowed = self.left
+        cdef Py_ssize_t before = self.count
+        cdef Py_ssize_t limit = FIRST_TRY
+        cdef int way
+        while True:
+            limit = min(limit, allowed)
+            for way in range(2):
+                self.left = limit
+                self.count = before
+                if self.walk(ROOT, self.pattern, 0) if way else self.walk_alike():
+                    self.left += allowed - limit
+                    return True
+            if limit == allowed:
+                return False
+            limit *= 8
+
+
+cdef class SubjectTree:
+    """A set of subjects."""
+
+    def __dealloc__(self):
+        cdef uint32_t slot
+        for slot in range(self.top):
+            PyMem_Free(leaf_at(self, slot + 1).text)
+        self.free_all()
+
+    def __len__(self):
+        return self.by_text.count
+
+    def add(self, bytes subject not None):
+        """Add a subject that the tree does not have."""
+        cdef uint32_t slot = self.reserve_slot()
+        try:
+            self.place(slot, subject, len(subject), hash_of(subject, len(subject)))
+        except MemoryError:
+            self.release(slot)
+            raise
+
+    def remove(self, bytes subject not None):
+        """Remove a subject that the tree has."""
+        cdef uint32_t slot = self.find(subject, len(subject), hash_of(subject, len(subject)))
+        if slot == 0:
+            raise KeyError(subject)
+        self.release(slot)
+
+    def covers(self, bytes pattern not None):
+        """Whether all subjects are known to match a valid pattern."""
+        cdef Py_ssize_t length = len(pattern) - 1
+        return (
+            self.shared is not None and 2 <= length <= len(self.shared)
+            and pattern[length] == c'>' and pattern[length - 1] == c'.'
+            and memcmp(<const char*>pattern, <const char*>self.shared, length) == 0
+        )
+
+    def matching(self, patterns, Py_ssize_t most):
+        """The subjects that match one of some valid patterns; ``None`` if that needs a look at
+        more than ``most`` nodes and subjects."""
+        slots = self.slots_matching(patterns, most)
+        return None if slots is None else [text_at(self, slot) for slot in slots]
+
+    cdef object slots_matching(self, patterns, Py_ssize_t most):
+        """The same as :meth:`matching`, with an array of their slots."""
+        cdef Lookup lookup = Lookup()
+        lookup.tree = self
+        lookup.left = most
+        lookup.found = clone(SLOTS, 0, False)
+        for pattern in patterns if self.top_node else ():
+            if not lookup.add(<bytes?>pattern):
+                return None
+        resize_smart(lookup.found, lookup.count)
+        if len(patterns) > 1:
+            return make_array("I", dict.fromkeys(lookup.found))
+        return lookup.found
+
+    cdef uint32_t find(self, const char* text, size_t length, uint32_t h) noexcept:
+        """The slot of a subject with the hash ``h``; 0 if the tree does not have it."""
+        cdef uint32_t slot = first_with(&self.by_text, h)
+        cdef Leaf* leaf
+        while slot:
+            leaf = leaf_at(self, slot)
+            if leaf.length == length and memcmp(leaf.text, text, length) == 0:
+                break
+            slot = next_with(&self.by_text, slot)
+        return slot
+
+    cdef uint32_t reserve_slot(self) except 0:
+        """Return a slot without a subject. It is at most ``top + 1``."""
+        cdef uint32_t slot = self.free_leaves
+        if slot:
+            self.free_leaves = leaf_at(self, slot).next
+            leaf_at(self, slot).next = 0
+        else:
+            if self.top >= UINT32_MAX >> 1:
+                raise MemoryError("too many subjects")
+            slot = self.top + 1
+            if slot >= self.leaves.room:
+                reserve_link(&self.by_text, slot)
+                reserve_link(&self.by_last, slot)
+                reserve(&self.leaves, slot, sizeof(Leaf))
+            self.top = slot
+        self.used += 1
+        return slot
+
+    cdef int place(self, uint32_t slot, const char* text, size_t length, uint32_t h) except -1:
+        """Give a reserved slot its subject, whose hash is ``h``. A failure changes nothing."""
+        cdef Leaf* leaf = leaf_at(self, slot)
+        cdef uint32_t node = max(self.top_node, <uint32_t>ROOT) + 1
+        if length > UINT32_MAX or node > UINT32_MAX >> 1:
+            raise MemoryError("no memory for subjects")
+        if node >= self.nodes.room:
+            reserve_link(&self.by_token, node)
+            reserve(&self.nodes, node, sizeof(Node))
+        self.top_node = node - 1
+        share(self, text, length)
+        leaf.text = <char*>PyMem_Malloc(length)
+        if leaf.text == NULL:
+            raise MemoryError("no memory for subjects")
+        memcpy(leaf.text, text, length)
+        leaf.length = <uint32_t>length
+        link(&self.by_text, slot, h)
+        add_to_node(self, slot)
+        add_to_alike(self, slot)
+        return 0
+
+    cdef void release(self, uint32_t slot) noexcept:
+        """Free a slot that is in use. After the last one, ``top`` may be 0 again."""
+        cdef Leaf* leaf = leaf_at(self, slot)
+        if leaf.text != NULL:
+            unlink(&self.by_text, slot)
+            remove_from_node(self, slot)
+            remove_from_alike(self, slot)
+            PyMem_Free(leaf.text)
+        memset(leaf, 0, sizeof(Leaf))
+        leaf.next = self.free_leaves
+        self.free_leaves = slot
+        self.used -= 1
+        if self.used == 0:
+            self.shared = None
+            # a work queue is empty again and again
+            if self.top >= PAGE:
+                self.free_all()
+
+    cdef void free_all(self) noexcept:
+        """Free all memory but that of the texts."""
+        free_pages(&self.leaves)
+        free_pages(&self.nodes)
+        free_chains(&self.by_text)
+        free_chains(&self.by_last)
+        free_chains(&self.by_token)
+        self.top = self.free_leaves = self.top_node = self.free_nodes = 0

@@ -1,0 +1,481 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The subjects in the index of a stream: the compiled version of ``store/subjects.py``.
+
+There is no Python object for a subject. It takes 100 bytes besides its text, 56 of them in the tree.
+"""
+
+from array import array as make_array
+from os import urandom
+
+from cpython.array cimport array, clone
+from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t, uint64_t
+from libc.string cimport memcpy
+
+from pubsub.store_interfaces import SubjectState
+
+from pubsub.jetstream.native.chains cimport (
+    free_chains, free_pages, head_of, link, link_of, reserve, reserve_link, unlink,
+)
+from pubsub.jetstream.native.columns cimport Column, close_column, number_in, open_column
+from pubsub.jetstream.native.subject_tree cimport Leaf, hash_of, is_match, leaf_at, text_at
+from pubsub.router.native.hashing cimport prefetch_memory
+
+cdef enum:
+    # The number of patterns up to which a subject is compared with each.
+    QUICK = 16
+    # The slots that are examined in one step with such a filter, and with any other.
+    QUICK_STEP = 16384
+    SLOW_STEP = 256
+    # The number of subjects from which on their data is not in the caches of the processor.
+    MANY = 4096
+    # The subjects that ``popitem`` removes.
+    POPPED = 16
+
+cdef array NUMBERS = make_array("I")
+cdef array SEQUENCES = make_array("Q")
+cdef uint32_t SECRET = int.from_bytes(urandom(4), "little") | 1
+
+
+cdef class TextFilter:
+    """Compares the subjects of a tree with a filter.
+
+    :param selected: ``None`` for all subjects.
+    """
+
+    def __init__(self, selected):
+        patterns = getattr(selected, "valid_patterns", None)
+        self.selected = selected
+        if patterns is not None and len(patterns) <= QUICK:
+            self.patterns = patterns
+
+    cdef bint matches(self, SubjectTree tree, uint32_t slot) except -1:
+        cdef Leaf* leaf
+        if self.patterns is None:
+            return self.selected is None or bool(self.selected.matches(text_at(tree, slot)))
+        leaf = leaf_at(tree, slot)
+        for pattern in self.patterns:
+            if is_match(<bytes?>pattern, leaf.text, leaf.length):
+                return True
+        return False
+
+
+cdef class IndexedSubject:
+    """Shows a subject of a table to Python code, as long as the table has it."""
+
+    cdef SubjectTable table
+    cdef uint32_t slot
+    cdef readonly uint32_t number
+
+    cdef Subject* known(self) except NULL:
+        if (
+            self.table is None or self.slot > self.table.tree.top
+            or state_at(self.table, self.slot).number != self.number
+        ):
+            raise KeyError(self.number)
+        return state_at(self.table, self.slot)
+
+    @property
+    def text(self):
+        cdef uint32_t slot = self.known().slot
+        return text_at(self.table.tree, slot)
+
+    @property
+    def first(self):
+        return self.known().first
+
+    @first.setter
+    def first(self, uint64_t seq):
+        self.known().first = seq
+
+    @property
+    def last(self):
+        return self.known().last
+
+    @last.setter
+    def last(self, uint64_t seq):
+        self.known().last = seq
+
+    @property
+    def messages(self):
+        return self.known().messages
+
+    @messages.setter
+    def messages(self, uint64_t count):
+        self.known().messages = count
+
+    def state(self):
+        """The first and last message of the subject, and their number."""
+        cdef Subject* known = self.known()
+        return SubjectState(known.first, known.last, known.messages)
+
+
+cdef IndexedSubject shown(SubjectTable table, Subject* known):
+    cdef IndexedSubject made
+    if known == NULL:
+        return None
+    made = IndexedSubject.__new__(IndexedSubject)
+    made.table = table
+    made.slot = known.slot
+    made.number = known.number
+    return made
+
+
+cdef array checked(array numbers):
+    if numbers is None or numbers.typecode != "I":
+        raise TypeError("the numbers of subjects have 32 bits")
+    return numbers
+
+
+cdef int count_block(SubjectTable table, uint64_t start, object subjects) except -1:
+    """Add the messages of a block to their subjects, which have no texts yet."""
+    cdef Column column
+    cdef Subject* known = NULL
+    cdef Py_ssize_t at
+    cdef uint32_t number
+    open_column(&column, subjects)
+    try:
+        for at in range(column.length):
+            number = number_in(&column, at)
+            if number == 0:
+                continue
+            if known == NULL or known.number != number:
+                known = numbered(table, number)
+            if known == NULL:
+                known = table.reserve_number(number, start + at)
+            else:
+                known.last = start + at
+                known.messages += 1
+    finally:
+        close_column(&column)
+    return 0
+
+
+cdef int name(SubjectTable table, Subject* known, const char* text, size_t length) except -1:
+    """Give a counted subject its text. Of two numbers for one text, only the higher is found."""
+    cdef uint32_t h = hash_of(text, length)
+    cdef Subject* other = table.find(text, length, h)
+    table.tree.place(known.slot, text, length, h)
+    if other != NULL:
+        unlink(&table.tree.by_text, other.slot if other.number < known.number else known.slot)
+    return 0
+
+
+cdef int name_all(SubjectTable table, bytes numbers, bytes lengths, bytes texts) except -1:
+    """Give the counted subjects that have none the texts of a ``PackedSubjects``."""
+    cdef const char* text = texts
+    cdef size_t left = len(texts)
+    cdef Py_ssize_t at
+    cdef uint32_t number, length
+    cdef Subject* known
+    if len(numbers) != len(lengths) or len(numbers) % 4:
+        raise ValueError("the subjects have another number of lengths")
+    for at in range(0, len(numbers), 4):
+        memcpy(&number, <const char*>numbers + at, 4)
+        memcpy(&length, <const char*>lengths + at, 4)
+        if length > left:
+            raise ValueError("the subjects are shorter than their lengths")
+        table.numbers = max(table.numbers, number)
+        known = numbered(table, number)
+        if length and known != NULL and leaf_at(table.tree, known.slot).text == NULL:
+            name(table, known, text, length)
+        text += length
+        left -= length
+    return 0
+
+
+cdef class SubjectTable:
+    """The subjects that have messages, by their texts and their numbers."""
+
+    def __cinit__(self, uint32_t numbers=0):
+        self.tree = SubjectTree()
+        self.secret = SECRET
+        self.numbers = numbers
+
+    def __dealloc__(self):
+        free_pages(&self.states)
+        free_chains(&self.by_number)
+
+    def __len__(self):
+        return self.tree.by_text.count
+
+    @property
+    def has_old_numbers(self):
+        return self.by_number.count != self.tree.by_text.count
+
+    def get(self, bytes text not None):
+        return shown(self, self.find(text, len(text), 0))
+
+    def numbered(self, uint32_t number):
+        return shown(self, numbered(self, number))
+
+    def text_of(self, uint32_t number):
+        return text_at(self.tree, self.existing(number).slot)
+
+    def add(self, bytes text not None, uint64_t seq):
+        return shown(self, self.insert(text, len(text), seq))
+
+    def remove(self, IndexedSubject known not None):
+        self.delete(self.existing(known.number))
+
+    def popitem(self):
+        cdef int left = POPPED
+        if self.remaining == 0:
+            self.remaining = self.tree.top
+        while left and self.remaining and self.tree.used:
+            if state_at(self, self.remaining).number:
+                self.delete(state_at(self, self.remaining))
+                left -= 1
+            self.remaining -= 1
+
+    def subtract(self, array numbers, uint64_t start):
+        cdef dict texts = {}
+        cdef list without_last = []
+        cdef Subject* known = NULL
+        cdef Py_ssize_t at
+        cdef uint32_t number
+        for at in range(len(checked(numbers))):
+            number = numbers.data.as_uints[at]
+            if number == 0:
+                continue
+            if known == NULL or known.number != number:
+                known = self.existing(number)
+                key = number
+                if key not in texts:
+                    texts[key] = text_at(self.tree, known.slot)
+            known.messages -= 1
+            known.first = 0
+            if known.messages == 0:
+                self.delete(known)
+                known = NULL
+            elif known.last == start + at:
+                without_last.append(shown(self, known))
+        return texts, without_last
+
+    # search
+
+    def covers(self, selected):
+        patterns = getattr(selected, "valid_patterns", None)
+        for pattern in patterns if patterns is not None and len(patterns) <= QUICK else ():
+            if self.tree.covers(pattern):
+                return True
+        return False
+
+    def matching(self, selected, Py_ssize_t most):
+        cdef array found
+        cdef Py_ssize_t at
+        cdef Subject* known
+        cdef bytes literal = selected.literal
+        if literal:
+            known = self.find(literal, len(literal), 0)
+            return make_array("I", () if known == NULL else (known.number,))
+        patterns = getattr(selected, "valid_patterns", None)
+        if patterns is None or len(patterns) > most:
+            return None
+        found = self.tree.slots_matching(patterns, most)
+        for at in range(0 if found is None else len(found)):
+            found.data.as_uints[at] = state_at(self, found.data.as_uints[at]).number
+        return found
+
+    def scan(self, selected):
+        cdef TextFilter wanted = TextFilter(selected)
+        cdef uint32_t step = QUICK_STEP if selected is None or wanted.patterns else SLOW_STEP
+        cdef uint32_t highest = self.numbers
+        cdef uint32_t slot = 0
+        cdef uint32_t end, number
+        cdef Py_ssize_t count
+        cdef array found
+        while slot < self.tree.top:
+            end = min(slot + step, self.tree.top)
+            found = clone(NUMBERS, end - slot, False)
+            count = 0
+            while slot < end:
+                slot += 1
+                number = state_at(self, slot).number
+                if 0 < number <= highest and wanted.matches(self.tree, slot):
+                    found.data.as_uints[count] = number
+                    count += 1
+            yield found[:count]
+
+    def span(self, array numbers, uint64_t seq):
+        cdef array later = clone(NUMBERS, len(checked(numbers)), False)
+        cdef uint64_t first = UINT64_MAX
+        cdef uint64_t last = 0
+        cdef uint64_t messages = 0
+        cdef Py_ssize_t at
+        cdef Py_ssize_t count = 0
+        cdef Subject* known
+        for at in range(len(numbers)):
+            known = self.existing(numbers.data.as_uints[at])
+            if known.last >= seq:
+                later.data.as_uints[count] = known.number
+                count += 1
+                first = min(first, known.first)
+                last = max(last, known.last)
+                messages += known.messages
+        return later[:count], SubjectState(first if count else 0, last, messages)
+
+    def lasts(self, array numbers, uint64_t up_to):
+        cdef array found = clone(SEQUENCES, len(checked(numbers)), False)
+        cdef list later = []
+        cdef Py_ssize_t at
+        cdef Py_ssize_t count = 0
+        cdef Subject* known
+        for at in range(len(numbers)):
+            known = self.existing(numbers.data.as_uints[at])
+            if known.last <= up_to:
+                found.data.as_ulonglongs[count] = known.last
+                count += 1
+            else:
+                later.append(text_at(self.tree, known.slot))
+        return found[:count], later
+
+    def counts(self, array numbers):
+        cdef dict found = {}
+        cdef Py_ssize_t at
+        cdef Subject* known
+        for at in range(len(checked(numbers))):
+            known = self.existing(numbers.data.as_uints[at])
+            found[text_at(self.tree, known.slot)] = known.messages
+        return found
+
+    def texts_at(self, dict blocks not None, uint64_t length, seqs):
+        cdef list found = []
+        cdef Column column
+        cdef uint64_t seq
+        cdef uint64_t current = UINT64_MAX
+        cdef uint32_t number
+        column.length = column.width = 0
+        try:
+            for seq in seqs:
+                if seq // length != current:
+                    close_column(&column)
+                    column.length = column.width = 0
+                    current = seq // length
+                    block = blocks.get(current)
+                    if block is not None:
+                        open_column(&column, block.subject)
+                number = 0
+                if seq % length < <uint64_t>column.length:
+                    number = number_in(&column, seq % length)
+                found.append(text_at(self.tree, self.existing(number).slot) if number else b"")
+        finally:
+            close_column(&column)
+        return found
+
+    # files
+
+    def pack(self, numbers):
+        cdef array found = make_array("I")
+        cdef array lengths = make_array("I")
+        cdef bytearray texts = bytearray()
+        cdef bytes text
+        cdef Subject* known
+        for number in numbers:
+            known = numbered(self, number)
+            if known != NULL:
+                text = text_at(self.tree, known.slot)
+                found.append(number)
+                lengths.append(len(text))
+                texts += text
+        return found.tobytes(), lengths.tobytes(), bytes(texts)
+
+    def load(self, blocks, parts, read):
+        cdef uint32_t slot
+        cdef bytes text
+        for start, block in blocks:
+            count_block(self, start, block.subject)
+        try:
+            for numbers, lengths, texts in reversed(parts):
+                name_all(self, bytes(numbers), bytes(lengths), bytes(texts))
+            for slot in range(1, self.tree.top + 1):
+                if state_at(self, slot).number and leaf_at(self.tree, slot).text == NULL:
+                    text = read(state_at(self, slot).last)
+                    if not text:
+                        return False
+                    name(self, state_at(self, slot), text, len(text))
+            return True
+        finally:
+            # all other methods rely on each subject having a text
+            for slot in range(self.tree.top, 0, -1):
+                if slot <= self.tree.top and state_at(self, slot).number:
+                    if leaf_at(self.tree, slot).text == NULL:
+                        self.delete(state_at(self, slot))
+
+    # for compiled code
+
+    cdef Subject* find(self, const char* text, size_t length, uint32_t h) noexcept:
+        """The subject with a text; NULL if there is none.
+
+        :param h: the result of :meth:`expect`, or 0.
+        """
+        cdef uint32_t slot = self.tree.find(text, length, h if h else hash_of(text, length))
+        return state_at(self, slot) if slot else NULL
+
+    cdef Subject* existing(self, uint32_t number) except NULL:
+        cdef Subject* known = numbered(self, number)
+        if known == NULL:
+            raise KeyError(number)
+        return known
+
+    cdef Subject* reserve_number(self, uint32_t number, uint64_t seq) except NULL:
+        """Add a subject with one message, and no text yet."""
+        cdef uint32_t slot = self.tree.top + 1
+        cdef Subject* known
+        if slot >= self.states.room:
+            reserve_link(&self.by_number, slot)
+            reserve(&self.states, slot, sizeof(Subject))
+        slot = self.tree.reserve_slot()
+        known = state_at(self, slot)
+        known.first = known.last = seq
+        known.messages = 1
+        known.number = number
+        known.slot = slot
+        link(&self.by_number, slot, hash_of_number(self, number))
+        self.numbers = max(self.numbers, number)
+        return known
+
+    cdef Subject* insert(self, const char* text, size_t length, uint64_t seq) except NULL:
+        """Add a subject with its first message."""
+        cdef Subject* known
+        if self.numbers == UINT32_MAX:
+            raise OverflowError("the stream has used all numbers for subjects")
+        known = self.reserve_number(self.numbers + 1, seq)
+        try:
+            self.tree.place(known.slot, text, length, hash_of(text, length))
+        except MemoryError:
+            self.delete(known)
+            raise
+        return known
+
+    cdef void delete(self, Subject* known) noexcept:
+        unlink(&self.by_number, known.slot)
+        known.number = 0
+        self.tree.release(known.slot)
+        if self.tree.top == 0:
+            free_pages(&self.states)
+            free_chains(&self.by_number)
+
+    # With 100,000 subjects, each search waits for memory three times. These steps before it, each
+    # for several subjects, let the processor load their data at the same time.
+
+    cdef uint32_t expect(self, const char* text, size_t length) noexcept:
+        """Return the hash of a subject that will be searched soon; 0 if there are only a few."""
+        cdef uint32_t h
+        if self.tree.by_text.count < MANY:
+            return 0
+        h = hash_of(text, length)
+        prefetch_memory(head_of(&self.tree.by_text, h))
+        return h
+
+    cdef void load_state(self, uint32_t h) noexcept:
+        """Load the first subject in the bucket, after :meth:`expect` has returned a hash."""
+        cdef uint32_t slot = head_of(&self.tree.by_text, h)[0]
+        prefetch_memory(link_of(&self.tree.by_text, slot))
+        prefetch_memory(leaf_at(self.tree, slot))
+        prefetch_memory(state_at(self, slot))
+
+    cdef void load_text(self, uint32_t h) noexcept:
+        """Load the text of the subject with this hash."""
+        cdef uint32_t slot = first_with(&self.tree.by_text, h)
+        prefetch_memory(state_at(self, slot))
+        prefetch_memory(leaf_at(self.tree, slot).text)
