@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.consumers.key_progress import KeyProgress
 from pubsub.jetstream.consumers.key_rule import KeyRule, keys_of, mark_of, tokens_of
+from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.steps import sort
 
@@ -127,7 +128,8 @@ class KeyOrder:
         self._stream, self._progress, self._wake = stream, progress, wake
         self._limit = _UNLIMITED if rule is None else rule.limit
         self.tokens = rule.tokens if rule else tokens_of(next(iter(progress.marks.values())))
-        self._keys = progress.keys = KeyProgress(progress, stream, self.tokens, self._released)
+        released = weakly(self._released)
+        self._keys = progress.keys = KeyProgress(progress, stream, self.tokens, released)
         #: in the order in which they began
         self._lines: dict[bytes, _Line] = {}
         #: By key: the lines that can deliver, in the order of their turns; those that need a

@@ -182,6 +182,7 @@ class Progress:
             slices.empty(items)
         slices.empty(self._deadlines)
         self._clear()
+        self.keys = None
 
     def recall(
         self,

@@ -47,6 +47,7 @@ def _left_behind(world: World, config: dict[str, Any]) -> Counter[str]:
     "config",
     [
         {"filter_subject": "S.*"},
+        {"metadata": {"pubsub.max_ack_pending_per_key": "1"}},
         {"priority_policy": "pinned_client", "priority_groups": ["g"]},
         {"deliver_subject": "to", "flow_control": True, "idle_heartbeat": SECOND},
         {"mem_storage": True, "deliver_policy": "last_per_subject", "filter_subject": "S.>"},
