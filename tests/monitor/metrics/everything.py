@@ -62,7 +62,7 @@ def linked_server() -> Everything:
     """A server with a stream, a consumer, a route, gateways and a leaf node."""
     server = Everything("A")
     server.world.stream()
-    server.world.consumer()
+    server.world.consumer(metadata={"pubsub.max_ack_pending_per_key": "1"})
     network = Network()
     route = member(network.node("a"))
     network.settle(2)
