@@ -70,6 +70,8 @@ _PIECE = 256 * 1024
 _PAUSE = 0.05
 #: Nanoseconds between two snapshots of a catalog that changes, unless the Raft log needs one.
 _STORED = 60 * 10**9
+#: Seconds between two lines of the log about a snapshot that does not arrive.
+_REPORTS = 10.0
 
 
 class Report(NamedTuple):
@@ -150,6 +152,8 @@ class MetaGroup:
         #: by server: the index and the lines of the snapshot that it is fetching
         self._offered: dict[int, tuple[int, bytes]] = {}
         self._opened = clock.seconds()
+        #: when a failure to fetch a snapshot is logged next; ``None`` unless the last one failed
+        self._report_at: float | None = None
 
     # the state
 
@@ -317,6 +321,8 @@ class MetaGroup:
         cluster: str = "",
         keep: Sequence[int] = (),
         avoid: Collection[int] = (),
+        *,
+        moves: bool = False,
     ) -> tuple[int, ...]:
         """Choose ``num_replicas`` servers for a stream. The first one is online, unless it is kept;
         a minority of the others may be offline.
@@ -324,6 +330,7 @@ class MetaGroup:
         :param cluster: the preferred one; by default that of the kept servers, or of this one.
         :param keep: servers that stay, the most important first.
         :param avoid: servers that are not added.
+        :param moves: whether the stream exists, so that the added servers have to copy it.
         :raises ApiError: there are too few suitable servers.
         """
         servers = self.catalog.servers
@@ -335,7 +342,7 @@ class MetaGroup:
             self._candidate(key, config) for key in keys if key in keep or key not in avoid
         ]
         order = dict.fromkeys(filter(None, clusters)) or [""]
-        return choose_servers(config, candidates, order, self.unique_tag, keep)
+        return choose_servers(config, candidates, order, self.unique_tag, keep, moves=moves)
 
     def _candidate(self, key: int, config: StreamConfig) -> Candidate:
         server, report = self.catalog.servers[key], self.reports.get(key, Report(is_leaving=True))
@@ -361,7 +368,8 @@ class MetaGroup:
         leaving = self.catalog.servers.get(server)
         config = replace(config, num_replicas=len(keep) + 1)
         try:
-            wanted = self.place(config, leaving.cluster if leaving else "", keep, [server])
+            cluster = leaving.cluster if leaving else ""
+            wanted = self.place(config, cluster, keep, [server], moves=True)
         except ApiError:
             if not keep or not shrink:
                 raise ApiError(errors.PEER_REMAP) from None
@@ -460,7 +468,12 @@ class MetaGroup:
     def apply(self, position: Position, body: bytes | memoryview) -> None:
         """Apply an entry, soon."""
         self.applied_bytes += len(body)
-        self._enqueue(self._apply(self.membership, position, bytes(body)))
+        applied = self._enqueue(self._apply(self.membership, position, bytes(body)))
+        applied.addErrback(self._not_applied, position.index)
+
+    def _not_applied(self, failure: Failure, index: int) -> None:
+        self._failed(failure)
+        self._stop(f"entry {index} of the catalog cannot be applied: {failure.value!r}")
 
     def _apply(
         self, membership: MetaMembership | None, position: Position, body: bytes
@@ -469,29 +482,18 @@ class MetaGroup:
             return
         if position.index <= self.position.index or self.is_stopped:
             return
-        catalog, outcomes = self.catalog, list[Exception | None]()
         try:
             entry = CatalogEntry.decode(body) if body else None
         except ValueError as error:
             self._stop(f"entry {position.index} of the catalog cannot be applied: {error}")
             return
-        if entry is None or entry.after != catalog.writers.get(entry.writer, 0):
-            self.position = position
-            return
-        servers = {**catalog.servers}
-        for change, quota in entry.changes:
-            try:
-                yield from catalog.apply(change, quota)
-                outcomes.append(None)
-            except (Conflict, ApiError) as refusal:
-                outcomes.append(refusal)
-            yield
-        catalog.writers[entry.writer] = position.index
+        catalog, servers = self.catalog, {**self.catalog.servers}
+        outcomes = entry and (yield from catalog.apply_entry(entry, position.index))
         if membership == self.membership:
             self.position = position
         if servers != catalog.servers:
             self.changed()
-        if entry.writer == self.server:
+        if entry is not None and outcomes is not None and entry.writer == self.server:
             self._writes.applied(body, outcomes)
 
     def _stop(self, problem: str) -> None:
@@ -656,20 +658,31 @@ class MetaGroup:
             data = await self._fetch(group, self.leader)
             snapshot: CatalogSnapshot = await self._in_thread(CatalogSnapshot.decode, data)
             await self._storing.run(lambda: ensureDeferred(self._restore(group, snapshot)))
-        except (ConsensusError, OSError):
-            # the host calls again
-            pass
-        except ValueError as error:
-            self._log.warn("The catalog of the meta leader is unreadable: {error}", error=error)
+            self._report_at = None
+        except (ConsensusError, OSError, ValueError) as error:
+            self._not_fetched(error)
         finally:
             self._is_fetching = False
+
+    def _not_fetched(self, error: Exception) -> None:
+        """Log a failure that lasts, as the host calls again and again. One is usual in an
+        election."""
+        now = self._clock.seconds()
+        if self._report_at is None:
+            self._report_at = now + PATIENCE
+        elif now >= self._report_at:
+            self._report_at = now + _REPORTS
+            self._log.warn(
+                "JetStream cannot fetch the catalog from the meta leader, and tries again: {error}",
+                error=str(error),
+            )
 
     async def _fetch(self, group: IGroup, leader: int) -> bytes:
         index, size, data = 0, 1, bytearray()
         while len(data) < size:
             answer = await group.request(leader, _FETCH + _piece.pack(index, len(data)))
             if len(answer) <= _piece.size:
-                raise NotLeader
+                raise NotLeader("it offers none")
             index, size = _piece.unpack_from(answer)
             data += answer[_piece.size :]
         return bytes(data)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import FormerPlacement
+from pubsub.jetstream.catalog.state import share_of
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY, Placement, StreamConfig
 from pubsub.jetstream.usage import no_space
@@ -30,12 +31,19 @@ __all__ = [
     "cancelled",
     "check_change",
     "check_room",
+    "is_unmovable",
     "moved",
     "replaced",
     "updated",
 ]
 
 UNMOVABLE = "this server's store supports neither several replicas nor moves"
+
+
+def is_unmovable(meta: MetaGroup, record: StreamRecord) -> bool:
+    """Whether a stream is in a store that no other server can copy."""
+    holders = filter(None, map(meta.catalog.servers.get, record.present))
+    return any(not each.replicates for each in holders) and share_of(record).storage != MEMORY
 
 
 def _is_move(before: StreamConfig, after: StreamConfig) -> bool:
@@ -121,7 +129,7 @@ def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int])
         # another cluster may have enough suitable servers
         with suppress(ApiError):
             return meta.place(config, keep=keep)
-    return meta.place(config, meta.cluster)
+    return meta.place(config, meta.cluster, moves=True)
 
 
 def _fits(placement: Placement, server: ServerRecord) -> bool:
@@ -155,11 +163,11 @@ def moved(
     leaving = server or min(record.wanted, key=meta.is_online)
     keep = [key for key in record.wanted if key != leaving]
     try:
-        wanted = meta.place(config, meta.cluster, keep, [leaving])
+        wanted = meta.place(config, meta.cluster, keep, [leaving], moves=True)
     except ApiError as error:
         near = [key for key, each in meta.catalog.servers.items() if each.cluster == meta.cluster]
         try:
-            wanted = meta.place(config, avoid=near)
+            wanted = meta.place(config, avoid=near, moves=True)
         except ApiError:
             raise error from None
     return _wanting(record, wanted, now, moves=True)
@@ -169,9 +177,11 @@ def replaced(meta: MetaGroup, record: StreamRecord, server: int, now: int) -> St
     """Return the record with another server of the same cluster in the place of a wanted one. That
     cannot be cancelled, and a cancelled move does not return to that server either.
 
-    :raises ApiError: there is no other one.
+    :raises ApiError: there is no other one, or the stream cannot move.
     """
     known = meta.catalog.servers
+    if is_unmovable(meta, record):
+        raise ApiError(errors.PEER_REMAP)
     changed = meta.without(record, server, shrink=False)
     (added,) = {*changed.wanted} - {*record.wanted}
     if server in known and known[added].cluster != known[server].cluster:
@@ -198,5 +208,5 @@ def cancelled(
     config = replace(config, num_replicas=before.num_replicas, placement=before.placement)
     wanted = tuple(key for key in origin.servers if key in meta.catalog.servers)
     if wanted != origin.servers:
-        wanted = meta.place(config, meta.cluster, wanted)
+        wanted = meta.place(config, meta.cluster, wanted, moves=True)
     return record._replace(wanted=wanted, config=go_json(config.to_json())), config

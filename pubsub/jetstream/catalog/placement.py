@@ -50,18 +50,21 @@ def choose_servers(
     clusters: Iterable[str],
     unique_tag: str = "",
     keep: Sequence[int] = (),
+    *,
+    moves: bool = False,
 ) -> tuple[int, ...]:
     """Return ``num_replicas`` servers of one cluster, the best first. A minority may be offline.
 
     :param clusters: those to try, in this order, unless the configuration names one.
     :param unique_tag: the prefix of a tag in which the servers have to differ.
     :param keep: servers that come first, whatever their tags are.
+    :param moves: whether the others have to copy the stream, even if it has one replica.
     :raises ApiError: there are too few suitable ones.
     """
     count = config.num_replicas or 1
     if len(keep) >= count:
         return tuple(keep[:count])
-    choice = _Choice(config, unique_tag.lower())
+    choice = _Choice(config, unique_tag.lower(), moves)
     kept = [each for each in candidates if each.record.key in keep]
     named = config.placement.cluster if config.placement is not None else ""
     for cluster in [named] if named else clusters:
@@ -77,9 +80,10 @@ def choose_servers(
 class _Choice:
     """The rules for one stream, and the reasons for which they have excluded servers."""
 
-    def __init__(self, config: StreamConfig, unique_tag: str) -> None:
+    def __init__(self, config: StreamConfig, unique_tag: str, moves: bool) -> None:
         self._config = config
         self._is_replicated = config.num_replicas > 1
+        self._is_copied = moves or self._is_replicated
         self._tags = (config.placement or Placement()).tags
         is_chosen = any(tag.lower().lstrip("!").startswith(unique_tag) for tag in self._tags)
         self._unique = "" if is_chosen else unique_tag
@@ -127,7 +131,7 @@ class _Choice:
             return self._exclude(_STORAGE)
         if self._is_replicated and 0 < server.max_ha_assets <= candidate.replicated:
             return self._exclude(_OTHER)
-        if self._is_replicated and config.storage != MEMORY and not server.replicates:
+        if self._is_copied and config.storage != MEMORY and not server.replicates:
             return self._exclude(_NO_REPLICAS)
         return True
 

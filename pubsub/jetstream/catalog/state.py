@@ -26,13 +26,15 @@ from pubsub.jetstream.catalog.records import (
     Tombstone,
 )
 from pubsub.jetstream.claims import SubjectClaims
+from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.records import Change
+    from pubsub.jetstream.catalog.writes import CatalogEntry
     from pubsub.steps import Steps
 
-__all__ = ["AccountRecords", "Catalog", "Conflict", "Load", "count_load"]
+__all__ = ["AccountRecords", "Catalog", "Conflict", "Load", "count_load", "share_of"]
 
 
 class Conflict(Exception):
@@ -64,6 +66,11 @@ def _needs(record: StreamRecord) -> _Needs:
     except (ValueError, TypeError, AttributeError):
         # a stream whose configuration is damaged still has its name
         return _Needs((), Share(1, FILE, 0))
+
+
+def share_of(record: StreamRecord) -> Share:
+    """The number of replicas, the storage and the reserved bytes in a stream's configuration."""
+    return _needs(record).share
 
 
 def count_load(load: Load, record: StreamRecord, sign: int = 1) -> None:
@@ -130,6 +137,22 @@ class Catalog:
         return created in self.tombstones.get((account, name), ())
 
     # changes
+
+    def apply_entry(self, entry: CatalogEntry, index: int) -> Steps[list[Exception | None] | None]:
+        """Make the changes of an entry, and return why each was refused; or ``None`` if the entry
+        does not follow the last one of its writer, and so has no effect."""
+        if entry.after != self.writers.get(entry.writer, 0):
+            return None
+        outcomes: list[Exception | None] = []
+        for change, quota in entry.changes:
+            try:
+                yield from self.apply(change, quota)
+                outcomes.append(None)
+            except (Conflict, ApiError) as refusal:
+                outcomes.append(refusal)
+            yield
+        self.writers[entry.writer] = index
+        return outcomes
 
     def apply(self, change: Change, quota: Quota = NO_QUOTA) -> Steps[None]:
         """Make a change, or none.

@@ -6,16 +6,18 @@ so the next leader continues it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from math import inf
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import DeferredList
 from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson
-from pubsub.jetstream.catalog.moves import replaced
+from pubsub.jetstream.catalog.moves import is_unmovable, replaced
+from pubsub.jetstream.catalog.state import share_of
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.steps import Slices
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.catalog.records import StreamRecord
+    from pubsub.jetstream.catalog.records import ServerRecord, StreamRecord
     from pubsub.steps import Steps
 
 __all__ = ["CatalogUpkeep"]
@@ -47,13 +49,13 @@ class CatalogUpkeep:
         self._now = now
         self._slices = Slices(clock)
         self._is_working = False
-        #: the servers that were seen, and those of them that streams with too few may get
-        self._known: set[int] = set()
-        self._new: set[int] = set()
-        #: the leaving servers at the last pass, and when the next one is due for the same ones
-        self._handled: Collection[int] = ()
-        self._due = 0.0
-        self._reported: set[tuple[str, str]] = set()
+        #: the servers at the last pass of this leader
+        self._handled: Mapping[int, ServerRecord] = {}
+        #: when the next pass is due for the same ones
+        self._due = inf
+        #: the warnings about the streams that this pass, and the last one, could not finish
+        self._waiting: dict[tuple[str, str], str] = {}
+        self._reported: dict[tuple[str, str], str] = {}
         meta.watch(self.consider)
 
     def close(self) -> None:
@@ -62,82 +64,95 @@ class CatalogUpkeep:
 
     def consider(self) -> None:
         """Begin a pass over all streams, if one may have to change."""
-        meta, catalog = self._meta, self._meta.catalog
-        if meta.is_known:
-            self._new |= catalog.servers.keys() - self._known if self._known else set()
-            self._known = set(catalog.servers)
-            self._new &= self._known
-        if meta.leader and meta.leader != meta.server:
-            self._new.clear()
-        if not meta.leads or not meta.is_current or self._is_working:
+        meta, servers = self._meta, self._meta.catalog.servers
+        if not meta.leads:
+            self._handled, self._reported = {}, {}
             return
-        evacuating = [key for key, server in catalog.servers.items() if server.evacuating]
-        leaving = {key for key in (*evacuating, *catalog.removed) if catalog.load[key, "streams"]}
-        if self._new or (
-            leaving and (leaving != self._handled or self._due <= self._clock.seconds())
-        ):
-            self._is_working, self._handled, new, self._new = True, leaving, self._new, set()
-            self._slices.run(self._pass(leaving, new))
+        is_due = servers != self._handled or self._due <= self._clock.seconds()
+        if is_due and meta.is_current and not self._is_working:
+            self._is_working, self._handled = True, {**servers}
+            self._slices.run(self._pass())
 
-    def _pass(self, leaving: Collection[int], new: Collection[int]) -> Steps[None]:
-        meta = self._meta
+    def _pass(self) -> Steps[None]:
+        meta, self._waiting = self._meta, {}
         writes: list[Deferred[StreamRecord | None]] = []
+        has_written = False
         try:
             for account, name in [each[:2] for each in meta.catalog.streams()]:
-                if meta.leads and self._changed(meta.catalog.find(account, name), leaving, new):
-                    writes.append(
-                        meta.update(account, name, lambda it: self._changed(it, leaving, new))
-                    )
+                if meta.leads and self._changed(meta.catalog.find(account, name)):
+                    has_written = True
+                    writes.append(meta.update(account, name, self._changed))
                 if len(writes) >= _TOGETHER:
                     yield DeferredList(writes, consumeErrors=True)
                     writes = []
                 yield
             yield DeferredList(writes, consumeErrors=True)
         finally:
-            self._is_working, self._due = False, self._clock.seconds() + _AGAIN
+            # a write may have failed, and a server may get room
+            is_unfinished = has_written or self._waiting
+            self._is_working, self._reported = False, self._waiting
+            self._due = self._clock.seconds() + _AGAIN if is_unfinished else inf
 
-    def _changed(
-        self, record: StreamRecord | None, leaving: Collection[int], new: Collection[int]
-    ) -> StreamRecord | None:
+    def _is_leaving(self, key: int) -> bool:
+        catalog = self._meta.catalog
+        return catalog.servers[key].evacuating if key in catalog.servers else key in catalog.removed
+
+    def _changed(self, record: StreamRecord | None) -> StreamRecord | None:
         """Return the record with other servers; ``None`` if it stays."""
         if record is None or record.offline:
             return None
         changed = record
         with suppress(InvalidField, InvalidJson):
-            for server in [key for key in record.wanted if key in leaving]:
+            for server in filter(self._is_leaving, record.wanted):
                 changed = self._without(changed, server)
-            if new and record.origin is None:
-                changed = self._completed(changed, new)
+            if 0 < len(changed.wanted) < share_of(record).replicas:
+                changed = self._completed(changed)
         return changed if changed != record else None
 
     def _without(self, record: StreamRecord, server: int) -> StreamRecord:
-        is_removed = server not in self._meta.catalog.servers
+        meta = self._meta
+        is_removed = server not in meta.catalog.servers
         # An empty stream in its place would hide the loss.
         reason = "its only replica is on a removed server; let that return, or delete the stream"
         if not is_removed or len(record.wanted) > 1:
             try:
-                return replaced(self._meta, record, server, self._now())
+                return replaced(meta, record, server, self._now())
             except ApiError:
                 if is_removed:
                     return record._replace(wanted=tuple(k for k in record.wanted if k != server))
-                reason = f"no other server can take the place of {self._meta.name_of(server)}"
-        if record[:2] not in self._reported:
-            self._reported.add((record.account, record.name))
-            self._log.warn(
-                "Stream {account} > {stream} is not moved: {reason}",
-                account=record.account,
-                stream=record.name,
-                reason=reason,
-            )
+                reason = f"no other server can take the place of {meta.name_of(server)}"
+                if is_unmovable(meta, record):
+                    reason = f"the store of {meta.name_of(server)} supports no moves; use a backup"
+        self._wait(record, f"is not moved: {reason}")
         return record
 
-    def _completed(self, record: StreamRecord, new: Collection[int]) -> StreamRecord:
-        """Add new servers to a stream that has lost some."""
+    def _completed(self, record: StreamRecord) -> StreamRecord:
+        """Add servers to a stream that has lost some."""
         meta = self._meta
         config = meta.catalog.account(record.account).config(record.name)
-        avoid = meta.catalog.servers.keys() - set(new)
-        with suppress(ApiError):
-            while config is not None and 0 < len(record.wanted) < config.num_replicas:
+        assert config is not None, "the record is that of the catalog"
+        # a server that has not made its offers yet may have a replica
+        is_offering = any(not s.adopted and meta.is_online(s.key) for s in self._handled.values())
+        if is_offering or record.origin is not None or record.founding:
+            self._wait(record, "")
+            return record
+        try:
+            while len(record.wanted) < config.num_replicas:
                 more = replace(config, num_replicas=len(record.wanted) + 1)
-                record = record._replace(wanted=meta.place(more, "", record.wanted, avoid))
+                record = record._replace(wanted=meta.place(more, "", record.wanted))
+        except ApiError as error:
+            count = f"{len(record.wanted)} of its {config.num_replicas}"
+            self._wait(record, f"has only {count} replicas: {error}")
         return record
+
+    def _wait(self, record: StreamRecord, warning: str) -> None:
+        """Look at a stream again later; log a warning about it unless that is the last one."""
+        key = record.account, record.name
+        if warning and warning not in (self._waiting.get(key), self._reported.get(key)):
+            self._log.warn(
+                "Stream {account} > {stream} {warning}",
+                account=record.account,
+                stream=record.name,
+                warning=warning,
+            )
+        self._waiting[key] = warning
