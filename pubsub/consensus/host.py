@@ -97,6 +97,7 @@ class RaftHost:
         self.engine: RaftEngine | None = None
         self.groups: dict[int, RaftGroup] = {}
         self.problem: str | None = None
+        self.failure = ""
         self.ticks = self.turns = 0
         self.requests = ReplicaRequests(self)
         self.sync_slots = SyncSlots()
@@ -369,8 +370,8 @@ class RaftHost:
                 budget = self._turn(budget)
                 if not self._has_work():
                     return
-        except Exception:  # noqa: BLE001 - the other groups go on
-            self._log.failure("A turn of the Raft groups has failed")
+        except Exception as error:  # noqa: BLE001 - the other groups go on
+            self._fail("A turn of the Raft groups has failed", error)
         finally:
             self._is_turning = False
         self.schedule()
@@ -426,8 +427,13 @@ class RaftHost:
             function, arguments = self._calls.popleft()
             try:
                 function(*arguments)
-            except Exception:  # noqa: BLE001 - the other groups go on
-                self._log.failure("A call to a state machine has failed")
+            except Exception as error:  # noqa: BLE001 - the other groups go on
+                self._fail("A call to a state machine has failed", error)
+
+    def _fail(self, text: str, error: Exception) -> None:
+        """Report an exception that ends no group, although one may have missed an event."""
+        self._log.failure(text)
+        self.failure = self.failure or f"{text} with {error!r}; restart this server"
 
     def _receive(self, frame: bytes, sources: list[memoryview]) -> None:
         """Turn a frame into commands, and note where the bodies of its entries are."""

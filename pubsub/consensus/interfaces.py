@@ -283,6 +283,7 @@ class IHost(Interface):
     server = Attribute("int: the key of this server")
     groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
     problem = Attribute("str | None: why the log cannot be written at present")
+    failure = Attribute("str: the first exception after which a group may be stuck; else ``''``")
 
     def found(
         group: int,

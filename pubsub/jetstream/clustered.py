@@ -49,6 +49,7 @@ class ClusteredJetStream:
 
     :param dispatchers: those of the accounts that have JetStream here.
     :ivar homes: this server's streams and replicas.
+    :ivar room: watches the limits of this server.
     :ivar members: asks the other servers.
     """
 
@@ -76,7 +77,7 @@ class ClusteredJetStream:
             self,
             accounts,
             prefix + b".ALL",
-            lambda: self._room.check(),
+            lambda: self.room.check(),
             _MEASURING,
         )
         self.members.actions["flush"] = self._flush_gateways
@@ -94,7 +95,7 @@ class ClusteredJetStream:
             lambda replica: None,
         )
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
-        self._room = Room(self.homes, service.usage)
+        self.room = Room(self.homes, service.usage)
         self.router = RequestRouter(
             server,
             prefix,

@@ -125,10 +125,14 @@ class Replication:
     def problems(self) -> Sequence[StoreProblem]:
         """Return why this server is no working member."""
         texts = [self.founding.problem, self.meta.problem]
+        if self.meta.host is not None:
+            texts.append(self.meta.host.failure)
         if self.meta.log is not None:
             is_voter = self.meta.group is not None and self.meta.group.is_current
             texts += [self.meta.log.problem, "" if is_voter else self.meta.log.lost]
-        return [StoreProblem(text) for text in texts if text]
+        cluster = self._service.cluster
+        crowded = cluster.room.problems() if cluster is not None else []
+        return [StoreProblem(text) for text in texts if text] + crowded
 
     # IFoundingServer
 

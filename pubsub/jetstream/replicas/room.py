@@ -2,7 +2,7 @@
 
 A leader refuses messages that exceed the limit of its server. A follower cannot: the group has
 committed them. So it stores them, and says that it is above its limit. If it is elected, it would
-refuse all messages, so it hands over to a follower that has room.
+refuse all messages, so it hands over to a follower that has room. Far above, it is not healthy.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import server_of
 from pubsub.jetstream.streams.config import FILE, MEMORY
+from pubsub.store_interfaces import StoreProblem
 
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.assignments import Assignments
@@ -24,6 +25,9 @@ __all__ = ["Room"]
 #: The part of its limit that a successor may have used. A leader stops a little below the limit,
 #: and a report is a moment old.
 _ROOMY = 0.9
+#: The part of its limit above which a server is not healthy. Servers with equal limits pass them a
+#: little when several lead, and must not all fail their probes then.
+_CROWDED = 1.1
 #: The leaderships that are handed over at one check; each stops a stream.
 _AT_ONCE = 16
 
@@ -47,19 +51,28 @@ class Room:
             replicas = [each for each in self._homes.replicas() if each.storage == storage]
             if replicas and storage not in self._reported:
                 self._reported.add(storage)
-                self._log.warn(
-                    "JetStream has {stored} bytes, above max_{storage}_store of {most}. The server "
-                    "takes no new messages, but its replicas go on storing those of their leaders: "
-                    "raise the limit, or move streams to other servers",
-                    stored=self._usage.stored[storage],
-                    storage=storage,
-                    most=self._usage.most[storage],
-                )
+                self._log.warn("{text}", text=self._describe(storage))
             handed = 0
             for replica in replicas:
                 if handed < _AT_ONCE and (successor := self._successor(replica)):
                     handed += 1
                     replica.step_down(successor)
+
+    def problems(self) -> list[StoreProblem]:
+        """Return the limits that replicas have left far behind."""
+        stored, most = self._usage.stored, self._usage.most
+        return [
+            StoreProblem(self._describe(storage))
+            for storage in sorted(self._reported)
+            if 0 <= most[storage] * _CROWDED < stored[storage]
+        ]
+
+    def _describe(self, storage: str) -> str:
+        return (
+            f"JetStream has {self._usage.stored[storage]} bytes, above max_{storage}_store of "
+            f"{self._usage.most[storage]}. The server takes no new messages, but its replicas go "
+            "on storing those of their leaders: raise the limit, or move streams to other servers"
+        )
 
     def _successor(self, replica: Replica) -> int:
         """A server with room that can lead instead of this one; 0 if there is none."""

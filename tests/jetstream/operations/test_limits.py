@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from tests.consensus.kit import needs_engine
-from tests.jetstream.catalog.kit import logged, reload
+from tests.jetstream.catalog.kit import health, logged, reload
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
 
@@ -110,6 +110,7 @@ def test_a_follower_above_its_limit_keeps_all_messages_and_lets_another_server_l
             client.publish("S.a", KB)
         cluster.advance(3)
         assert logged(cluster, "above max_file_store of 5000") == ["n3"]
+        assert ["above max_file_store of 5000" in health(each) for each in cluster] == [0, 0, 1]
 
         client.request("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": "n3"}})
         cluster.advance(1.5)
@@ -120,3 +121,6 @@ def test_a_follower_above_its_limit_keeps_all_messages_and_lets_another_server_l
         cluster.advance(5)
         assert cluster.client(small).publish("S.a", KB)["seq"] == 12
         assert cluster.client(small).request("STREAM.INFO.S")["state"]["messages"] == 12
+        cluster.client(small).request("STREAM.PURGE.S")
+        cluster.advance(0.5)
+        assert health(small) == ""
