@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from pubsub.admin.offline import OfflineClock
 from pubsub.admin.places import check_owner
-from pubsub.admin.replicas import StoppedLog
+from pubsub.admin.replicas import StoppedLog, meta_files
 from pubsub.consensus.interfaces import Position
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.snapshot import (
@@ -24,13 +24,11 @@ from pubsub.jetstream.catalog.snapshot import (
     MetaMembership,
     has_been_member,
 )
-from pubsub.jetstream.catalog.state import Catalog, Conflict
+from pubsub.jetstream.catalog.state import Catalog
 from pubsub.jetstream.catalog.writes import CatalogEntry
-from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.replicas.adoption import CHOSEN
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.files.unchanged import UnchangedArchive, UnchangedDisk
 from pubsub.jetstream.store.progress import from_ack_floor
@@ -41,7 +39,6 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from pubsub.admin.places import StorePlace
     from pubsub.jetstream.store.files.stream import FileStream
-    from pubsub.store_interfaces import EncryptionKeys
 
 __all__ = ["Forced", "StoppedServer", "stopped_server"]
 
@@ -98,18 +95,11 @@ def stopped_server(
         yield StoppedServer(
             {(account, stream.name): stream for account, stream in streams},
             {key: problem.text for key, problem in unopened.items()},
-            _meta_files(disk, directory, extras.keys),
+            meta_files(disk, directory, extras.keys),
             log,
             clock,
             progress,
         )
-
-
-def _meta_files(disk: Disk, directory: str, keys: EncryptionKeys | None) -> MetaFiles:
-    if keys is None:
-        return MetaFiles(disk, directory, plain_framing)
-    secret = load_secret(disk, directory, keys, create=False)
-    return MetaFiles(disk, directory, encrypted_framing(secret, keys.cipher))
 
 
 @dataclass(frozen=True)
@@ -200,9 +190,6 @@ class StoppedServer:
                 entry = CatalogEntry.decode(body) if body else None
             except ValueError as error:
                 raise StoreFailed(f"entry {position.index} of the catalog: {error}") from None
-            if entry is not None and entry.after == catalog.writers.get(entry.writer, 0):
-                for change, max_streams in entry.changes:
-                    with suppress(Conflict, ApiError):
-                        complete(catalog.apply(change, max_streams))
-                catalog.writers[entry.writer] = position.index
+            if entry is not None:
+                complete(catalog.apply_entry(entry, position.index))
         return position

@@ -150,9 +150,9 @@ def _print_table(streams: Sequence[StreamReport]) -> None:
 
 
 def _print_faults(found: Survey) -> None:
-    if found.faults or found.notes:
+    if found.faults or found.cluster_faults or found.notes:
         sys.stdout.write("the next start of the server will report:\n")
-    for fault in (*found.faults, *found.notes):
+    for fault in (*found.faults, *found.cluster_faults, *found.notes):
         sys.stdout.write(f"  {fault}\n")
 
 
@@ -198,12 +198,14 @@ def _verify(options: argparse.Namespace) -> int:
     found = _examine(find_place(options.config, options.directory))
     messages = sum(stream.messages for stream in found.streams)
     summary = f"{_counted(len(found.streams), 'stream')} with {messages} readable messages"
-    if not found.faults:
+    if not found.faults and not found.cluster_faults:
         sys.stdout.write(f"{summary}: {'nothing is lost' if found.notes else 'no damage found'}\n")
         return 0
     if found.is_repairable:
         summary += f"; repair the damage with: {_PROGRAM} repair"
     sys.stdout.write(f"{summary}\n")
+    if found.cluster_faults:
+        sys.stdout.write("the server gets the log and the catalog from the others when it starts\n")
     _print_unusable(found)
     return _DAMAGED
 

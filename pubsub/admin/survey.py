@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from pubsub.admin.offline import OfflineClock
-from pubsub.admin.replicas import StoppedLog
+from pubsub.admin.replicas import StoppedLog, cluster_faults
 from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.store.files.damage import Decision
@@ -55,6 +55,7 @@ class Survey:
     :ivar unusable: the number of streams that cannot be opened.
     :ivar notes: other faults of files, which the server mends or ignores.
     :ivar is_repairable: whether ``repair`` has something to do.
+    :ivar cluster_faults: the damage of the Raft log and the catalog, which other servers mend.
     """
 
     streams: Sequence[StreamReport]
@@ -62,6 +63,7 @@ class Survey:
     unusable: int = 0
     notes: Sequence[str] = ()
     is_repairable: bool = False
+    cluster_faults: Sequence[str] = ()
 
 
 def survey(
@@ -76,10 +78,20 @@ def survey(
     :raises pubsub.store_interfaces.StoreFailed: it is in use, or cannot be opened.
     """
     if is_database(place):
-        return _survey_database(place, thorough, progress)
-    quick = _survey(place, "", lambda size: None)
+        found = _survey_database(place, thorough, progress)
+    else:
+        found = _survey(place, "", lambda size: None)
+        found = _read_all(place, found, progress) if thorough else found
     if not thorough:
-        return quick
+        return found
+    disk = UnchangedDisk(str(place.directory), progress=progress)
+    try:
+        return replace(found, cluster_faults=cluster_faults(place, disk, OfflineClock()))
+    finally:
+        disk.release()
+
+
+def _read_all(place: StorePlace, quick: Survey, progress: Callable[[int], object]) -> Survey:
     whole = _survey(place, ".hint", progress)
     # the server may report more, as it believes its hints
     damaged = {(each.account, each.name) for each in quick.streams if each.damaged}

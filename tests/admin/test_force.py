@@ -208,3 +208,29 @@ def test_export_has_the_messages_of_the_raft_log(
     assert (code, "A > S: 20 messages, 1 consumer" in output) == (0, True)
     config = json.loads((tmp_path / "nats/jetstream/A/streams/S/meta.inf").read_text())
     assert config["num_replicas"] == 1
+
+
+@pytest.mark.parametrize("jetstream", ["", 'encryption_key: "0123456789abcdef0123456789abcdef"'])
+def test_verify_reads_the_raft_log_and_the_catalog(admin: Admin, jetstream: str) -> None:
+    with Cluster(3, jetstream=jetstream) as cluster:
+        fill(cluster)
+        converge(cluster)
+        machine = cluster["n3"]
+        stop(cluster, machine)
+        assert admin(machine, "verify") == (
+            0,
+            "1 stream with 20 readable messages: no damage found\n",
+        )
+        for name, places, words in [
+            ("raft/00000001.raft", [12], "the Raft log is lost, since write"),
+            ("raft-head", [20, 532], "raft-head is damaged"),
+            ("catalog", [40], "catalog is unreadable"),
+        ]:
+            whole = files_of(machine)[path := f"/store/pubsub/{name}"]
+            for at in places:
+                machine.disk.file(path).data[at] ^= 1
+            before = files_of(machine)
+            code, output = admin(machine, "verify")
+            assert (code, words in output, "lost+found" in output) == (3, True, False), output
+            assert files_of(machine) == before
+            machine.disk.replace(path, whole)
