@@ -10,6 +10,7 @@ from tests.oracle.situation import Rules, Situation
 from tests.oracle.view import Info
 
 RULES = Rules()
+_TTL_ERRORS = (10165, 10166), ("invalid per-message TTL", "per-message TTL is disabled")
 
 
 def has_group(consumer: Info, stream: Info) -> bool:
@@ -161,6 +162,9 @@ CLUSTERED = [
     Row(r"config\.metadata(\._nats\.req\.level)?",
         "nats-server leaves out the level of a consumer without a name if an action is given, and "
         "takes that of an update from a pause_until which it ignores", _is_level_of_the_request),
+    Row(r"error\.(description|err_code)",
+        "a cluster of nats-server notices first that TTLs are disabled, a single server that one "
+        "is invalid", lambda d, s: (d.ours, d.theirs) in _TTL_ERRORS),
     Row(r"last_active", "a new leader does not know when its consumers were last active",
         lambda d, s: d.ours is MISSING and _has_stepped_down(d, s)),
     Row(r"answers[-\d]+", "a fast batch ends with its leader, so the next one does not confirm it",
