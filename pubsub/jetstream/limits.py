@@ -36,3 +36,5 @@ class ServerLimits:
     #: feature flags: whether subjects have their long forms, which contain domain and account
     js_ack_fc_v2: bool = False
     js_api_reply_v2: bool = False
+    #: the bytes of messages that may wait for the replicas of a stream; never 0
+    max_buffered_size: int = 128 * 1024 * 1024

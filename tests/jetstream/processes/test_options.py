@@ -69,7 +69,7 @@ EFFECTS = {
 ELSEWHERE = {
     "enabled", "strict", "domain", "store_dir", "sync_interval", "backend", "backend_options",
     "archive", "backup_format", "encryption_key", "prev_encryption_key", "key_source", "cipher",
-    "limits", "limits.max_ha_assets", "unique_tag", "extension_hint",
+    "limits", "limits.max_ha_assets", "unique_tag", "extension_hint", "max_buffered_size",
 }  # fmt: skip
 
 
@@ -111,6 +111,6 @@ def test_strict_refuses_unknown_fields(site: Site, strict: str, result: int) -> 
 def test_options_for_the_queues_of_nats_server_are_logged_once(site: Site) -> None:
     more = "\n".join(f"{name}: 1000" for name in WITHOUT_EFFECT)
     server = site.start("a", "native", site.jetstream(more=more))
-    assert [server.log.count(f"{name} has no effect") for name in WITHOUT_EFFECT] == [1] * 5
+    assert [server.log.count(f"{name} has no effect") for name in WITHOUT_EFFECT] == [1] * 4
     site.reload("a", "max_buffered_msgs: 1000", "max_buffered_msgs: 2000")
     assert site.client().create() == 0

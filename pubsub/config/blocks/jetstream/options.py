@@ -78,3 +78,5 @@ class JetStreamOptions:
     unique_tag: str = ""
     #: ``will_extend``, ``no_extend`` or ``""``
     extension_hint: str = ""
+    #: the bytes of messages that may wait for the replicas of a stream; 0 or less for the default
+    max_buffered_size: int = 128 * 1024 * 1024

@@ -30,6 +30,7 @@ LIMITS = frozenset(
         "backup_format",
         "max_ha_assets",
         "unique_tag",
+        "max_buffered_size",
     ]
 )
 #: stands for secrets, as in nats-server

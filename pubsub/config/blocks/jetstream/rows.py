@@ -13,7 +13,6 @@ _MISSING = "This part of JetStream"
 #: These limit the queues between the threads of nats-server, which drops what does not fit. This
 #: server has no such queues: it stops reading from publishers instead.
 WITHOUT_EFFECT = (
-    "max_buffered_size",
     "max_buffered_msgs",
     "request_queue_limit",
     "info_queue_limit",
@@ -107,7 +106,9 @@ ROWS = (
     _stream("unique_tag", K.STRING,
             "Prefix of a tag in which the servers of a stream's replicas have to differ"),
     _missing("max_outstanding_catchup", K.SIZE, "Bytes of catching up in flight"),
-    _stream("max_buffered_size", K.SIZE, _TUNING),
+    _stream("max_buffered_size", K.SIZE,
+            "Bytes of messages that may wait for the replicas of a stream; more are refused",
+            default=128 * 1024 * 1024),
     _stream("max_buffered_msgs", K.INTEGER, _TUNING),
     _stream("request_queue_limit", K.INTEGER, _TUNING),
     _stream("info_queue_limit", K.INTEGER, _TUNING),
