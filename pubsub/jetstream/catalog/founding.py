@@ -327,6 +327,9 @@ class Founding:
                 self._inability = _UNABLE.format(error=error)
             except (OSError, ConsensusError) as error:
                 self.meta.report(f"its membership cannot be stored: {error}")
+            except Exception as error:  # noqa: BLE001  it would show only when it is collected
+                self._log.failure("JetStream has failed to join its cluster")
+                self.meta.report(f"it has failed to join its cluster with {error!r}")
             else:
                 self._consider_soon()
             finally:
