@@ -7,6 +7,8 @@ is missing, incomplete, or behind   It *catches up* in place, and has no positio
 the leader's log
 is damaged, has diverged, cannot    It is *rebuilt* beside the old one, which stays a source for
 be opened, or is of another group   all replicas until the new one takes its place.
+cannot write, and so cannot apply   It is deleted, and copied again, when a quorum of the others
+the removals that free its disk     has all that it has.
 ==================================  ============================================================
 
 The replica votes meanwhile, but neither leads nor applies entries. An attempt that fails is
@@ -27,7 +29,7 @@ from twisted.python.failure import Failure
 from pubsub.consensus.interfaces import LogFailed, Position
 from pubsub.jetstream.replicas import pieces, survivors
 from pubsub.jetstream.replicas.peers import Interrupted, Peers
-from pubsub.jetstream.replicas.repair import choose_donor
+from pubsub.jetstream.replicas.repair import choose_donor, is_outgrown
 from pubsub.jetstream.replicas.source import DOUBTED, PieceSource
 from pubsub.jetstream.replicas.transfer import MustRebuild, Transfer
 from pubsub.jetstream.store.files import records
@@ -54,6 +56,8 @@ _REPORTS = 10.0
 _GRACE = 10.0
 #: Seconds for which a rebuilt store counts as a mere copy, and before it is rebuilt again.
 _RECENT, _REST = 600.0, 5.0
+#: Seconds between two looks at the other replicas while the store cannot write.
+_STALLED = 5.0
 #: The most ranges of sequences in a line of the log.
 _MOST_RANGES = 10
 
@@ -107,6 +111,9 @@ class Recovery:
         self._lacks_leader = False
         #: held while a store is replaced or deleted, which :meth:`stop` must not interrupt
         self._replacing = DeferredLock()
+        self._stall_timer: IDelayedCall | None = None
+        #: the number of stores that were deleted because they could not write
+        self._discarded = 0
 
     # what the replica calls
 
@@ -154,6 +161,44 @@ class Recovery:
         self._keeps |= keep and self._clock.seconds() >= self._rebuilt + _RECENT
         self._source.has_diverged |= keep
         self._start()
+
+    def stalled(self) -> None:
+        """Watch a store that cannot write."""
+        store = self._replica.store
+        if store is not None and store.write_error and not (self._stall_timer or self._stopped):
+            self._stall_timer = self._clock.callLater(_STALLED, self._look_for_room)
+
+    def _look_for_room(self) -> None:
+        def again(_: None) -> None:
+            self._stall_timer = None
+            self.stalled()
+
+        self._slices.run(self._make_room()).addErrback(self._failed).addCallback(again)
+
+    def _make_room(self) -> Steps[None]:
+        store, group = self._replica.store, self._replica.group
+
+        def is_stuck() -> bool:
+            is_same = store is self._replica.store and group is self._replica.group
+            return is_same and bool(store.write_error) and not (self._fault or self._stopped)
+
+        def discard() -> Deferred[None] | None:
+            if not is_stuck():
+                return None
+            self._log.warn(
+                "The replica of stream {account} > {stream} is deleted and copied again, as the "
+                "others have removed messages, and its disk has no room to follow them",
+                account=self._account,
+                stream=self._name,
+            )
+            self.catch_up()
+            self._discarded += 1
+            return self._replace(lambda: store.destroy().addCallback(lambda _: None))
+
+        if store is not None and group is not None and is_stuck():
+            index = max(group.applied.index, store.ahead_until)
+            if (yield from is_outgrown(self._peers, index, store.size)):
+                yield self._replacing.run(discard).addErrback(_ignore_failed)
 
     def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
         """Answer a request of another replica."""
@@ -241,8 +286,9 @@ class Recovery:
         """End all work. Fires when the replica's store may be closed."""
         self._stopped = True
         self._source.stop()
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        for timer in self._timer, self._stall_timer:
+            if timer is not None and timer.active():
+                timer.cancel()
         yield self._replacing.run(self._drop_copy)
 
     # the loop
@@ -295,9 +341,11 @@ class Recovery:
             self._replica.recovery_changed()
 
     def _watched(self, steps: Steps[None]) -> Steps[None]:
-        """Do the steps for as long as the replica has the same group."""
-        group = self._replica.group
+        """Do the steps for as long as the replica has the same group, and its store stays."""
+        group, discarded = self._replica.group, self._discarded
         while group is not None and group is self._replica.group and not self._stopped:
+            if discarded != self._discarded:
+                raise Interrupted("its store was deleted")
             try:
                 waiting = next(steps)
             except StopIteration:
@@ -341,10 +389,10 @@ class Recovery:
             return self._drop_copy()
         return self._replace(self._replica.store.follow)
 
-    def _replace(self, replace: Callable[[], Deferred[IReplicatedStream]]) -> Deferred[None]:
-        """Close the replica's store, and give it another one."""
+    def _replace(self, replace: Callable[[], Deferred[Any]]) -> Deferred[None]:
+        """Close the replica's store, and give it another one, or none."""
 
-        def adopt(store: IReplicatedStream) -> None:
+        def adopt(store: IReplicatedStream | None) -> None:
             self._source.is_absent = False
             self._replica.adopt(store)
 

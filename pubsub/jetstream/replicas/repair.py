@@ -19,9 +19,11 @@ if TYPE_CHECKING:
     from pubsub.jetstream.replicas.peers import Peers
     from pubsub.steps import Steps
 
-__all__ = ["Donor", "choose_donor"]
+__all__ = ["Donor", "choose_donor", "is_outgrown"]
 
 _KEEP = Keep.NEAR_THE_END
+#: The part of a store's bytes to which its stream has to shrink before a new copy is of use.
+_SHRUNK = 0.9
 
 
 class Donor(NamedTuple):
@@ -79,6 +81,28 @@ def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Ste
     )
     answer = yield from peers.fetch(server, PieceKind.STATE, last_seq, _KEEP)
     return Donor(server, answer, tuple(each for each in states if each != server))
+
+
+def is_outgrown(peers: Peers, index: int, size: int) -> Steps[bool]:
+    """Whether a store that cannot write should be deleted and copied again: a quorum of sound
+    replicas has all its changes, and has removed messages since. Of two such stores, only one finds
+    that the other counts.
+
+    :param index: that of the last entry whose effects it may have.
+    """
+    servers = [each for each in peers.servers if each != peers.here]
+    found = yield from awaited(
+        gatherResults([peers.send(each, PieceKind.STATE) for each in servers])
+    )
+    states = {
+        server: State.decode(piece.body)
+        for server, piece in zip(servers, found, strict=True)
+        if piece and piece.outcome == Supply.FOUND and not piece.is_doubtful
+    }
+    later = [each for s, each in states.items() if (each.position.index, s) > (index, peers.here)]
+    if 2 * len(later) <= len(servers) + 1:
+        return False
+    return max(later, key=lambda each: each.position.index).size < size * _SHRUNK
 
 
 def _last_index(answers: dict[int, Piece], server: int) -> int:

@@ -1,0 +1,70 @@
+"""A follower whose disk is full cannot apply the purge that would free it."""
+
+from __future__ import annotations
+
+import errno
+from typing import Any
+
+import pytest
+
+from tests.jetstream.catalog.kit import health
+from tests.jetstream.replicas.failover import failover
+from tests.jetstream.replicas.recovering import (
+    converge,
+    logged,
+    payloads,
+    publish,
+    published,
+    segments,
+    use_short_logs,
+)
+from tests.simulation.machine import Machine
+
+
+def limit_segments(machine: Machine, most: int) -> None:
+    """Let the segments of a machine have so many bytes together."""
+    disk, write = machine.disk, machine.disk.write
+
+    def limited(descriptor: int, data: Any, offset: int) -> None:
+        used = sum(len(disk.file(path).data) for path in segments(machine))
+        if descriptor in opened and used + len(data) > most:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write(descriptor, data, offset)
+
+    def noting(path: str, create: bool = False) -> int:
+        descriptor = open_file(path, create)
+        (opened.add if path.endswith(".log") else opened.discard)(descriptor)
+        return descriptor
+
+    opened: set[int] = set()
+    open_file, disk.open, disk.write = disk.open, noting, limited  # type: ignore[method-assign]
+
+
+@pytest.mark.parametrize("is_far_behind", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_it_begins_again_when_a_quorum_has_a_smaller_stream(
+    monkeypatch: pytest.MonkeyPatch, is_far_behind: bool
+) -> None:
+    if is_far_behind:
+        use_short_logs(monkeypatch)
+    with failover() as world:
+        cluster, small = world.cluster, world.cluster["n3"]
+        limit_segments(small, 14_000)
+        world.stream()
+        if world.leader() is small:
+            world.step_down(to=cluster["n2"])
+        publish(cluster, 1, 160)
+        cluster.advance(11)
+        assert "No space left" in health(small)
+
+        (other,) = cluster.others(small, world.leader())
+        other.pause()
+        cluster.client(world.leader()).send("$JS.API.STREAM.PURGE.S", b'{"seq":156}')
+        cluster.advance(11)
+        assert not logged(cluster, "is deleted and copied again")
+
+        other.pause(False)
+        cluster.advance(5)
+        world.client.request("STREAM.PURGE.S", {"seq": 156})
+        assert payloads(converge(cluster, seconds=15)) == published(160, *range(156))
+        assert len(logged(cluster, "is deleted and copied again")) == 1
+        assert health(small) == ""
