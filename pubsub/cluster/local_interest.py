@@ -17,6 +17,7 @@ other clusters                  no                  no        yes               
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
@@ -106,6 +107,8 @@ class LocalInterest:
         self.slices: Slices | None = None
         self._accounts: dict[str, _Account] = {}
         self._views: list[InterestView] = []
+        #: by account, subject and queue group: the subscriptions whose end is counted already
+        self._concealed: Counter[tuple[str, bytes, bytes]] = Counter()
         #: the views of single accounts
         self._account_views: dict[str, dict[InterestView, None]] = {}
 
@@ -131,6 +134,19 @@ class LocalInterest:
         if not views:
             self._account_views.pop(account, None)
 
+    def conceal(self, account: str, subject: bytes, queue: bytes) -> None:
+        """Count the end of a subscription of the server itself now. It has to follow soon."""
+        self.subscription_changed(None, account, subject, queue, -1, b"")
+        self._concealed[account, subject, queue] += 1
+
+    def _reveal(self, kind: PeerKind, account: str, subject: bytes, queue: bytes) -> bool:
+        """Whether the end of a subscription is one that was counted already."""
+        key = account, subject, queue
+        left = self._concealed.pop(key, 0) if kind != PeerKind.CLIENT else 0
+        if left > 1:
+            self._concealed[key] = left - 1
+        return bool(left)
+
     def subscription_changed(
         self,
         link: ILink | None,
@@ -148,7 +164,9 @@ class LocalInterest:
                 if kind in self._ignored:
                     return
                 source = self.source_of(link, origin)
-            elif subject in self.private and kind == PeerKind.INTERNAL:
+            elif (subject in self.private and kind == PeerKind.INTERNAL) or (
+                self._concealed and change < 0 and self._reveal(kind, account, subject, queue)
+            ):
                 return
         entry = self._accounts.get(account)
         if entry is None:

@@ -23,7 +23,7 @@ from pubsub.jetstream.consumers.rules import (
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, is_record, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
-from pubsub.jetstream.streams.config import WORK_QUEUE
+from pubsub.jetstream.streams.config import MEMORY, WORK_QUEUE
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -213,6 +213,7 @@ class AccountConsumers:
         if stream.replication is not None and is_announced:
             stream.commits.after(partial(stream.replication.consumer_added, name))
         self._advise("CREATED", "create", hosted, name)
+        self._changed(hosted, config)
         return consumer
 
     def _change(
@@ -253,6 +254,7 @@ class AccountConsumers:
             raise ApiError(errors.CONSUMER_CREATE, text)
         begun = hosted.stream.context.commits.begun
         yield from self._update(known, config)
+        self._changed(hosted, config)
         if hosted.stream.context.commits.failure_since(begun) and config.is_stored:
             yield from self._revert(hosted, known.name)
         else:
@@ -279,7 +281,13 @@ class AccountConsumers:
         self._remove(hosted, consumer, with_stream=with_stream)
         if not with_stream:
             self._revert_if_lost(hosted, consumer)
+            self._changed(hosted, consumer.config)
         self._advise("DELETED", "delete", hosted, name, is_final=with_stream)
+
+    def _changed(self, hosted: HostedStream, config: ConsumerConfig) -> None:
+        homes = self._account.homes
+        if homes is not None and config.durable_name and hosted.stream.config.storage == MEMORY:
+            homes.durables_changed(self._account.name, hosted.stream.name)
 
     def _remove(self, hosted: HostedStream, consumer: Consumer, *, with_stream: bool) -> None:
         if consumer.sender.push is not None:

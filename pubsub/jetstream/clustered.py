@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, gatherResults, succeed
+from twisted.internet.task import deferLater
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories
@@ -34,9 +35,10 @@ if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.api.dispatcher import Dispatcher
     from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.owners import StreamOwners
     from pubsub.jetstream.service import JetStream
-    from pubsub.steps import Slices
+    from pubsub.steps import Slices, Steps
 
 __all__ = ["ClusteredJetStream"]
 
@@ -93,6 +95,7 @@ class ClusteredJetStream:
             meta.name_of,
             Advisories(self._client, domain, now, system),
             lambda replica: None,
+            self._conceal,
         )
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
         self.room = Room(self.homes, service.usage)
@@ -137,6 +140,24 @@ class ClusteredJetStream:
                 )
             )
         return done
+
+    def _conceal(self, account: JetStreamAccount, hosted: HostedStream) -> Deferred[Any]:
+        """Fires when the other servers send nothing more to a stream, and all has arrived."""
+        flush, name = self._service.flush, hosted.stream.name
+        if flush is None:
+            return succeed(None)
+
+        def steps() -> Steps[None]:
+            for subject, queue in hosted.entrances():
+                # only what will still end may be counted in advance
+                if account.streams.get(name) is hosted:
+                    flush.conceal(account.name, subject, queue)
+                yield
+            yield gatherResults([flush.routes(account.name), flush.gateways()])
+            # the stream gets its messages after the rest of the same input
+            yield deferLater(self._server.clock, 0)
+
+        return self._slices.begin(steps())
 
     def _flush_gateways(self) -> Deferred[Any]:
         return succeed(None) if self._service.flush is None else self._service.flush.gateways()

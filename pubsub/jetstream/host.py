@@ -128,6 +128,16 @@ class HostedStream:
             _leave(self._client, self._mirror_sids)
         yield from self.origins.configure()
 
+    def entrances(self) -> list[tuple[bytes, bytes]]:
+        """The subjects and queue groups of its subscriptions for messages and direct gets."""
+        found = [(each.subject, each.queue) for each in self._sink.link.subscriptions()]
+        if self._direct_sids:
+            head = f"$JS.API.DIRECT.GET.{self.stream.name}".encode()
+            found += [
+                (each, b"" if self._answers_alone else _GROUP) for each in (head, head + b".>")
+            ]
+        return found
+
     def _has_silent_replica(self) -> bool:
         """Whether an earlier leader may be dead. It would stay in the queue group until its route
         has timed out, and half of the gets would be lost for a minute."""

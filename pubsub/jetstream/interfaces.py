@@ -66,6 +66,9 @@ class LinkFlush(Protocol):
     def gateways(self) -> Deferred[Any]:
         """Wait for the servers of other clusters that have a gateway to this one."""
 
+    def conceal(self, account: str, subject: bytes, queue: bytes) -> None:
+        """Tell them already that a subscription of JetStream ends; it gets what is on its way."""
+
 
 class IAdvisories(Interface):
     """Publishes events of streams and consumers."""
@@ -228,6 +231,9 @@ class IStreamHomes(Interface):
 
     def delete(account: str, name: str) -> Deferred[None]:
         """Delete a stream, also if its servers are offline."""
+
+    def durables_changed(account: str, name: str) -> None:
+        """A durable consumer of a stream in memory was added, updated or deleted."""
 
 
 class IStreamObserver(Interface):

@@ -1,9 +1,9 @@
-"""Waits until other servers know the subscriptions that this one has made."""
+"""Waits until other servers know the subscriptions that this one has made, or will end."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakSet
 
 from twisted.internet.defer import Deferred, DeferredList
@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.cluster.connection import ServerConnection
+    from pubsub.cluster.routes.members import ClusterMembers
     from pubsub.server_interfaces import IServerState
 
 __all__ = ["InterestFlush"]
@@ -37,6 +38,11 @@ class InterestFlush:
         """Fires when the servers with a gateway to this one have all interest that it knows."""
         table = self._state.gateways.table
         return self._all(table.inbound.values() if table is not None else ())
+
+    def conceal(self, account: str, subject: bytes, queue: bytes) -> None:
+        """Tell the other servers already that a subscription of this one ends."""
+        members = cast("ClusterMembers", self._state.cluster.members)
+        members.context.interest.conceal(account, subject, queue)
 
     def _all(self, connections: Iterable[ServerConnection]) -> Deferred[Any]:
         quick = [each for each in connections if not (each in self._slow and each.unanswered)]

@@ -62,6 +62,8 @@ class StreamRecord(NamedTuple):
     version: int = 0
     #: server, incarnation and digest of each copy from the time before the servers were a cluster
     copies: tuple[tuple[int, int, str], ...] = ()
+    #: those of a stream in memory; see :mod:`~pubsub.jetstream.replicas.durables`
+    consumers: str = ""
 
     @property
     def servers(self) -> tuple[int, ...]:

@@ -76,7 +76,7 @@ class Assignments:
         self.is_closed = self._was_current = False
         self._scrub: Scrub | None = None
         self._site = site
-        self._slices = site.slices
+        self.slices = site.slices
         self._fetch = fetch
         #: by account and name
         self._homes: dict[str, dict[str, Home]] = {}
@@ -180,7 +180,7 @@ class Assignments:
 
     def _record_changed(self, account: str, name: str) -> None:
         # not within the change: a step may stop the stream, or write to the catalog
-        self.clock.callLater(0, self._slices.call, lambda: self._wake((account, name)))
+        self.clock.callLater(0, self.slices.call, lambda: self._wake((account, name)))
 
     def _replica_changed(self, replica: Replica) -> None:
         self._wake((replica.account_name, replica.name))
@@ -189,7 +189,7 @@ class Assignments:
         catalog = self.meta.catalog
         keys = [(home.account, home.name) for home in self]
         keys += [(record.account, record.name) for record in catalog.streams()]
-        self._slices.run(self._wake_each(dict.fromkeys([*keys, *catalog.tombstones])))
+        self.slices.run(self._wake_each(dict.fromkeys([*keys, *catalog.tombstones])))
 
     def _wake_each(self, keys: Iterable[tuple[str, str]]) -> Steps[None]:
         for key in keys:
@@ -211,7 +211,7 @@ class Assignments:
     def _tick(self) -> None:
         due, self._later = self._later, {}
         if due:
-            self._slices.run(self._wake_each([(home.account, home.name) for home in due]))
+            self.slices.run(self._wake_each([(home.account, home.name) for home in due]))
         self._meta_changed()
         if self.meta.leads:
             self._undo_abandoned()
@@ -377,6 +377,12 @@ class Assignments:
         await self._soon(is_gone)
         if account in self.accounts:
             self.accounts[account].advise("DELETED", "delete", name)
+
+    def durables_changed(self, account: str, name: str) -> None:
+        """Let the catalog follow the consumers of a stream in memory."""
+        if (home := self.find(account, name)) is not None:
+            home.durables.changed()
+            self._record_changed(account, name)
 
     # health, and the end
 

@@ -45,6 +45,7 @@ from pubsub.jetstream.catalog.replicated import Misdirected, ReplicatedCatalog
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.replicas.durables import DurableConsumers, restore_consumers
 from pubsub.jetstream.replicas.info import advise
 from pubsub.jetstream.replicas.replica import Replica
 from pubsub.jetstream.singles import group_of
@@ -119,6 +120,7 @@ class Home:
         self.first_members: tuple[int, ...] = (homes.meta.server,)
         self.is_released = self.is_lost = False
         self.trouble = self.leftover = ""
+        self.durables = DurableConsumers(self, homes.meta, homes.clock, homes.slices)
         self._homes = homes
         self._meta = homes.meta
         self._singles = homes.singles
@@ -501,16 +503,19 @@ class Home:
         if (replica.leads and not is_stranded) or replica.storage == FILE:
             self._keep_single(replica.storage, await replica.dissolve())
         elif (store := await self.take()) is not None:
-            await self._keep_remains(store)
+            await self._keep_remains(store, record)
         return True
 
-    async def _keep_remains(self, store: IReplicatedStream) -> None:
+    async def _keep_remains(self, store: IReplicatedStream, record: StreamRecord) -> None:
         """Make a single stream of what a replica in memory has, if it has anything."""
         kept = store.former or store
         if kept.applied is None and not kept.messages:
             await store.destroy()
         else:
+            was_copying = kept.applied is None
             await kept.drop_position()
+            if was_copying:
+                await self._homes.slices.begin(restore_consumers(record, kept))
             self._keep_single(MEMORY, kept)
 
     async def _replace_lost(self, record: StreamRecord) -> bool:
@@ -532,7 +537,8 @@ class Home:
         """Replace a stream whose memory is lost by another incarnation, so that its mirrors and
         sources notice that the sequences begin again."""
         created = max(self._homes.now(), record.created + 1)
-        self.create_store(MEMORY, record.config, created, first_seq)
+        store = self.create_store(MEMORY, record.config, created, first_seq)
+        await self._homes.slices.begin(restore_consumers(record, store))
         await self._meta.write(record._replace(created=created, group=0, present=(self._me,)))
         self.warn("its messages were in memory and are lost; it begins again without them")
 
@@ -544,9 +550,14 @@ class Home:
         return store
 
     def _correct(self, record: StreamRecord) -> None:
-        """Let the stream, if it runs here, give the catalog the configuration in force."""
+        """Let the stream, if it runs here, give the catalog the configuration in force, and its
+        consumers if it is in memory."""
         account = self._homes.accounts.get(self.account)
         hosted = account.streams.get(self.name) if account is not None else None
+        if hosted is None:
+            self.durables.changed()
+        elif hosted.stream.config.storage == MEMORY:
+            self.durables.correct(hosted, record)
         if account is None or hosted is None or hosted.stream.store.config == record.config:
             return
 

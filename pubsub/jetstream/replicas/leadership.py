@@ -69,7 +69,8 @@ class Leadership:
         self.notes: MessageNotes | None = None
         self._store = store
         self._replica = replica
-        self._is_ending = False
+        self._is_ending = self._is_concealed = False
+        self._concealing: list[Deferred[None]] = []
         #: the commits that wait for a read index, and the publishers that wait for commits
         self._unconfirmed: dict[Deferred[None], None] = {}
         self._congested: Deferred[None] | None = None
@@ -176,6 +177,24 @@ class Leadership:
             stream = self.hosted.stream
             self._released = self.account.hand_over(stream.name, OutcomeUnknown())
             self.notes = stream.leave_notes()
+
+    def conceal(self) -> Deferred[None]:
+        """Before a planned :meth:`drain`, let the messages arrive that other servers have sent.
+        Otherwise their publishers would get no answer; later ones get "no responders"."""
+        done: Deferred[None] = Deferred()
+
+        def arrived(_: object) -> None:
+            waiting, self._concealing = self._concealing, []
+            for each in waiting:
+                each.callback(None)
+
+        if self._is_concealed and not self._concealing:
+            return succeed(None)
+        self._concealing.append(done)
+        if not self._is_concealed:
+            self._is_concealed = True
+            self._replica.site.conceal(self.account, self.hosted).addCallback(arrived)
+        return done
 
     def drain(self) -> Deferred[None]:
         """Unsubscribe, and commit all changes. Call :meth:`abandon` when the Deferred fires."""

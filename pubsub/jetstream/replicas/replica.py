@@ -90,6 +90,9 @@ class ReplicaSite(NamedTuple):
     #: called in a later turn when the leader or the members of a replica's group have changed, or
     #: its stream has started or stopped
     changed: Callable[[Replica], object]
+    #: lets other servers send no more messages to a stream that is about to stop; fires when those
+    #: on their way have arrived
+    conceal: Callable[[JetStreamAccount, HostedStream], Deferred[Any]]
 
 
 @implementer(IStateMachine, IReplicaObserver, IRecoveringReplica)
@@ -343,6 +346,7 @@ class Replica:
     def stalled(self) -> None:
         """Neither apply entries nor lead while the store cannot write."""
         self._later(0, self._update)
+        self.recovery.stalled()
 
     def _check(self) -> None:
         self._update()
@@ -654,6 +658,8 @@ class Replica:
 
     @inlineCallbacks
     def _transfer(self, server: int) -> Generator[Any, Any, bool]:
+        if self._leadership is not None and self.hosted and not self._is_closed:
+            yield self._leadership.conceal()
         self._transfers += 1
         try:
             yield self._stopped()
