@@ -320,7 +320,8 @@ class RaftLog:
         descriptors, self._unsynced = [*self._unsynced], {}
         self._is_syncing, self._is_head_due = True, False
         if self._syncer is not None:
-            synced = self._syncer.sync(descriptors)
+            synced: Deferred[list[int]] = Deferred()
+            self._syncer.sync(descriptors, synced.callback)
         else:
             synced = self._in_thread(_sync_all, self._disk, descriptors)
         synced.addCallback(self._sync_ended, then, arguments).addErrback(self._broken)

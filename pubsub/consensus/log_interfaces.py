@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
+    from collections.abc import Callable
 
 
 class LogDisk(Protocol):
@@ -61,8 +61,8 @@ class LogDisk(Protocol):
 class LogSyncer(Protocol):
     """A thread that syncs files."""
 
-    def sync(self, descriptors: list[int]) -> Deferred[list[int]]:
-        """Sync files; the result has an errno for each, or 0."""
+    def sync(self, descriptors: list[int], ended: Callable[[list[int]], object]) -> None:
+        """Sync files; then call ``ended`` with an errno for each, or 0."""
 
     def stop(self) -> None:
         """End the thread."""
