@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -87,7 +86,7 @@ class AccountConsumers:
 
     def _in_memory(self) -> MemoryConsumer:
         """The store of a consumer that ends with the server."""
-        kept: MemoryConsumer = MemoryConsumer(lambda: kept.free(), b"")
+        kept: MemoryConsumer = MemoryConsumer(lambda: None, b"")
         kept.empty, kept.keeps_lost_changes = self._account.slices.empty, True
         return kept
 
@@ -183,10 +182,10 @@ class AccountConsumers:
         while not name or name in hosted.consumers:
             name = random_name()
         if not config.durable_name and not config.inactive_threshold:
-            config = replace(config, inactive_threshold=_EPHEMERAL)
+            config = config.changed(inactive_threshold=_EPHEMERAL)
         if config.durable_name:
             # A generated name stays out: clients send the configuration back for a new consumer.
-            config = replace(config, name=name)
+            config = config.changed(name=name)
         consumer = yield from self._start(hosted, name, config)
         # the caller will describe it, which takes milliseconds if it has many filters
         yield
@@ -220,11 +219,11 @@ class AccountConsumers:
         self, hosted: HostedStream, known: Consumer, config: ConsumerConfig, action: str
     ) -> Steps[None]:
         before = known.config
-        config = replace(config, name=config.name or before.name)
+        config = config.changed(name=config.name or before.name)
         # nats-server would delete a durable consumer soon if an update does not repeat the name
         was_durable = before.durable_name or not before.inactive_threshold
         if not (config.durable_name or was_durable or config.inactive_threshold):
-            config = replace(config, inactive_threshold=_EPHEMERAL)
+            config = config.changed(inactive_threshold=_EPHEMERAL)
         if config == before:
             return
         if action == "create":
