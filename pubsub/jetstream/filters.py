@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from zope.interface import implementer
 
 from pubsub.jetstream.patterns import PatternTree, in_parts
-from pubsub.jetstream.subject_tree import matcher
 from pubsub.router.subjects import has_empty_token, has_wildcard, is_valid_pattern
 from pubsub.steps import complete
 from pubsub.store_interfaces import ISubjectFilter
@@ -78,6 +77,9 @@ def _encoded(pattern: bytes | str) -> bytes:
 def _matcher(patterns: Sequence[bytes | str]) -> Steps[Callable[[bytes], object]]:
     """Create a function whose result is true for subjects that match one of the patterns."""
     if len(patterns) <= _FEW and sum(map(len, patterns)) <= _SHORT:
+        # not at the top: ``extensions`` imports this module while it tries the compiled ones
+        from pubsub.jetstream.subject_tree import matcher
+
         return matcher([each for each in map(_encoded, patterns) if is_valid_pattern(each)])
     literals: set[bytes] = set()
     tree: PatternTree[int] = PatternTree()

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import re
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
+from pubsub.extensions import are_enabled
 from pubsub.jetstream import sequence_sets, subject_tree
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store import index, memory, selection
 from pubsub.jetstream.store.files import records, runs
 from pubsub.jetstream.streams import batches, headers
@@ -63,6 +66,11 @@ def test_a_unit_uses_only_units_before_it(unit: str) -> None:
     used = re.findall(r"^from pubsub\.jetstream\.native\.(\w+) c?import", "\n".join(texts), re.M)
     before = ORDER[: ORDER.index(unit) + 1]
     assert [name for name in used if name not in before] == []
+
+
+def test_units_that_are_built_are_used() -> None:
+    """An error while they are imported, such as a cycle, would only make everything slow."""
+    assert COMPILED is (are_enabled() and find_spec("pubsub.jetstream.native.intake") is not None)
 
 
 def _numbers(unit: str) -> dict[str, int]:
