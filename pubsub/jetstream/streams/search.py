@@ -7,8 +7,9 @@ The stores of plugins have only the methods of ``IStreamStore``: each subject is
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from itertools import chain
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from pubsub.jetstream.filters import SubjectFilter
@@ -16,7 +17,7 @@ from pubsub.jetstream.sequence_sets import SequenceSet
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams.fetching import fetched
-from pubsub.steps import Collected, for_each, sort
+from pubsub.steps import Collected, discard, for_each, sort
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
@@ -47,6 +48,8 @@ _MESSAGES = 32
 _OLDER = 16
 #: The number of sorted parts that are joined in one step.
 _RANGES = 4
+#: The number of subjects that are sorted at once, and the distance of samples among them.
+_RUN, _SAMPLED = 4096, 128
 #: How often a reader looks for the messages that were stored during its last search. Publishers
 #: can be faster than that for any time.
 _ROUNDS = 8
@@ -230,12 +233,46 @@ def count_subjects(
         changed[subject] = state.messages if state is not None else 0
 
     start = store.last_seq
-    yield from each_subject(
-        store, selected, lambda subject, state: found.append((subject, state.messages))
-    )
+    if isinstance(store, IndexedStream):
+        index = store.message_index
+        for part, numbers in enumerate(queries.subject_parts(index, selected)):
+            found += index.table.counts(numbers).items()
+            if part:
+                yield
+    else:
+        yield from each_subject(
+            store, selected, lambda subject, state: found.append((subject, state.messages))
+        )
     yield from each_new_message(store, selected, start, count_again)
     counted()
-    return (yield from sort(chain((e for e in found if e[0] not in changed), changed.items())))
+    unchanged = (each for each in found if each[0] not in changed) if changed else found
+    ordered = yield from _sorted(chain(unchanged, changed.items()))
+    yield from discard(found)
+    return ordered
+
+
+def _sorted(items: Iterator[tuple[bytes, int]]) -> Steps[Collected[tuple[bytes, int]]]:
+    """Sort in steps, without Python code for each item: sort runs, cut them all at the same items,
+    and sort the pieces between two cuts together."""
+    runs, samples = [], []
+    while run := sorted(islice(items, _RUN)):
+        runs.append(run)
+        samples += run[_SAMPLED::_SAMPLED]
+        if len(run) == _RUN:
+            yield
+    ordered: Collected[tuple[bytes, int]] = Collected()
+    cuts = (yield from sort(samples)) if len(runs) > 1 else Collected()
+    starts = [0] * len(runs)
+    for cut in (*cuts[_RUN // _SAMPLED :: _RUN // _SAMPLED], None):
+        between = []
+        for number, run in enumerate(runs):
+            start = starts[number]
+            starts[number] = len(run) if cut is None else bisect_left(run, cut, start)
+            between += run[start : starts[number]]
+        ordered += sorted(between)
+        if cut is not None:
+            yield
+    return ordered
 
 
 def deleted(store: IStreamStore) -> Steps[Collected[int]]:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-import pytest
+from collections import Counter
+from typing import Any
 
-from pubsub.jetstream.filters import make_filter
+import pytest
+from twisted.python.components import proxyForInterface
+
+from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.jetstream.streams import search
 from pubsub.jetstream.streams.search import (
     count,
     count_subjects,
@@ -15,6 +20,7 @@ from pubsub.jetstream.streams.search import (
     last_message,
     next_message,
 )
+from pubsub.store_interfaces import IStreamStore
 from tests.finished import finished
 
 
@@ -30,6 +36,33 @@ def test_subjects_are_sorted_and_counted() -> None:
     assert finished(count_subjects(stream, make_filter(["*.*"]))) == [(b"a.2", 1), (b"b.1", 2)]
     assert finished(count_subjects(stream, make_filter(["c"]))) == [(b"c", 1)]
     assert finished(count_subjects(stream, make_filter(["none"]))) == []
+
+
+def test_many_subjects_are_sorted_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(search, "_RUN", 32)
+    monkeypatch.setattr(search, "_SAMPLED", 4)
+    subjects = [b"s.%d" % (number * 7919 % 1000) for number in range(1500)]
+    stream = _stream(*subjects)
+    assert finished(count_subjects(stream, None)) == sorted(Counter(subjects).items())
+    assert sum(1 for _ in count_subjects(stream, None)) > 2 * 1000 // 32 - 8
+
+
+def test_the_store_of_a_plugin_gives_the_same_answers() -> None:
+    stream = _stream(*(b"s.%d.%d" % (number % 3, number % 70) for number in range(500)))
+    stream.remove_all(range(480, 500, 2))
+    plugin = proxyForInterface(IStreamStore)(stream)
+    for selected in map(SubjectFilter, (["s.1.*"], ["s.1.1"], ["*.*.9", "s.2.>"], ["none.*"])):
+        for find, arguments in (
+            (count, [1]),
+            (count, [250]),
+            (count_subjects, []),
+            (last_message, []),
+            (search.last_sequences, [400]),
+        ):
+            work: Any = find
+            expected = finished(work(stream, selected, *arguments))
+            assert finished(work(plugin, selected, *arguments)) == expected
+            assert bool(expected) is (selected.patterns != ("none.*",))
 
 
 def test_messages_are_counted_from_a_sequence_on() -> None:
