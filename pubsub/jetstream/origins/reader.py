@@ -77,6 +77,8 @@ _STALLED = 3
 #: The number of missing messages up to which an origin counts as copied: nats-server's
 #: dgetCaughtUpThresh.
 _FEW = 10
+#: The number of messages that get a commit of their own, which costs as much as copying them.
+_LARGE = 128
 
 _CONTROL = b"NATS/1.0 100 "
 _NO_RESPONDERS = b"NATS/1.0 503"
@@ -409,7 +411,10 @@ class OriginReader:
             return None
         self._heard = self._seconds()
         before = stream.store.last_seq
-        stream.commits.hold()
+        # the small batches of many sources are committed together, at the end of the turn
+        at_once = len(batch) >= _LARGE
+        if at_once:
+            stream.commits.hold()
         try:
             while batch and self._state == _State.READING:
                 if self._take_run(batch, end):
@@ -423,7 +428,8 @@ class OriginReader:
                 stream.appended()
             stream.count()
         finally:
-            stream.commits.flush()
+            if at_once:
+                stream.commits.flush()
         return None
 
     def _take_run(self, batch: Batch, end: float) -> bool:
