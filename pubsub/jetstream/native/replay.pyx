@@ -27,13 +27,15 @@ cdef inline bint is_position(const char* data, size_t size, uint32_t salt, uint3
 
 
 def apply_messages(
-    contents, bytes data not None, Py_ssize_t at, uint64_t place, uint32_t salt, uint64_t length
+    contents, bytes data not None, Py_ssize_t at, uint64_t place, uint32_t salt, uint64_t length,
+    bint joined=False,
 ):
     """Apply a run of consecutive messages; return the offset of the first other entry. In the
     log of a replica, the run includes the positions between them.
 
     :param place: the place of the first byte of ``data``.
     :param length: the number of sequences in a block of the index.
+    :param joined: whether sequences and numbers of entries may have gaps.
     """
     cdef IndexTail index = IndexTail()
     cdef const char* start = data
@@ -49,7 +51,9 @@ def apply_messages(
     index.begin(contents.index, length)
     try:
         while read_record(next_entry, end - next_entry, salt, &record):
-            if record.seq != index.last_seq + 1 or record.entry != <uint32_t>number:
+            if joined and record.seq > index.last_seq:
+                index.last_seq = record.seq - 1
+            elif record.seq != index.last_seq + 1 or record.entry != <uint32_t>number:
                 break
             entry = next_entry
             # the payload is the end of the record

@@ -152,8 +152,7 @@ class _Reader:
         segment.size = self.files.disk.size(self.files.descriptor(segment.path))
         segment.last_number, segment.first_entry = hint.last_number, hint.first_entry
         segment.base, segment.last_seq = contents.index.last_seq, hint.last_seq
-        for _, record in records.undamaged(hint.removals, 0, self.salt):
-            contents.remove(record, contents.index.drop)
+        contents.drop_all(hint.removals, self.salt)
         contents.index.put_in(hint, segment.number)
         for seq in hint.lost:
             contents.losses.lost.add(seq, seq)
@@ -237,10 +236,10 @@ class _Reader:
         contents = self.contents
         complete = header is None or not header.end_entry
         in_state, states = complete and not contents.missing, 0
-        record = None
+        record, place = None, place_at(segment.number, 0)
         while 0 <= at < len(data):
             start = at
-            at = contents.apply_messages(data, at, place_at(segment.number, 0), self.salt)
+            at = contents.apply_messages(data, at, place, self.salt, not complete)
             in_state &= at == start
             record = records.read_record(data, at, self.salt)
             if at == len(data):

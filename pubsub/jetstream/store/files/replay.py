@@ -8,7 +8,9 @@ that has to survive a restart must be such an entry; ``test_replay.py`` compares
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
+from itertools import chain
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -22,6 +24,8 @@ from pubsub.jetstream.store.files.placed import PlacedIndex, place_at
 from pubsub.jetstream.store.files.positions import RecoveredPosition
 
 if COMPILED:
+    from pubsub.jetstream.native.dropping import drop_removed
+    from pubsub.jetstream.native.removal import remove_each
     from pubsub.jetstream.native.replay import apply_messages
 
 if TYPE_CHECKING:
@@ -86,7 +90,7 @@ class Contents:
             self.last_time = record.time or self.last_time
             self._pass(seq)
         elif kind in (records.REMOVED, records.ERASED):
-            self.remove(record, self.index.remove)
+            self.remove(record, self._remove_each)
             self.index.keep()
         elif kind == records.FLOOR:
             self._raise_floor(seq)
@@ -106,28 +110,51 @@ class Contents:
         elif kind != records.GROUP:
             self.consumers.apply(record)
 
-    def remove(self, record: Record, remove: Callable[[int], object]) -> None:
+    def remove(self, record: Record, remove: Callable[[Iterable[int]], object]) -> None:
         """Remove the messages in a removal entry."""
-        for first, last in records.unpack_ranges(record.payload):
-            for seq in range(first, last + 1):
-                place = self.index.place_of(seq) if record.kind == records.ERASED else 0
-                if place:
-                    self.erased.append(Erased(seq, place))
-                remove(seq)
+        ranges = [*records.unpack_ranges(record.payload)]
+        seqs = [range(first, last + 1) for first, last in ranges]
+        for seq in chain(*seqs) if record.kind == records.ERASED else ():
+            if place := self.index.place_of(seq):
+                self.erased.append(Erased(seq, place))
+        remove(chain(*seqs))
+        for first, last in ranges:
             if self.losses.lost:
                 self.losses.lost.discard(first, last)
             if first <= self.floor <= last:
                 self.floor_exists = False
 
-    def apply_messages(self, data: bytes, at: int, place: int, salt: int) -> int:
+    def _remove_each(self, seqs: Iterable[int]) -> None:
+        if COMPILED:
+            remove_each(self.index, seqs, BLOCK, True)
+        else:
+            deque(map(self.index.remove, seqs), 0)
+
+    def drop_all(self, removals: bytes, salt: int) -> None:
+        """Apply the removal entries in a hint, before the subjects are loaded."""
+        at = 0
+        while True:
+            # only the Python code looks at lost messages; hints do not raise the floor
+            if COMPILED and not self.losses.lost:
+                at = drop_removed(self.index, removals, at, salt, BLOCK)
+            at, record = next(records.undamaged(removals, at, salt), (at, None))
+            if record is None:
+                return
+            self.remove(record, lambda seqs: deque(map(self.index.drop, seqs), 0))
+            at += records.record_size(removals, at)
+
+    def apply_messages(
+        self, data: bytes, at: int, place: int, salt: int, joined: bool = False
+    ) -> int:
         """Apply a run of consecutive messages; return the offset of the first other entry.
 
         This is only a shortcut: :meth:`apply` has the same effect for each of them.
 
         :param place: the place of the first byte of ``data``.
+        :param joined: whether the segment lacks entries, so that their numbers have gaps.
         """
-        if COMPILED:
-            return at if self.missing else int(apply_messages(self, data, at, place, salt, BLOCK))
+        if COMPILED and not self.missing:
+            return int(apply_messages(self, data, at, place, salt, BLOCK, joined))
         append, unpack, end = self.index.append, records.unpack_record, len(data)
         entry, seq, time = self.entry, self.index.last_seq, self.last_time
         view = memoryview(data)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any
 
 import pytest
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.store.files import records, rollover
+from pubsub.jetstream.store.files import records, replay, rollover
 from pubsub.jetstream.store.files.framed import FramedDisk
+from pubsub.jetstream.store.files.hint_writer import HintWriter
 from pubsub.jetstream.store.files.placed import PlacedIndex
+from pubsub.jetstream.store.files.reclaim import Reclaimer
 from tests.jetstream.store.stores import Files, use_small_blocks
 
 
@@ -67,3 +70,45 @@ def test_hints_are_unloaded_after_their_subjects_were_counted(
     hints = sum(path.endswith(".hint") for path in files.disk.tree)
     assert hints > 1
     assert events[events.index("count") :] == ["count", *["unload"] * hints]
+
+
+def _replace_values(files: Files, count: int) -> dict[bytes, int]:
+    """Replace values of 600 keys, each with a commit; return the last message of each key."""
+    chance, stream, last = Random(1), files.create(), {}
+    for number in range(count):
+        key = b"k.%d" % chance.randrange(600)
+        seq = stream.append(number, key, b"", b"x")
+        if key in last:
+            stream.remove(last[key], erase=number % 100 == 0)
+        last[key] = seq
+        files.settle(stream.commit())
+        files.clock.advance(0.01)
+    return last
+
+
+@pytest.mark.skipif(not COMPILED, reason="needs compiled modules")
+@pytest.mark.parametrize("hinted", [True, False])
+def test_removals_in_hints_and_messages_in_joined_segments_are_not_decoded(
+    hinted: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_small_blocks(monkeypatch)
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 4000)
+    if hinted:
+        monkeypatch.setattr(Reclaimer, "choose_join", lambda reclaimer: None)
+    else:
+        monkeypatch.setattr(HintWriter, "choose", lambda writer: None)
+    files = Files()
+    last = _replace_values(files, 1000 if hinted else 2500)
+    decoded, counts, states = _count_decoded(monkeypatch), [], []
+    for compiled in (True, False):
+        monkeypatch.setattr(replay, "COMPILED", compiled)
+        decoded.clear()
+        files.disk.kill()
+        files.restart()
+        stream = files.streams["S"]
+        assert {key: state.last for key, state in stream.subjects(None)} == last
+        counts.append(len(decoded))
+        states.append((stream.messages, stream.size, stream.first_seq, stream._index.live))
+    assert states[0] == states[1]
+    assert counts[0] < counts[1] - 250
