@@ -12,6 +12,8 @@ cdef struct Wishes:
     bint has_last_subject_seq
     uint64_t last_seq
     uint64_t last_subject_seq
+    # whether the message replaces the earlier ones of its subject
+    bint rolls_up
     # the atomic batch of the message, and its number in the batch
     const char* batch_id
     int batch_id_length

@@ -108,6 +108,9 @@ cdef bint read_wish(
         wishes.message_id = value
         wishes.message_id_length = length
         return True
+    if has_name(line, colon, b"Nats-Rollup", 11):
+        wishes.rolls_up = True
+        return length == 3 and memcmp(value, b"sub", 3) == 0
     if has_name(line, colon, b"Nats-Expected-Stream", 20):
         if wishes.stream != NULL:
             return False

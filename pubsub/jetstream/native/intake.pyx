@@ -45,6 +45,8 @@ cdef enum:
     REMEMBERED = 100000
     # the maximum size of a buffer that each stream keeps
     KEPT = 65536
+    # The most messages that an ordinary rollup replaces. A bucket keeps at most 64 for a key.
+    REPLACED = 64
 
 
 # Whether a stream exceeds ``max_bytes``; that or ``max_msgs``; and ``max_msgs_per_subject``.
@@ -110,6 +112,9 @@ cdef class CompiledIntake:
     # subjects that exceed their limit after the run, and whether the stream may exceed one
     cdef dict crowded
     cdef bint full
+    # whether rollups are allowed, and the subjects of those whose earlier messages the run removes
+    cdef bint allows_rollups
+    cdef dict rolled
     # converts subjects, None if they are stored as published; and the converted ones
     cdef object transform
     cdef dict converted
@@ -146,6 +151,8 @@ cdef class CompiledIntake:
         self.refuses = config.discard == NEW
         self.refuses_each = self.refuses and config.discard_new_per_subject
         self.crowded = {}
+        self.allows_rollups = config.allow_rollup_hdrs and not config.deny_purge
+        self.rolled = {}
         self.index = IndexTail()
         self.log = LogTail() if hasattr(self.store, "log") else MemoryTail()
         self.max_msg_size = config.max_msg_size
@@ -301,7 +308,14 @@ cdef class CompiledIntake:
             self.store.last_time = self.now
             crowded = self.crowded
             self.crowded = {}
+            rolled = None
+            if self.rolled:
+                rolled, self.rolled = self.rolled, {}
             self.intake.run_stored(self.last_id, crowded, self.full)
+            if rolled is not None:
+                # that module needs to know whether this one can be imported
+                from pubsub.jetstream.streams.removal import keep_last
+                keep_last(self.stream, rolled)
         if self.again:
             self.stream.commits.changed()
             self.stream.commits.after(self.again.send)
@@ -403,6 +417,8 @@ cdef class CompiledIntake:
         if not self.read(entry, &record, &wishes):
             return False
         if wishes.batch_id != NULL or wishes.has_batch_number or wishes.commits:
+            if wishes.rolls_up:
+                return False
             record.slen = entry.slen
             counted = self.log.counted(&record)
             return <int64_t>counted <= self.free_space and self.waiting.keep(entry, &wishes)
@@ -429,7 +445,28 @@ cdef class CompiledIntake:
             return False
         if self.wanted is not None and not self.is_wanted(&record):
             return False
+        if (wishes.rolls_up or self.rolled) and (
+            fast or limits.any or not self.follow_rollups(&record, wishes.rolls_up, known)
+        ):
+            return False
         self.put(&record, known, counted, limits, message_id)
+        return True
+
+    cdef bint follow_rollups(self, Record* record, bint rolls_up, Subject* known) except -1:
+        """Note the rollup of a message, if it has one; return whether that is ordinary, and the
+        message does not depend on the earlier rollups of the run."""
+        cdef bytes subject = record.subject[:record.slen]
+        if subject in self.rolled:
+            return False
+        if not rolls_up:
+            return True
+        if not self.allows_rollups or b"*" in subject or b">" in subject:
+            return False
+        if known != NULL and known.messages > REPLACED:
+            return False
+        # a limit of one message has the same effect
+        if known != NULL and self.max_msgs_per_subject != 1:
+            self.rolled[subject] = None
         return True
 
     cdef inline bint ends_schedule(self, Subject* known) except -1:
@@ -608,6 +645,8 @@ cdef class CompiledIntake:
         cdef Wishes wishes
         cdef bytes message_id
         if self.scheduled or not read_wishes(record.headers, record.hlen, &wishes):
+            return False
+        if wishes.rolls_up:
             return False
         if wishes.message_id_length:
             message_id = wishes.message_id[:wishes.message_id_length]

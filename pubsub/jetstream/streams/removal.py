@@ -10,19 +10,22 @@ from array import array
 from bisect import bisect_left
 from collections import deque
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from pubsub.jetstream.streams.context import BY_INTEREST
 from pubsub.jetstream.streams.search import counts, each_subject
 from pubsub.steps import Collected, discard, sort_sequences
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from pubsub.jetstream.filters import SubjectFilter
+    from pubsub.jetstream.store.indexed import IndexedStream
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
     from pubsub.store_interfaces import SubjectState
 
-__all__ = ["first_kept", "remove_selected"]
+__all__ = ["first_kept", "keep_last", "remove_selected"]
 
 #: The number of messages that can stay when all others are removed at once.
 _FEW = 1024
@@ -71,6 +74,18 @@ def first_kept(
         count += len(found)
         yield
     return last[0] if count > keep else 0
+
+
+def keep_last(stream: StreamContext, subjects: Iterable[bytes]) -> None:
+    """Remove all messages but the last of subjects that have few, for the rollups that the compiled
+    intake has stored. As in a purge, there are no advisories."""
+    store = cast("IndexedStream", stream.store)
+    firsts, others = store.find_firsts(subjects, 1)
+    stream.commits.changed()
+    stream.remove_all(firsts, BY_INTEREST, store.remove_each)
+    for subject in others:
+        while (state := store.subject_state(subject)) is not None and state.messages > 1:
+            stream.remove(state.first, BY_INTEREST)
 
 
 def remove_selected(stream: StreamContext, selected: SubjectFilter | None, end: int) -> Steps[int]:
@@ -173,9 +188,10 @@ def _remove_of(stream: StreamContext, subject: bytes, end: int) -> Steps[int]:
     while (state := stream.store.subject_state(subject)) is not None and state.first < end:
         if stream.commits.failure_since(begun):
             break
+        # consumers learn that a removal is lost only if it is awaited when they are notified
+        stream.commits.changed()
         # no advisory is published for messages that a purge removes
         stream.remove(state.first, BY_INTEREST)
-        stream.commits.changed()
         removed += 1
         if removed % _SINGLE == 0:
             yield from stream.notices.pause()
