@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.consumers.key_rule import keys_of, rule_of, tokens_of
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.router.large_dicts import BytesDict, PlainSequenceDict
+from pubsub.router.large_dicts import PlainSequenceDict
 from pubsub.steps import current_items, sort
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class KeyProgress:
     ) -> None:
         self._progress, self._stream, self._released = progress, stream, released
         self.tokens = tokens
-        self.held: BytesDict[bytes, int] = BytesDict()
+        self.held: dict[bytes, int] = {}
         #: the key of each pending message, in the order of their first deliveries
         self._keys: PlainSequenceDict[bytes] = PlainSequenceDict()
         #: A heap with the marks and the pending messages that were not delivered in the order of
@@ -281,4 +281,4 @@ class KeyProgress:
         self._finished, self._reading, self._closed = {}, None, True
         for items in (self.held, self._keys):
             self._stream.account.slices.empty(items)
-        self.held, self._keys = BytesDict(), PlainSequenceDict()
+        self.held, self._keys = {}, PlainSequenceDict()

@@ -6,9 +6,9 @@ These are compiled versions of functions in ``consumers/keys.py``, ``key_progres
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.dict cimport PyDict_DelItem, PyDict_GetItemWithError, PyDict_SetItem
+from cpython.object cimport PyObject
 from libc.stdint cimport uint64_t
-
-from pubsub.router.native.large_dicts cimport Parts
 
 
 def keys_of(list subjects not None, uint64_t tokens):
@@ -49,7 +49,7 @@ def keys_of(list subjects not None, uint64_t tokens):
 
 
 def find_blocked(
-    list keys not None, Parts held not None, dict lines not None, long long limit, Py_ssize_t most
+    list keys not None, dict held not None, dict lines not None, long long limit, Py_ssize_t most
 ):
     """Look at the keys of the next messages until ``most`` of these can be delivered.
 
@@ -62,7 +62,7 @@ def find_blocked(
     for at in range(len(keys)):
         key = keys[at]
         known = counts.get(key)
-        count = held.find(key, 0) if known is None else known
+        count = held.get(key, 0) if known is None else known
         if count >= limit or (lines and key in lines):
             blocked.append(at)
         elif at + 1 - len(blocked) < most:
@@ -72,7 +72,7 @@ def find_blocked(
     return blocked, len(keys)
 
 
-def hold(Parts held not None, by_seq not None, list seqs not None, list keys not None):
+def hold(dict held not None, by_seq not None, list seqs not None, list keys not None):
     """Count messages for their keys."""
     cdef Py_ssize_t at
     cdef long long count
@@ -80,26 +80,28 @@ def hold(Parts held not None, by_seq not None, list seqs not None, list keys not
         raise ValueError("each message needs a key")
     for at in range(len(seqs)):
         key = keys[at]
-        by_seq[seqs[at]] = key
-        count = held.find(key, 0)
-        held.put(key, count + 1)
+        # this checks that it is a dictionary, and also takes a subclass
+        PyDict_SetItem(by_seq, seqs[at], key)
+        count = held.get(key, 0)
+        held[key] = count + 1
 
 
 def take_keys(by_seq not None, seqs not None):
     """Remove those of some messages that are known; return their keys."""
     cdef list keys = []
-    pop = by_seq.pop
+    cdef PyObject* key
     for seq in seqs:
-        key = pop(seq, None)
-        if key is not None:
-            keys.append(key)
+        key = PyDict_GetItemWithError(by_seq, seq)
+        if key != NULL:
+            keys.append(<object>key)
+            PyDict_DelItem(by_seq, seq)
     return keys
 
 
-def release(Parts held not None, list keys not None):
+def release(dict held not None, list keys not None):
     """Count one message less for each key."""
     cdef long long count
     for key in keys:
-        count = held.take(key, 0)
+        count = held.pop(key)
         if count > 1:
-            held.put(key, count - 1)
+            held[key] = count - 1
