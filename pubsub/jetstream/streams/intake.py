@@ -190,6 +190,9 @@ class Intake:
             self._confirm((self.compiled or self).store_all(batch, now, end), before)
         finally:
             stream.commits.flush()
+            if not stream.closed:
+                # after the commit has begun, so that the disk works meanwhile
+                stream.count()
         return self.held and self._store_held(self.held)
 
     def _wait(self, replication: IReplication) -> Steps[None]:
@@ -221,7 +224,6 @@ class Intake:
             self.scheduler.mark()
         if answers and not stream.config.no_ack:
             stream.commits.after(answers.send, partial(self._refuse, answers))
-        stream.count()
 
     def _store_held(self, held: _Held) -> Steps[None]:
         stream = self._stream
@@ -236,6 +238,7 @@ class Intake:
             if held.reply and answer:
                 answers.add(held.reply, answer)
             self._confirm(answers, before)
+            stream.count()
 
     def _prepare(self, subject: bytes, headers: bytes) -> Steps[None]:
         """Do in steps what would take long when a message is stored, or the batch that it ends."""

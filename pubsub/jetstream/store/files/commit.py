@@ -3,6 +3,9 @@
 Writes are fast, syncs are slow. One thread syncs the files that were written, and all commits that
 arrive meanwhile share the next sync. So the reactor never waits for a disk, and the number of
 messages acknowledged per second hardly depends on the duration of a sync.
+
+A sync begins at the end of a turn. That of a stream which is the only one to commit begins right
+after its write, as its publishers wait for each microsecond before and after the sync.
 """
 
 from __future__ import annotations
@@ -124,15 +127,19 @@ class GroupCommit:
         self._interval = interval
         self._journal = journal
         self._syncer = compiled_syncer(clock, disk)
+        # other threads have to wait for the interpreter, so they would not begin any earlier
+        self._begins_early = self._syncer is not None and not interval
         self._retiring = DeferredLock()
         self._forgetting: list[tuple[Deferred[None], bool]] = []
         self._waiting: dict[Committed, list[Deferred[None]]] = {}
         self._refused: dict[Committed, list[Deferred[None]]] = {}
-        self._syncing = False
+        self._syncing = self._uses_journal = False
         self._began = 0.0
         self.syncs = Histogram()
         self._group: dict[Committed, list[Deferred[None]]] = {}
         self._work: Sequence[SyncWork] = ()
+        #: the stream that had the last sync for itself, while no other commit waited
+        self._alone: Committed | None = None
         # streams that commit in the same turn share the sync
         self._soon = EndOfTurnCall(clock, self._begin)
         #: begins the next sync when the interval is over
@@ -162,6 +169,15 @@ class GroupCommit:
         if self._journal is not None:
             self.forget_journal().addErrback(lambda _: None)
 
+    def written(self, stream: Committed) -> None:
+        """Begin the sync for the commit that follows, if no other stream is likely to share it.
+
+        Then the disk works during the rest of the turn. A wrong guess costs the others one sync.
+        """
+        if stream is self._alone and not self._waiting and stream.log.held is None:
+            self._waiting[stream] = []
+            self._sync()
+
     def commit(self, stream: Committed) -> Deferred[None]:
         """Fires when the stream's writes are on disk, or at once with a sync interval."""
         if not self._interval:
@@ -173,6 +189,9 @@ class GroupCommit:
     def sync(self, stream: Committed) -> Deferred[None]:
         """Fires when everything that the stream has written is on disk."""
         done: Deferred[None] = Deferred()
+        if stream in self._group and stream not in self._waiting and stream.log.is_covered:
+            self._group[stream].append(done)
+            return done
         self._waiting.setdefault(stream, []).append(done)
         if not self._syncing:
             self._soon.plan()
@@ -191,6 +210,9 @@ class GroupCommit:
         self._settling = None
         for stream in streams:
             if stream not in self._quiet:
+                if stream is self._alone:
+                    # it may have been deleted, and must not stay in memory
+                    self._alone = None
                 stream.settle()
         self.note_ends({**streams, **self._quiet})
         if self._quiet:
@@ -296,7 +318,7 @@ class GroupCommit:
         if not group:
             return
         self._group, self._waiting = group, {}
-        self._syncing = True
+        self._syncing, self._alone = True, None
         journal = self._journal if len(group) >= MANY and not self.reserve.is_short else None
         work: list[SyncWork] = []
         descriptors: list[int | None] = []
@@ -307,7 +329,7 @@ class GroupCommit:
             descriptors += each.paths.values()
             if each.directories:
                 has_names = True
-        self._work = work
+        self._work, self._uses_journal = work, journal is not None
         self._began = self.clock.seconds()
         if self._syncer is None or journal is not None or has_names or None in descriptors:
             synced = self.in_thread(sync_files, self._disk, work, journal)
@@ -345,7 +367,9 @@ class GroupCommit:
         for stream in group:
             stream.log.end_sync(stream not in failures)
             self._quiet[stream] = None
-        self._end_journal()
+        # only a sync of the journal can fill it, or make it fail
+        if self._forgetting or self._uses_journal:
+            self._end_journal()
         if self._settling is None:
             self._settling = self.clock.callLater(SETTLED, self._settle, self._quiet)
             self._quiet = {}
@@ -357,6 +381,8 @@ class GroupCommit:
                 self._sync()
             else:
                 self._begin_later()
+        elif len(group) == 1 and self._begins_early and not failures:
+            (self._alone,) = group
         if self._ending:
             ending, self._ending = self._ending, []
             for done in ending:

@@ -295,7 +295,10 @@ class StreamLog:
             self.held.hold()
             return True
         descriptor = self.append(active, self._buffer, active.size)
-        self._write_ahead(descriptor, len(self.take()))
+        size = len(self.take())
+        self._small_writes = self._small_writes + 1 if size <= _MUCH else 0
+        if active.size + size > active.zeroed and self._small_writes >= _OFTEN:
+            self._write_ahead(descriptor)
         return True
 
     def take(self) -> bytearray:
@@ -325,12 +328,9 @@ class StreamLog:
             self._unsynced[path] = self.files.hold(path) if self.held is None else None
         return descriptor
 
-    def _write_ahead(self, descriptor: int, size: int) -> None:
-        """Write zeros for later entries, after ``size`` bytes were written."""
+    def _write_ahead(self, descriptor: int) -> None:
+        """Write zeros for later entries."""
         active = self.active
-        self._small_writes = self._small_writes + 1 if size <= _MUCH else 0
-        if self._small_writes < _OFTEN or active.size + size <= active.zeroed:
-            return
         # a small stream must not waste much space
         start, end = max(active.size, active.zeroed), active.size + min(active.size // 2, _AHEAD)
         active.zeroed = end
@@ -452,10 +452,16 @@ class StreamLog:
         return not (self._unsynced or self._syncing)
 
     @property
+    def is_covered(self) -> bool:
+        """Whether the sync that is under way leaves nothing to do for a later one."""
+        return not (self._unsynced or self._new_names) and self.held is None
+
+    @property
     def ends_synced(self) -> bool:
         """Whether everything up to the end of the active segment is on disk."""
-        end = place_at(self.active.number, self.active.size)
-        return self.is_synced and self.synced == end
+        active = self.active
+        end = active.number << 32 | active.size
+        return self.synced == end and not (self._unsynced or self._syncing)
 
     def begin_sync(self) -> SyncWork:
         """Start a sync: return the files that have unsynced data."""

@@ -286,6 +286,8 @@ class FileStream(ReplicatedStream):
             if not wrote:
                 self._failure = store_failed(f"write {self.log.active.path}", error)
                 return
+        if wrote:
+            self._group.written(self)
         self._keep()
         due = bool(self._erased)
         if due:
