@@ -245,10 +245,11 @@ class Retention:
             self.rollups.begin(subject, seq)
         elif known is not None:
             # As in a purge, there are no advisories. If no consumer needed the new message, it was
-            # not stored, and none is left.
+            # not stored, and none is left. Consumers learn that a removal was lost only if it is
+            # awaited when they are notified.
+            stream.commits.changed()
             while (known := stream.store.subject_state(subject)) and known.first < seq:
                 stream.remove(known.first, BY_INTEREST)
-            stream.commits.changed()
 
     def _keep_last(self, subject: bytes, count: int) -> bool:
         """Remove messages until ``count`` ones of a subject are left; return whether there are more

@@ -122,6 +122,20 @@ def test_message_whose_removal_failed_is_delivered_again(remove: Callable[[World
     world.close()
 
 
+def test_message_whose_rollup_failed_stays_unacknowledged() -> None:
+    full = Full()
+    world = full.world
+    world.stream(allow_rollup_hdrs=True)
+    world.publish("S.a")
+    world.consumer()
+    assert numbers(world.pull()) == [1]
+    full.fill()
+    assert "error" in world.publish("S.a", b"x" * 100, "Nats-Rollup: sub")
+    full.clear()
+    assert world.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 1
+    world.close()
+
+
 @pytest.mark.parametrize("retention", ["workqueue", "interest"])
 def test_acknowledged_message_whose_removal_failed_is_removed_later(retention: str) -> None:
     full = Full()
