@@ -37,16 +37,16 @@ def account_totals(account: JetStreamAccount) -> dict[str, int]:
     totals = Counter(account.usage.figures())
     totals.update(streams=account.stream_count, requests=account.requests, refused=account.refused)
     totals["consumers"], limits = 0, account.limits
+    if account.homes is None:
+        totals["consumers"] = sum([len(each.consumers) for each in account.streams.values()])
+        return totals
     for hosted in account.streams.values():
-        if account.homes is None:
-            totals["consumers"] += len(hosted.consumers)
-            continue
         # in a cluster, nats-server does not count those that mirrors and sources read with
-        listed = [each.config for each in hosted.consumers.values() if not each.config.direct]
+        listed, config = hosted.listed_consumers, hosted.stream.config
         totals["consumers"] += len(listed)
-        config = hosted.stream.config
-        for consumer in listed if limits.tiers and config.num_replicas > 1 else ():
-            totals[f"R{consumer_tier(consumer, config, limits)}.consumers"] += 1
+        for name in listed if limits.tiers and config.num_replicas > 1 else ():
+            tier = consumer_tier(hosted.consumers[name].config, config, limits)
+            totals[f"R{tier}.consumers"] += 1
     return totals
 
 

@@ -205,6 +205,8 @@ class Cursor:
         self.horizon = self._store.last_seq
         while not self.advance(self._stream.visible):
             yield
+        if not self.left:
+            self._searched = self.counted + 1
         while not self.peek(self._store.last_seq) and self.is_searching:
             yield
 
@@ -267,7 +269,7 @@ class Cursor:
 
     def _count_selected(self, selected: SubjectFilter) -> Steps[None]:
         store = self._store
-        self._counting, self.left = True, 0
+        self._counting, self.left, self._searched = True, 0, 0
         for count, seq in counts(store, selected, self.seq):
             self.left += count
             self.counted = max(seq or store.last_seq + 1, self.seq) - 1

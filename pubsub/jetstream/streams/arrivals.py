@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.selection import Pattern, Selection
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import ISubjectFilter
+    from pubsub.store_interfaces import IStreamStore, ISubjectFilter
 
-__all__ = ["Arrivals"]
+__all__ = ["Arrivals", "by_subject"]
 
 #: The largest number of consumers that are notified at once.
 _READERS = 16
@@ -111,9 +111,7 @@ class Arrivals:
         selection, store = self._selection, self._stream.store
         found, after = store.search(None, selection.indexed + 1, _PART) if selection else ((), 0)
         last = min(after - 1, last) if after else last
-        subjects: dict[bytes, list[int]] = {}
-        for seq in found[: bisect_right(found, last)]:
-            subjects.setdefault(store.subject_of(seq), []).append(seq)
+        subjects = by_subject(store, found[: bisect_right(found, last)])
         added: dict[Pattern, list[int]] = {}
         unsure: set[Pattern] = set()
         for subject, seqs in subjects.items():
@@ -182,6 +180,16 @@ class Arrivals:
                 pattern.uncounted = _KEPT if pattern.since > shown else 0
                 counted.append(pattern)
         return [*readers], counted
+
+
+def by_subject(store: IStreamStore, seqs: Sequence[int]) -> dict[bytes, list[int]]:
+    """The sequences of existing messages by their subjects."""
+    read = getattr(store, "subjects_of", None)
+    subjects = map(store.subject_of, seqs) if read is None else read(seqs)
+    found: dict[bytes, list[int]] = {}
+    for seq, subject in zip(seqs, subjects, strict=True):
+        found.setdefault(subject, []).append(seq)
+    return found
 
 
 def _shorten(pattern: Pattern, counted: int) -> None:

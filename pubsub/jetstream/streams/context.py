@@ -8,7 +8,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import omit_empty
-from pubsub.jetstream.streams.arrivals import Arrivals
+from pubsub.jetstream.streams.arrivals import Arrivals, by_subject
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.ids import MessageIds
 from pubsub.jetstream.streams.notices import Notices
@@ -213,8 +213,8 @@ class StreamContext:
         found: dict[bytes, list[int]] = {}
 
         def subjects() -> dict[bytes, list[int]]:
-            for seq in seqs if not found else ():
-                found.setdefault(self.store.subject_of(seq), []).append(seq)
+            if not found:
+                found.update(by_subject(self.store, seqs))
             return found
 
         def remove_from_store() -> None:
