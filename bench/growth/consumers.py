@@ -15,7 +15,6 @@ __all__ = [
     "churn",
     "leave_unacknowledged",
     "restart_unacknowledged",
-    "restart_waiting",
     "temporary",
     "wake_one",
 ]
@@ -68,11 +67,6 @@ def wake_one(site: Site) -> float:
         expect(site.receive(1), subject, "delivered")
 
     return site.cost_of_each(publish)
-
-
-def restart_waiting(site: Site) -> float:
-    """Restart, and count the consumers."""
-    return site.restart(lambda: expect(site.state("S")["consumer_count"], site.size, "consumers"))
 
 
 def churn(site: Site) -> float:

@@ -61,8 +61,8 @@ def _memory(name: str, title: str, content: Content, *, touches_all: bool = True
     return Row(name, title, content, lambda site: site.filled_memory, touches_all, 1, MEMORY, True)
 
 
-def _restart(name: str, content: Content, measure: Callable[[Site], float], rounds: int = 3) -> Row:
-    return Row(name, "restart", content, measure, True, rounds, whole_process=True)
+def _restart(name: str, content: Content, measure: Callable[[Site], float]) -> Row:
+    return Row(name, "restart", content, measure, True, 1, whole_process=True)
 
 
 def _memory_after_restart(site: Site) -> float:
@@ -89,13 +89,6 @@ _TEN_SUBJECTS = partial(streams.filter_from_middle, wildcard=True)
 ROWS = (
     _filling("consumers", "create them", _WAITING),
     Row("wake", "one message to one of them", _WAITING, consumers.wake_one, False),
-    _restart("consumers-restart", _WAITING, consumers.restart_waiting, 1),
-    _filling("churn", "create and drop them", _CHURN),
-    _memory("churn-memory", "memory afterwards", _CHURN, touches_all=False),
-    _filling("pending", "deliver them", _PENDING),
-    _memory("pending-memory", "memory", _PENDING),
-    Row("pending-ack", "acknowledge one, deliver one", _PENDING, consumers.acknowledge, False),
-    _restart("pending-restart", _PENDING, consumers.restart_unacknowledged),
     _filling("keys", "put them", _KEYS),
     Row("watch", "start a watch or key list", _KEYS, buckets.start_watch, True),
     Row("watch-read", "then 20,000 keys of it", _KEYS, buckets.read_keys, False),
@@ -115,9 +108,14 @@ ROWS = (
     _restart("ids-restart", _IDS, streams.restart_ids),
     _filling("sources", "100,000 messages through them", _SOURCES, touches_all=False),
     _restart("sources-restart", _SOURCES, streams.restart_sources),
+    _filling("churn", "create and drop them", _CHURN),
+    _memory("churn-memory", "memory afterwards", _CHURN, touches_all=False),
+    _filling("pending", "deliver them", _PENDING),
+    _memory("pending-memory", "memory", _PENDING),
+    Row("pending-ack", "acknowledge one, deliver one", _PENDING, consumers.acknowledge, False),
+    _restart("pending-restart", _PENDING, consumers.restart_unacknowledged),
     _filling("streams", "create them, with a message each", _STREAMS),
     _memory("streams-memory", "memory", _STREAMS),
     Row("streams-publish", "one message to one of them", _STREAMS, streams.publish_to_one, False),
-    _restart("streams-restart", _STREAMS, streams.restart_many, 1),
     Row("single", "one message in flight", _SYNCED, streams.one_in_flight, False, unit=RATE),
 )

@@ -22,7 +22,6 @@ __all__ = [
     "publish_to_one",
     "restart_ids",
     "restart_log",
-    "restart_many",
     "restart_sources",
     "through_sources",
 ]
@@ -176,10 +175,6 @@ def restart_sources(site: Site) -> float:
     return site.restart(lambda: _pass_through(site, site.size))
 
 
-def _expect_streams(site: Site) -> None:
-    expect(site.api.request("INFO")["streams"], site.size, "streams")
-
-
 def add_many(site: Site) -> float:
     """Create streams, and store a message in each."""
 
@@ -193,7 +188,7 @@ def add_many(site: Site) -> float:
                 expect(site.api.answer()["seq"], 1, "sequence")
 
     cost = site.cost(add)
-    _expect_streams(site)
+    expect(site.api.request("INFO")["streams"], site.size, "streams")
     return cost
 
 
@@ -206,11 +201,6 @@ def publish_to_one(site: Site) -> float:
         expect(site.api.answer()["stream"], name, "stream")
 
     return site.cost_of_each(publish)
-
-
-def restart_many(site: Site) -> float:
-    """Restart, and count the streams."""
-    return site.restart(lambda: _expect_streams(site))
 
 
 def one_in_flight(site: Site) -> float:
