@@ -142,8 +142,8 @@ class KeyOrder:
         #: while the lines are loaded: the sequence of each mark, and the first uncounted message
         self._firsts: dict[int, int] = {}
         self._uncounted = 0
-        #: The marks to return to if removals are lost, as in :class:`~.cursor.Gaps`: their
-        #: sequences, by the number of the last commit that can contain the removal.
+        #: The marks to return to if removals are lost, as in :class:`~.cursor.Gaps`, by the number
+        #: of the last commit that can contain the removal. A key may have several.
         self._gaps: dict[int, dict[int, int]] = {}
         #: the number of deliveries from lines until it is the cursor's turn; ``None``: a round
         self._turns: int | None = None
@@ -269,7 +269,8 @@ class KeyOrder:
     def _load(self) -> Steps[None]:
         progress, lines = self._progress, self._lines
         marked = yield from sort([*progress.marks])
-        #: the marks whose messages are gone: only the hashes tell their keys
+        #: The marks whose messages are gone: only the hashes tell their keys. Each key with such a
+        #: hash goes back to the lowest one, so a collision repeats messages, but loses none.
         nameless: dict[int, int] = {}
         for start in range(0, len(marked), _LINES):
             seqs = marked[start : start + _LINES]
@@ -527,7 +528,7 @@ class KeyOrder:
                 continue
             own = found[subject]
             if own := own[bisect_left(own, self._first_of(key)) : bisect_left(own, cursor.seq)]:
-                self._add_gaps({mark_of(key, self.tokens): own[0]})
+                self._add_gaps({own[0]: mark_of(key, self.tokens)})
                 if self._loading is not None:
                     own = own[: bisect_left(own, self._uncounted)]
                 if own and key in self._lines:
@@ -545,24 +546,22 @@ class KeyOrder:
     def purged(self) -> None:
         """Any messages may have been removed."""
         self._reload()
-        if self._firsts and not self._stream.commits.idle:
-            self._add_gaps(self._firsts)
+        if self.has_lines and not self._stream.commits.idle:
+            self._add_gaps(self._progress.marks)
 
-    def _add_gaps(self, firsts: Mapping[int, int]) -> None:
+    def _add_gaps(self, marks: Mapping[int, int]) -> None:
         commits = self._stream.commits
         number = commits.begun + 1
         if number not in self._gaps:
             self._gaps = {each: gaps for each, gaps in self._gaps.items() if each > commits.durable}
-        gaps = self._gaps.setdefault(number, {})
-        for mark, seq in firsts.items():
-            gaps[mark] = min(gaps.get(mark, seq), seq)
+        self._gaps.setdefault(number, {}).update(marks)
 
     def reverted(self) -> None:
         """The store has lost changes, and the cursor and the progress have taken account of that.
         Each key returns to the first message that it has skipped because of a lost removal."""
         progress, end = self._progress, self._cursor.seq
         lost = [number for number in self._gaps if number >= self._stream.commits.failed_last]
-        back = {seq: mark for each in lost for mark, seq in self._gaps.pop(each).items()}
+        back = {seq: mark for each in lost for seq, mark in self._gaps.pop(each).items()}
         if back or end < self._passed:
             progress.drop(back)
             marks = {**progress.marks, **back}

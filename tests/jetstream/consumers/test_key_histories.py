@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections import Counter
 from pathlib import Path
 from random import Random
@@ -33,7 +34,8 @@ class History:
     def __init__(self, seed: int, directory: Path) -> None:
         self.chance = chance = Random(seed)
         self.retention = chance.choice(["limits", "workqueue", "interest"])
-        self.server = Restartable(BREAKS[seed % len(BREAKS)], directory, retention=self.retention)
+        self.kind = BREAKS[seed % len(BREAKS)]
+        self.server = Restartable(self.kind, directory, retention=self.retention)
         self.limit, self.tokens = chance.choice([1, 1, 2, 3]), chance.choice(["", "2", "3", "2,3"])
         self.filter, self.most = chance.choice(_FILTERS), chance.choice([3, 1000])
         self.stored: dict[int, str] = {}
@@ -149,6 +151,23 @@ class History:
         assert self.world.request("STREAM.PURGE.S", {"filter": subject, "keep": keep})["success"]
         self.forget([seq for seq, own in self.stored.items() if subject in ("", own)][:-keep])
 
+    def remove_in_vain(self) -> None:
+        """The disk refuses a removal."""
+
+        def refuse(name: str, path: str) -> None:
+            if name == "write" and path.endswith(".log"):
+                raise OSError(errno.ENOSPC, "No space left on device")
+
+        if self.stored and self.kind.startswith("file"):
+            one = "MSG.DELETE", {"seq": self.chance.choice([*self.stored]), "no_erase": True}
+            api, body = self.chance.choice([one, one, ("PURGE", {})])
+            self.world.advance(0.1)
+            disk, self.server.disk.on_call = self.server.disk, refuse
+            assert "error" in self.world.request(f"STREAM.{api}.S", body)
+            disk.on_call = lambda name, path: None
+            for _ in range(2):
+                self.world.advance(1)
+
     def update(self) -> None:
         self.limit = self.chance.choice([0, 1, 1, 2])
         self.configure()
@@ -182,6 +201,7 @@ class History:
             self.acknowledge_undelivered: 1,
             self.delete: 3,
             self.purge: 1,
+            self.remove_in_vain: 1,
             self.update: 1,
             self.reset: 1,
             self.interrupt: 2,
@@ -220,7 +240,7 @@ def test_consumer_delivers_what_the_model_allows_and_nothing_less(
         (Progress, "store_mark", lambda progress, seq: None),
         (keys, "find_blocked", lambda found, held, lines, limit, most: ([], min(len(found), most))),
         (keys.KeyOrder, "_released", lambda order, released: None),
-        (keys.KeyOrder, "removing", lambda order, seqs, subjects: None),
+        pytest.param(keys.KeyOrder, "removing", lambda *_: None, marks=pytest.mark.slow),
         (KeyProgress, "floor", lambda kept: kept._progress.last()),
     ],
     ids=["marks", "limit", "release", "removals", "floor"],
