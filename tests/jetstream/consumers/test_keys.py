@@ -248,6 +248,30 @@ def test_key_is_known_after_its_first_messages_have_expired_in_a_crash(server: R
     assert (sequences(got := fetch(world)), drain(world, got)) == ([3], [5])
 
 
+@pytest.mark.parametrize(("deleted", "later"), [((), [4, 5, 6, 7, 8, 9]), ((4, 5), [6, 7, 8, 9])])
+def test_keys_with_the_same_hash_lose_nothing(
+    server: Restartable, monkeypatch: pytest.MonkeyPatch, deleted: Any, later: list[int]
+) -> None:
+    monkeypatch.setattr(keys, "mark_of", lambda key, tokens: mark_of(b"", tokens))
+    fill(server.world, "abcabcabcd")
+    *first, last = fetch(server.world)
+    server.world.send(last.reply)
+    # as if the crash had come between the removals and their notice
+    with monkeypatch.context() as patch:
+        patch.setattr(keys.KeyOrder, "removing", lambda *_: None)
+        for seq in deleted:
+            server.world.request("STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True})
+    seqs = drain(server.interrupt(), first)
+    assert sorted(seqs, key=lambda seq: seq % 3) == sorted(later, key=lambda seq: seq % 3)
+
+
+def test_first_limit_makes_earlier_versions_refuse_the_store(server: Restartable) -> None:
+    for metadata, version in (({}, b"3"), (ONE, b"4")):
+        server.world.consumer(metadata=metadata)
+        marker = server.disk.file("/store/pubsub-store").data
+        assert marker.startswith(b"pubsub store %b\n" % version)
+
+
 def _refuse_writes(server: Restartable, refuses: bool) -> None:
     def on_call(name: str, path: str) -> None:
         if refuses and name == "write" and path.endswith(".log"):
@@ -286,6 +310,27 @@ def test_waiting_message_comes_if_its_removal_is_lost(
     _refuse_writes(server, False)
     world.advance(5)
     assert (standing(world)["num_pending"], drain(world, got)) == (2, [2, 3])
+
+
+@pytest.mark.parametrize("is_noted", [True, False])
+def test_key_returns_to_a_message_that_it_has_skipped_in_vain(
+    server: Restartable, monkeypatch: pytest.MonkeyPatch, is_noted: bool
+) -> None:
+    world = server.world
+    if not is_noted:
+        monkeypatch.setattr(keys.KeyOrder, "_add_gaps", lambda order, marks: None)
+    fill(world, "aaaab")
+    world.send(fetch(world)[0].reply)
+    _refuse_writes(server, True)
+    answers = world.begin("$JS.API.STREAM.MSG.DELETE.S", b'{"seq":2,"no_erase":true}')
+    early = world.begin("$JS.API.CONSUMER.MSG.NEXT.S.c")
+    world.advance()
+    assert (sequences(early), "error" in answers[0].json) == ([3], True)
+    _refuse_writes(server, False)
+    world.advance(5)
+    world.advance(5)
+    got = fetch(world)
+    assert (sequences(got) + drain(world, got) == [2, 3, 4]) == is_noted
 
 
 def test_damaged_progress_begins_again_in_order(server: Restartable, monkeypatch: Any) -> None:
