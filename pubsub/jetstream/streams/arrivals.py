@@ -12,14 +12,14 @@ then it can count its messages at once when it is asked.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from itertools import chain
+from itertools import chain, compress
 from typing import TYPE_CHECKING
 
 from pubsub.router.subjects import is_valid_literal
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Container, Iterable, Sequence
 
     from pubsub.jetstream.interfaces import IStreamObserver, IStreamReader
     from pubsub.jetstream.streams.context import StreamContext
@@ -111,7 +111,7 @@ class Arrivals:
         selection, store = self._selection, self._stream.store
         found, after = store.search(None, selection.indexed + 1, _PART) if selection else ((), 0)
         last = min(after - 1, last) if after else last
-        subjects = by_subject(store, found[: bisect_right(found, last)])
+        subjects = by_subject(store, found[: bisect_right(found, last)], selection.subjects)
         added: dict[Pattern, list[int]] = {}
         unsure: set[Pattern] = set()
         for subject, seqs in subjects.items():
@@ -182,12 +182,20 @@ class Arrivals:
         return [*readers], counted
 
 
-def by_subject(store: IStreamStore, seqs: Sequence[int]) -> dict[bytes, list[int]]:
-    """The sequences of existing messages by their subjects."""
+def by_subject(
+    store: IStreamStore, seqs: Sequence[int], only: Container[bytes] | None = None
+) -> dict[bytes, list[int]]:
+    """The sequences of existing messages by their subjects.
+
+    :param only: leave out other subjects, which then need no Python code.
+    """
     read = getattr(store, "subjects_of", None)
-    subjects = map(store.subject_of, seqs) if read is None else read(seqs)
+    subjects = [*map(store.subject_of, seqs)] if read is None else read(seqs)
+    messages: Iterable[tuple[int, bytes]] = zip(seqs, subjects, strict=True)
+    if only is not None:
+        messages = compress(messages, map(only.__contains__, subjects))
     found: dict[bytes, list[int]] = {}
-    for seq, subject in zip(seqs, subjects, strict=True):
+    for seq, subject in messages:
         found.setdefault(subject, []).append(seq)
     return found
 

@@ -14,10 +14,10 @@ from array import array
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.patterns import PatternTree
-from pubsub.router.subjects import is_valid_pattern
+from pubsub.router.subjects import has_wildcard, is_valid_pattern
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
+    from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 
     from pubsub.jetstream.interfaces import IStreamObserver, IStreamReader
 
@@ -67,6 +67,7 @@ class Selection:
         self.is_used = False
         self.indexed = 0
         self._by_text: dict[str, Pattern] = {}
+        self._literals: dict[bytes, Pattern] = {}
         self._tree: PatternTree[Pattern] = PatternTree()
 
     def __iter__(self) -> Iterator[Pattern]:
@@ -75,6 +76,11 @@ class Selection:
 
     def __len__(self) -> int:
         return len(self._by_text)
+
+    @property
+    def subjects(self) -> Container[bytes] | None:
+        """The only subjects that the patterns match; ``None`` if one has wildcards."""
+        return self._literals if len(self._literals) == len(self._by_text) else None
 
     # members
 
@@ -128,18 +134,23 @@ class Selection:
         if pattern is None:
             pattern = self._by_text[text] = Pattern(text, self.indexed)
             self._tree.add(text, pattern)
+            if not has_wildcard(subject := text.encode("latin-1")):
+                self._literals[subject] = pattern
         return pattern
 
     def _drop_if_unused(self, pattern: Pattern) -> None:
         if not (pattern.observers or pattern.readers or pattern is self.everything):
             del self._by_text[pattern.text]
             self._tree.remove(pattern.text, pattern)
+            self._literals.pop(pattern.text.encode("latin-1"), None)
 
     # look-ups
 
     def matching(self, subject: bytes) -> Sequence[Pattern]:
         """The patterns besides ``everything`` that match the subject of a message. If that is no
         valid literal subject, there may be others, too."""
+        if len(self._literals) == len(self._by_text):
+            return (self._literals[subject],) if subject in self._literals else ()
         return self._tree.matching(subject.decode("latin-1"))
 
     def candidates(self, subject: bytes) -> Iterator[IStreamReader]:

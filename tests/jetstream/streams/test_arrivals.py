@@ -142,6 +142,26 @@ def test_consumers_without_clients_are_not_notified_of_each_message(filters: lis
     assert cost(10) == cost(40)
 
 
+def test_other_subjects_are_not_looked_up_if_all_filters_are_literal(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    world = crowd(10, "literal")
+    asked: list[bytes] = []
+    matching = selection.Selection.matching
+
+    def record(self: selection.Selection, subject: bytes) -> object:
+        asked.append(subject)
+        return matching(self, subject)
+
+    monkeypatch.setattr(selection.Selection, "matching", record)
+    for subject in ("S.3.b", "S.3.a"):
+        world.publish(subject)
+    assert (asked, pending(world, "c3")) == ([b"S.3.a"], 1)
+    world.consumer(filter_subject="S.*.b")
+    world.publish("S.3.b")
+    assert (asked[-1], pending(world, "c")) == (b"S.3.b", 2)
+
+
 def test_patterns_keep_few_sequences(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(arrivals, "_KEPT", 4)
     world = crowd(10)
@@ -188,6 +208,7 @@ CHOICES: list[list[str]] = [
     ["S.>"],
     ["S.*.1"],
     ["S.0.0"],
+    ["S.1.1", "S.2.2"],
     ["S.1.*", "S.2.0"],
     ["S.1.*", "S.*.1"],
     ["S.3.2", "S.0.*", "S.2.1"],
