@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import pytest
+
 from pubsub.jetstream.errors import OutcomeUnknown
-from pubsub.jetstream.streams import notes
+from pubsub.jetstream.streams import stored_headers
 from pubsub.steps import Steps, complete
 from tests.jetstream.world import World
 
@@ -68,10 +70,12 @@ def test_an_acknowledgement_does_not_remove_what_a_later_consumer_needs() -> Non
     assert world.request("STREAM.INFO.S")["state"]["messages"] == 200
 
 
-def test_max_age_waits_for_the_ttls_that_are_being_read() -> None:
+def test_max_age_waits_for_the_ttls_that_are_being_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    # compiled code would read all of these messages in one step
+    monkeypatch.setattr(stored_headers, "COMPILED", False)
     world = World()
     world.stream(allow_msg_ttl=True, max_age=10 * _SECOND)
-    for _ in range(3 * notes._MESSAGES):
+    for _ in range(3 * stored_headers._MESSAGES):
         world.publish("S.a", b"", "Nats-TTL: never")
     steps = world.jetstream.accounts["A"].streams["S"].stream.recall()
     next(steps)
@@ -79,4 +83,4 @@ def test_max_age_waits_for_the_ttls_that_are_being_read() -> None:
     world.advance(11)
     complete(steps)
     world.advance(1)
-    assert world.request("STREAM.INFO.S")["state"]["messages"] == 3 * notes._MESSAGES
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 3 * stored_headers._MESSAGES
