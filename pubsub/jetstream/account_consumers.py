@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -70,9 +69,6 @@ class AccountConsumers:
             kept.replace(stored.progress())
             stored.destroy()
             stream.commits.changed()
-        # it may come from a backup
-        with suppress(ApiError):
-            self._expect_marks(hosted, config)
         progress = Progress(kept)
         yield from progress.recall(stream.clock.seconds, config.wait_after, stream.now)
         if check_marks(progress, config):
@@ -87,21 +83,6 @@ class AccountConsumers:
             consumer.wake()
         yield from consumer.resume()
         return consumer
-
-    def _expect_marks(self, hosted: HostedStream, config: ConsumerConfig) -> None:
-        """Let earlier versions refuse a file store with a consumer that has a limit for each key.
-
-        :raises ApiError: the store cannot be written.
-        """
-        if not config.is_stored or rule_of(config) is None:
-            return
-        store = self._account.stores.get(hosted.stream.config.storage)
-        if (expect := getattr(store, "expect_marks", None)) is not None:
-            try:
-                expect()
-            except OSError as error:
-                text = f"the store cannot be written: {error.strerror}"
-                raise ApiError(errors.CONSUMER_CREATE, text) from None
 
     def _in_memory(self) -> MemoryConsumer:
         """The store of a consumer that ends with the server."""
@@ -213,7 +194,6 @@ class AccountConsumers:
     def _start(self, hosted: HostedStream, name: str, config: ConsumerConfig) -> Steps[Consumer]:
         stream = hosted.stream.context
         created = self._account.now()
-        self._expect_marks(hosted, config)
         cursor = yield from Cursor.begin(config, stream)
         skipped = cursor.first - 1 if stream.store.first_seq < cursor.first else 0
         if stream.config.retention == WORK_QUEUE:
@@ -271,7 +251,6 @@ class AccountConsumers:
             # their order among the new keys would be unknown
             text = f"{TOKENS} can not be updated while messages wait for their keys"
             raise ApiError(errors.CONSUMER_CREATE, text)
-        self._expect_marks(hosted, config)
         begun = hosted.stream.context.commits.begun
         yield from self._update(known, config)
         self._changed(hosted, config)

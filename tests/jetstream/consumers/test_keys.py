@@ -265,13 +265,6 @@ def test_keys_with_the_same_hash_lose_nothing(
     assert sorted(seqs, key=lambda seq: seq % 3) == sorted(later, key=lambda seq: seq % 3)
 
 
-def test_first_limit_makes_earlier_versions_refuse_the_store(server: Restartable) -> None:
-    for metadata, version in (({}, b"3"), (ONE, b"4")):
-        server.world.consumer(metadata=metadata)
-        marker = server.disk.file("/store/pubsub-store").data
-        assert marker.startswith(b"pubsub store %b\n" % version)
-
-
 def _refuse_writes(server: Restartable, refuses: bool) -> None:
     def on_call(name: str, path: str) -> None:
         if refuses and name == "write" and path.endswith(".log"):

@@ -6,8 +6,7 @@ the CRC-32 of these lines. Earlier versions of the server refuse later formats:
 1. has plain files only;
 2. may have files that consist of frames;
 3. has a ``manifest``, the line ``frames`` and the checksum;
-4. may have replicas of streams, or consumers that deliver in order per key. A store keeps format 3
-   until it gets the first of these.
+4. may have replicas of streams. A store keeps format 3 until it gets the first one.
 """
 
 from __future__ import annotations

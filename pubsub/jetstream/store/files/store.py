@@ -352,14 +352,6 @@ class FileStore:
         removed = self._in_thread(self._directories.remove, log.directory, log.stream_id)
         return removed.addErrback(_failed_to_remove, log.directory).addCallback(lambda _: None)
 
-    def expect_marks(self) -> None:
-        """Record durably that consumers may have marks of keys, which came with the same format as
-        replicas. Earlier versions would skip the messages that wait.
-
-        :raises OSError: that cannot be written.
-        """
-        self._marker.use_replicas()
-
     # replicas
 
     def expect_replicas(self) -> None:
