@@ -124,6 +124,32 @@ def test_subjects_with_markup_are_a_tree(server: ChildServer, browser: Chromium)
     client.close()
 
 
+def test_waiting_key_with_markup_is_text(tmp_path: Path, chromium: Chromium) -> None:
+    def publish(subject: str, body: object) -> None:
+        text = json.dumps(body)
+        client.send(f"PUB {subject} answers {len(text)}", text)
+
+    metadata = {"pubsub.max_ack_pending_per_key": "1"}
+    config = {"durable_name": "c", "ack_policy": "explicit", "metadata": metadata}
+    with ChildServer(tmp_path, args=["-m", "-1", "-js", "-sd", str(tmp_path)]) as server:
+        client = Client(server, "worker")
+        client.send("SUB answers 1")
+        publish("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["S.>"]})
+        chromium.open(f"{server.http_url}#streams")
+        chromium.wait("document.querySelector('tbody a')")
+        publish("$JS.API.CONSUMER.CREATE.S.c", {"stream_name": "S", "config": config})
+        chromium.run("document.querySelector('tbody a').click()")
+        chromium.wait("document.querySelector('tbody .first')?.textContent === 'c'")
+        for _ in range(3):
+            publish("S.<b>bold</b>", "")
+        publish("$JS.API.CONSUMER.MSG.NEXT.S.c", {"batch": 3})
+        cell = "document.querySelector('tbody td:last-child')"
+        chromium.wait(f"{cell}.title.endsWith('S.<b>bold</b>: 2 from sequence 2')")
+        assert chromium.run(f"{cell}.textContent") == "1"
+        assert chromium.run("document.querySelectorAll('tbody b').length") == 0
+        client.close()
+
+
 def test_log_lines_appear(server: ChildServer, browser: Chromium) -> None:
     browser.run("location.hash = 'log'")
     client = Client(server, MARKUP)
