@@ -10,6 +10,8 @@
 Nothing here is stored: a sender starts from a :class:`Progress` and a cursor at its position. It
 reads from the progress which messages are pending or due again, and records its deliveries there.
 It does not know the consumer, which handles the acknowledgements and sets the timer.
+
+This is one file because one loop weighs all that can delay the next message.
 """
 
 from __future__ import annotations
