@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
 
-__all__ = ["SequenceSet"]
+__all__ = ["SequenceSorter"]
 
 #: The number of consecutive sequences that are sorted together.
 _RANGE = 4096
 
 
-class SequenceSet:
+class SequenceSorter:
     """Sequences that are added in any order, and read in ascending order."""
 
     def __init__(self) -> None:
@@ -33,4 +33,4 @@ class SequenceSet:
 
 
 if COMPILED and not TYPE_CHECKING:
-    from pubsub.jetstream.native.sequence_sets import SequenceSet
+    from pubsub.jetstream.native.sequence_sets import SequenceSorter

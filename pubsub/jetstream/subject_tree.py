@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.router.subjects import has_empty_token
 
-__all__ = ["SubjectTree", "matcher"]
+__all__ = ["TokenTree", "matcher"]
 
 #: The deepest level with nodes, which bounds recursion. Longer subjects are among its ``ends``.
 _DEEPEST = 32
@@ -71,7 +71,7 @@ class _Node:
         self.tail: bytes | None = None
 
 
-class SubjectTree:
+class TokenTree:
     """A set of subjects."""
 
     def __init__(self) -> None:
@@ -92,7 +92,7 @@ class SubjectTree:
         elif not self._count:
             self._shared = subject
         elif not subject.startswith(self._shared):
-            self._shared = commonprefix([subject, self._shared])  # noqa: RUF071  no paths
+            self._shared = commonprefix([subject, self._shared]) or b""  # noqa: RUF071  no paths
         self._count += 1
         self._add_to_node(subject)
         key = _last_token(subject)
@@ -191,4 +191,4 @@ def _walk(node: _Node, wanted: list[bytes], depth: int) -> Iterator[bytes]:
 
 if COMPILED and not TYPE_CHECKING:
     from pubsub.jetstream.native.subject_tree import Matcher as matcher  # noqa: N813
-    from pubsub.jetstream.native.subject_tree import SubjectTree
+    from pubsub.jetstream.native.subject_tree import TokenTree

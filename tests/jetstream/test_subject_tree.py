@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.subject_tree import SubjectTree, matcher
+from pubsub.jetstream.subject_tree import TokenTree, matcher
 
 _ALL = 10**9
 
@@ -32,8 +32,8 @@ def pattern_for(random: Random, subject: bytes) -> bytes:
     return b".".join(tokens)
 
 
-def _tree(subjects: Iterable[bytes]) -> SubjectTree:
-    tree = SubjectTree()
+def _tree(subjects: Iterable[bytes]) -> TokenTree:
+    tree = TokenTree()
     for subject in subjects:
         tree.add(subject)
     return tree
@@ -52,7 +52,7 @@ def _subject(random: Random) -> bytes:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_look_ups_follow_subjects_that_come_and_go(seed: int) -> None:
-    random, tree = Random(seed), SubjectTree()
+    random, tree = Random(seed), TokenTree()
     present: list[bytes] = []
     for step in range(1500):
         if present and random.random() < (0.25 if step < 1000 else 0.95):

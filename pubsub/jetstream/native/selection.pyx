@@ -2,18 +2,14 @@
 """Applies a filter to the blocks of an index: the compiled version of ``store/selection.py``."""
 
 from array import array as make_array
+from os import urandom
 
 from cpython.array cimport array, clone
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
-from libc.stdint cimport uint8_t, uint32_t, uint64_t
-from libc.string cimport memset
+from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 
 from pubsub.jetstream.native.columns cimport Column, close_column, number_in, open_column
 from pubsub.jetstream.native.subjects cimport SubjectTable, TextFilter
-
-cdef enum:
-    # as in ``store/selection.py``
-    COUNTED = 128
 
 cdef enum:
     # The messages that take about a millisecond: if their subjects are decided, if they are
@@ -27,9 +23,11 @@ cdef enum:
     SPARSE = 256
 
 cdef array NUMBERS = make_array("I")
+# Which numbers are in use depends on clients.
+cdef uint64_t SECRET = int.from_bytes(urandom(8), "little") | 1
 
 
-cdef class Selection:
+cdef class SelectedNumbers:
     """The numbers of the subjects that a filter selects.
 
     The decided ones have a bit at their number modulo the number of bits. Unless that is higher
@@ -132,7 +130,7 @@ cdef class Selection:
         return total
 
 
-cdef inline bint has(Selection own, uint32_t number) except -1:
+cdef inline bint has(SelectedNumbers own, uint32_t number) except -1:
     """1 if a number is that of a selected subject, otherwise 0."""
     cdef uint32_t bit = number & own.mask
     cdef bint is_set
@@ -148,47 +146,51 @@ cdef inline bint has(Selection own, uint32_t number) except -1:
     return own.results[number & (REMEMBERED - 1)]
 
 
-cdef int compare(Selection own, uint32_t number) except -1:
+cdef int compare(SelectedNumbers own, uint32_t number) except -1:
     cdef uint32_t slot = own.subjects.existing(number).slot
     own.results[number & (REMEMBERED - 1)] = own.wanted.matches(own.subjects.tree, slot)
     own.compared[number & (REMEMBERED - 1)] = number
     return 0
 
 
-def count_numbers(subjects):
-    """Each number of a column but 0, followed by how often it occurs; ``None`` if they are many."""
-    cdef uint32_t numbers[4 * COUNTED]
-    cdef uint32_t counts[4 * COUNTED]
+def count_numbers(columns, uint16_t most):
+    """Each number of some columns but 0, followed by how often it occurs; ``None`` if there are
+    more than ``most``."""
+    cdef uint32_t mask = 3
     cdef uint32_t number, place
     cdef Py_ssize_t at
     cdef Py_ssize_t different = 0
     cdef Column column
-    cdef array found
-    memset(numbers, 0, sizeof(numbers))
-    memset(counts, 0, sizeof(counts))
-    open_column(&column, subjects)
-    for at in range(column.length):
-        number = number_in(&column, at)
-        if number == 0:
-            continue
-        # three quarters of the places stay empty
-        place = number % (4 * COUNTED)
-        while numbers[place] != number and numbers[place]:
-            place = (place + 1) % (4 * COUNTED)
-        if numbers[place] == 0:
-            different += 1
-            if different > COUNTED:
-                break
-            numbers[place] = number
-        counts[place] += 1
-    close_column(&column)
-    if different > COUNTED:
-        return None
+    cdef array table, found
+    cdef uint32_t* pairs
+    # most places stay empty
+    while mask + 1 < 4 * <uint32_t>most:
+        mask = 2 * mask + 1
+    table = clone(NUMBERS, 2 * (mask + 1), True)
+    pairs = table.data.as_uints
+    for subjects in columns:
+        open_column(&column, subjects)
+        for at in range(column.length):
+            number = number_in(&column, at)
+            if number == 0:
+                continue
+            place = <uint32_t>(<uint64_t>number * SECRET >> 47) & mask
+            while pairs[2 * place] != number and pairs[2 * place]:
+                place = (place + 1) & mask
+            if pairs[2 * place] == 0:
+                different += 1
+                if different > most:
+                    break
+                pairs[2 * place] = number
+            pairs[2 * place + 1] += 1
+        close_column(&column)
+        if different > most:
+            return None
     found = clone(NUMBERS, 2 * different, False)
     at = 0
-    for place in range(4 * COUNTED):
-        if numbers[place]:
-            found.data.as_uints[at] = numbers[place]
-            found.data.as_uints[at + 1] = counts[place]
+    for place in range(mask + 1):
+        if pairs[2 * place]:
+            found.data.as_uints[at] = pairs[2 * place]
+            found.data.as_uints[at + 1] = pairs[2 * place + 1]
             at += 2
     return found

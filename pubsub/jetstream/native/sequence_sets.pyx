@@ -18,7 +18,7 @@ cdef enum:
 cdef array SEQUENCES = make_array("Q")
 
 
-cdef class SequenceSet:
+cdef class SequenceSorter:
     """Sequences that are added in any order, and read in ascending order."""
 
     cdef dict ranges
@@ -46,7 +46,7 @@ cdef class SequenceSet:
     def take(self):
         cdef array found = clone(SEQUENCES, RANGE, False)
         cdef array bits
-        cdef uint64_t number, word
+        cdef uint64_t number, word, seq
         cdef Py_ssize_t at, count
         for number in sorted(self.ranges):
             bits = self.ranges.pop(number)
@@ -54,7 +54,8 @@ cdef class SequenceSet:
             for at in range(WORDS):
                 word = bits.data.as_ulonglongs[at]
                 while word:
-                    found.data.as_ulonglongs[count] = number * RANGE + 64 * at + trailing_zeros(word)
+                    seq = number * RANGE + 64 * at + trailing_zeros(word)
+                    found.data.as_ulonglongs[count] = seq
                     count += 1
                     word &= word - 1
             yield found[:count]

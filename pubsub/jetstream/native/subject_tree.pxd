@@ -30,7 +30,7 @@ cdef uint32_t hash_of(const char* text, size_t length) noexcept
 cdef bint is_match(bytes pattern, const char* text, size_t length) noexcept
 
 
-cdef class SubjectTree:
+cdef class TokenTree:
     cdef Pages leaves
     cdef Pages nodes
     cdef Chains by_text
@@ -53,10 +53,10 @@ cdef class SubjectTree:
     cdef object slots_matching(self, patterns, Py_ssize_t most)
 
 
-cdef inline Leaf* leaf_at(SubjectTree tree, uint32_t slot) noexcept:
+cdef inline Leaf* leaf_at(TokenTree tree, uint32_t slot) noexcept:
     return <Leaf*>item_at(&tree.leaves, slot, sizeof(Leaf))
 
 
-cdef inline bytes text_at(SubjectTree tree, uint32_t slot):
+cdef inline bytes text_at(TokenTree tree, uint32_t slot):
     cdef Leaf* leaf = leaf_at(tree, slot)
     return leaf.text[:leaf.length]

@@ -112,18 +112,18 @@ cdef class Matcher:
         return False
 
 
-cdef inline Node* node_at(SubjectTree tree, uint32_t id) noexcept:
+cdef inline Node* node_at(TokenTree tree, uint32_t id) noexcept:
     return <Node*>item_at(&tree.nodes, id, sizeof(Node))
 
 
-cdef uint32_t child_of(SubjectTree tree, uint32_t parent, uint32_t h) noexcept:
+cdef uint32_t child_of(TokenTree tree, uint32_t parent, uint32_t h) noexcept:
     cdef uint32_t id = first_with(&tree.by_token, h)
     while id and node_at(tree, id).parent != parent:
         id = next_with(&tree.by_token, id)
     return id
 
 
-cdef uint32_t add_child(SubjectTree tree, uint32_t parent, uint32_t h) noexcept:
+cdef uint32_t add_child(TokenTree tree, uint32_t parent, uint32_t h) noexcept:
     """Add a node, for which there has to be room."""
     cdef uint32_t id = tree.free_nodes
     cdef Node* above = node_at(tree, parent)
@@ -144,7 +144,7 @@ cdef uint32_t add_child(SubjectTree tree, uint32_t parent, uint32_t h) noexcept:
     return id
 
 
-cdef void add_to_node(SubjectTree tree, uint32_t slot) noexcept:
+cdef void add_to_node(TokenTree tree, uint32_t slot) noexcept:
     cdef Leaf* leaf = leaf_at(tree, slot)
     cdef const char* at = leaf.text
     cdef const char* end = at + leaf.length
@@ -172,7 +172,7 @@ cdef void add_to_node(SubjectTree tree, uint32_t slot) noexcept:
     node.ends = slot
 
 
-cdef void remove_from_node(SubjectTree tree, uint32_t slot) noexcept:
+cdef void remove_from_node(TokenTree tree, uint32_t slot) noexcept:
     cdef Leaf* leaf = leaf_at(tree, slot)
     cdef uint32_t id = leaf.node
     cdef Node* node = node_at(tree, id)
@@ -198,7 +198,7 @@ cdef void remove_from_node(SubjectTree tree, uint32_t slot) noexcept:
         node = node_at(tree, id)
 
 
-cdef void add_to_alike(SubjectTree tree, uint32_t slot) noexcept:
+cdef void add_to_alike(TokenTree tree, uint32_t slot) noexcept:
     cdef Leaf* leaf = leaf_at(tree, slot)
     cdef uint32_t h = hash_of_last(leaf.text, leaf.length)
     cdef uint32_t first = first_with(&tree.by_last, h)
@@ -212,7 +212,7 @@ cdef void add_to_alike(SubjectTree tree, uint32_t slot) noexcept:
         leaf_at(tree, leaf.next_alike).previous_alike = slot
 
 
-cdef void remove_from_alike(SubjectTree tree, uint32_t slot) noexcept:
+cdef void remove_from_alike(TokenTree tree, uint32_t slot) noexcept:
     cdef Leaf* leaf = leaf_at(tree, slot)
     if leaf.next_alike:
         leaf_at(tree, leaf.next_alike).previous_alike = leaf.previous_alike
@@ -224,7 +224,7 @@ cdef void remove_from_alike(SubjectTree tree, uint32_t slot) noexcept:
         link(&tree.by_last, leaf.next_alike, link_of(&tree.by_last, slot).hash)
 
 
-cdef int share(SubjectTree tree, const char* text, size_t length) except -1:
+cdef int share(TokenTree tree, const char* text, size_t length) except -1:
     """Shorten the common beginning of all subjects for a new one."""
     cdef size_t same = 0
     cdef const char* shared
@@ -246,7 +246,7 @@ cdef class Lookup:
     Its methods return false when they would have to look at more than ``left`` nodes and subjects.
     """
 
-    cdef SubjectTree tree
+    cdef TokenTree tree
     cdef bytes pattern
     cdef const char* end
     cdef Py_ssize_t left
@@ -264,7 +264,7 @@ cdef class Lookup:
 
     cdef bint walk(self, uint32_t id, const char* token, int depth) except -1:
         """Search from a node, with the token of the pattern that follows it."""
-        cdef SubjectTree tree = self.tree
+        cdef TokenTree tree = self.tree
         cdef Node* node = node_at(tree, id)
         cdef const char* dot = token_end(token, self.end)
         cdef bint is_rest = is_wildcard(token, self.end, c'>')
@@ -338,7 +338,7 @@ cdef class Lookup:
             limit *= 8
 
 
-cdef class SubjectTree:
+cdef class TokenTree:
     """A set of subjects."""
 
     def __dealloc__(self):

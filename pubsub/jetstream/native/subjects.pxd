@@ -2,7 +2,7 @@
 from libc.stdint cimport uint32_t, uint64_t
 
 from pubsub.jetstream.native.chains cimport Chains, Pages, first_with, item_at
-from pubsub.jetstream.native.subject_tree cimport SubjectTree
+from pubsub.jetstream.native.subject_tree cimport TokenTree
 
 # The messages of a subject. A pointer to it is valid until a subject is added or removed.
 cdef struct Subject:
@@ -15,7 +15,7 @@ cdef struct Subject:
 
 
 cdef class SubjectTable:
-    cdef SubjectTree tree
+    cdef TokenTree tree
     # the subjects by their slots in the tree
     cdef Pages states
     cdef Chains by_number
@@ -37,7 +37,7 @@ cdef class TextFilter:
     # None if only ``selected`` knows the answer
     cdef tuple patterns
     cdef object selected
-    cdef bint matches(self, SubjectTree tree, uint32_t slot) except -1
+    cdef bint matches(self, TokenTree tree, uint32_t slot) except -1
 
 
 cdef inline Subject* state_at(SubjectTable table, uint32_t slot) noexcept:

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The subjects in the index of a stream: the compiled version of ``store/subjects.py``.
 
-There is no Python object for a subject. It takes 100 bytes besides its text, 56 of them in the tree.
+A subject has no Python object. It takes 100 bytes besides its text, 56 of them in the tree.
 """
 
 from array import array as make_array
@@ -48,7 +48,7 @@ cdef class TextFilter:
         if patterns is not None and len(patterns) <= QUICK:
             self.patterns = patterns
 
-    cdef bint matches(self, SubjectTree tree, uint32_t slot) except -1:
+    cdef bint matches(self, TokenTree tree, uint32_t slot) except -1:
         cdef Leaf* leaf
         if self.patterns is None:
             return self.selected is None or bool(self.selected.matches(text_at(tree, slot)))
@@ -187,7 +187,7 @@ cdef class SubjectTable:
     """The subjects that have messages, by their texts and their numbers."""
 
     def __cinit__(self, uint32_t numbers=0):
-        self.tree = SubjectTree()
+        self.tree = TokenTree()
         self.secret = SECRET
         self.numbers = numbers
 

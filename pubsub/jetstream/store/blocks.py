@@ -19,6 +19,7 @@ from array import array
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
+from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from pubsub.jetstream.extensions import COMPILED
@@ -33,6 +34,8 @@ _SMALLEST = 16
 
 #: Up to this number of subjects, a separate search for each one is faster.
 _FEW = 64
+
+_serials = count()
 
 
 @lru_cache(256)
@@ -82,9 +85,11 @@ class Block(_Fields):
     :ivar version: changes with each modification, except for new messages.
     :ivar counts: the messages of each subject, if a search has counted them, and they have few
         subjects. ``counted`` is the state of the block at that time.
+    :ivar group: the states of the blocks in the group that this one begins, and their counts.
+    :ivar serial: tells the block from others that were made for the same sequences.
     """
 
-    __slots__ = ("counted", "counts")
+    __slots__ = ("counted", "counts", "group", "serial")
 
     def __init__(self) -> None:
         self.subject = array("I")
@@ -95,6 +100,8 @@ class Block(_Fields):
         self.frozen = False
         self.counts: array[int] | None = None
         self.counted = -1
+        self.group: tuple[list[tuple[int, int, int]], array[int] | None] | None = None
+        self.serial = next(_serials)
 
     def grow(self, at: int) -> None:
         """Make room for the position ``at``."""

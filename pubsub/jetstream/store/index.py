@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.blocks import BLOCK, Block, RemovedPart
-from pubsub.jetstream.store.selection import Selection
+from pubsub.jetstream.store.selection import SelectedNumbers
 from pubsub.jetstream.store.subjects import IndexedSubject, SubjectTable
 
 if TYPE_CHECKING:
@@ -513,7 +513,7 @@ class MessageIndex:
         if (own := self._blocks.get(key)) is None:
             return rest
         end = min(self.last_seq + 1 - key * BLOCK, BLOCK)
-        return rest + Selection(self.table, None).count(own.subject, seq % BLOCK, end)
+        return rest + SelectedNumbers(self.table, None).count(own.subject, seq % BLOCK, end)
 
     def seq_at(self, time: int, time_of: Callable[[int], int]) -> int:
         """The first message stored at or after ``time``, else ``last_seq + 1``.

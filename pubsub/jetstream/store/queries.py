@@ -3,7 +3,8 @@
 A query first asks the tree of subjects. The first and last messages of the subjects that it finds
 often give the answer, and otherwise limit the search. If they have few messages, it follows the
 distances between these. If not, it reads the counts of each block, or the subject column of a block
-with too many subjects for counts.
+with too many subjects for counts. A count also uses those of whole *groups* of blocks, which can
+have more subjects.
 
 If the tree gives up, the filter probably selects much, so that a search ends soon. Long work
 comes in parts of about a millisecond, and the index may change between two of them.
@@ -12,11 +13,12 @@ comes in parts of about a millisecond, and the index may change between two of t
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store import blocks
-from pubsub.jetstream.store.selection import Selection, count_numbers
+from pubsub.jetstream.store.selection import SelectedNumbers, count_numbers
 
 if TYPE_CHECKING:
     from array import array
@@ -35,6 +37,10 @@ _NEAR = 256
 #: The most messages to find by their distances, and the number of messages in a column that take
 #: as long as one of them.
 _WALKED, _STRIDE = 256, 1024 if COMPILED else 32
+#: The number of subjects up to which a block has counts: they take a byte for four messages.
+_COUNTED = 128
+#: The blocks of a group, which are counted in one step, and the subjects up to which it has counts.
+_GROUP, _GROUP_COUNTED = (64, 8192) if COMPILED else (8, 1024)
 
 
 def subject_parts(index: MessageIndex, selected: ISubjectFilter | None) -> Iterator[array[int]]:
@@ -65,12 +71,12 @@ def search(
     if selected is None or table.covers(selected):
         if not index.is_whole:
             return _next(
-                index, Selection(table, None), seq, blocks.BLOCK - seq % blocks.BLOCK, most
+                index, SelectedNumbers(table, None), seq, blocks.BLOCK - seq % blocks.BLOCK, most
             )
         end = min(seq + most, seq - seq % blocks.BLOCK + blocks.BLOCK, index.last_seq + 1)
         return range(seq, end), end if end <= index.last_seq else 0
     if not selected.literal:
-        compared = Selection(table, selected)
+        compared = SelectedNumbers(table, selected)
         found, seq = _next(index, compared, seq, min(max(most, _NEAR), compared.reach), most)
         if found or not seq:
             return found, seq
@@ -97,7 +103,7 @@ def counts(
     if selected is None or seq > index.last_seq or table.covers(selected):
         yield index.count(None, seq), 0
         return
-    selection = Selection(table, selected)
+    selection = SelectedNumbers(table, selected)
     left = min(index.last_seq - seq, index.messages)
     if left > _NEAR and (numbers := table.matching(selected, _MANY)) is not None:
         later, span = table.span(numbers, seq)
@@ -110,7 +116,7 @@ def counts(
         # the others may get messages between two parts
         selection = _decided(index, selected, numbers)
     elif left > max(2 * len(table), _NEAR):
-        selection = Selection(table, selected, len(table))
+        selection = SelectedNumbers(table, selected, len(table))
         for numbers in subject_parts(index, selected):
             selection.add(numbers)
             yield 0, seq
@@ -127,7 +133,7 @@ def last_at_once(index: MessageIndex, selected: ISubjectFilter) -> int | None:
     table = index.table
     numbers = table.matching(selected, _SOME)
     if numbers is None:
-        selection = Selection(table, selected)
+        selection = SelectedNumbers(table, selected)
         if last := _previous(index, selection, index.last_seq, selection.reach):
             return last
         numbers = table.matching(selected, _MANY)
@@ -142,11 +148,13 @@ def last_up_to(index: MessageIndex, selected: ISubjectFilter | None, seq: int) -
             lasts = (index.table.span(each, 0)[1].last for each in subject_parts(index, selected))
             return max(lasts, default=0)
         return last
-    return _previous(index, Selection(index.table, selected), min(seq, index.last_seq), seq + 1)
+    return _previous(
+        index, SelectedNumbers(index.table, selected), min(seq, index.last_seq), seq + 1
+    )
 
 
-def _decided(index: MessageIndex, selected: ISubjectFilter, numbers: array[int]) -> Selection:
-    selection = Selection(index.table, selected, len(numbers))
+def _decided(index: MessageIndex, selected: ISubjectFilter, numbers: array[int]) -> SelectedNumbers:
+    selection = SelectedNumbers(index.table, selected, len(numbers))
     selection.add(numbers)
     return selection
 
@@ -189,12 +197,24 @@ def _counts_of(index: MessageIndex, block: Block, start: int) -> array[int] | No
     # new messages change only ``live``
     state = block.version * (blocks.BLOCK + 1) + block.live
     if block.counted != state:
-        block.counts, block.counted = count_numbers(block.subject), state
+        block.counts, block.counted = count_numbers([block.subject], _COUNTED), state
     return block.counts
 
 
+def _counts_of_group(index: MessageIndex, seq: int) -> array[int] | None:
+    """The same for the group that begins at a sequence. Its first block keeps them."""
+    end = seq + _GROUP * blocks.BLOCK
+    group = [block for _, block in takewhile(lambda each: each[0] < end, index.blocks_from(seq))]
+    if not group or end > index.last_seq:
+        return None
+    state = [(block.serial, block.version, block.live) for block in group]
+    if group[0].group is None or group[0].group[0] != state:
+        group[0].group = state, count_numbers([each.subject for each in group], _GROUP_COUNTED)
+    return group[0].group[1]
+
+
 def _next(
-    index: MessageIndex, selection: Selection, seq: int, reach: int, most: int
+    index: MessageIndex, selection: SelectedNumbers, seq: int, reach: int, most: int
 ) -> tuple[list[int], int]:
     """The first selected messages in a part of the stream, and the sequence after that part."""
     found: list[int] = []
@@ -210,10 +230,15 @@ def _next(
     return found, following if following <= index.last_seq else 0
 
 
-def _count(index: MessageIndex, selection: Selection, seq: int) -> tuple[int, int]:
+def _count(index: MessageIndex, selection: SelectedNumbers, seq: int) -> tuple[int, int]:
     """The number of selected messages in a part of the stream, and the sequence after that part."""
     count = following = 0
-    for block, start, at, end in _parts(index, seq, selection.reach):
+    reach, length = selection.reach, _GROUP * blocks.BLOCK
+    if reach >= length:
+        if seq % length == 0 and (known := _counts_of_group(index, seq)) is not None:
+            return selection.total(known), seq + length
+        reach = length - seq % length
+    for block, start, at, end in _parts(index, seq, reach):
         following = start + end
         known = _counts_of(index, block, start) if end - at == blocks.BLOCK else None
         count += (
@@ -222,7 +247,7 @@ def _count(index: MessageIndex, selection: Selection, seq: int) -> tuple[int, in
     return count, following if following <= index.last_seq else 0
 
 
-def _previous(index: MessageIndex, selection: Selection, seq: int, reach: int) -> int:
+def _previous(index: MessageIndex, selection: SelectedNumbers, seq: int, reach: int) -> int:
     """The last selected message among ``reach`` sequences up to ``seq``; 0 if there is none."""
     for start, block in index.blocks_back(seq):
         end = min(seq + 1 - start, blocks.BLOCK)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, compress, islice
 from typing import TYPE_CHECKING
 
@@ -18,17 +18,15 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.subjects import SubjectTable
     from pubsub.store_interfaces import ISubjectFilter
 
-__all__ = ["Selection", "count_numbers"]
+__all__ = ["SelectedNumbers", "count_numbers"]
 
-#: The number of subjects up to which a block has counts: they take a byte for four messages.
-_COUNTED = 128
 #: The messages that take about a millisecond if their subjects are decided, and if they are not.
-_FAR, _SLOW = 16384, 512
+_FAR, _SLOW = 32768, 512
 #: The number of subjects whose results are remembered.
 _REMEMBERED = 4096
 
 
-class Selection:
+class SelectedNumbers:
     """The numbers of the subjects that a filter selects.
 
     It stays true while its table changes, since a table gives no number to two subjects.
@@ -98,12 +96,17 @@ class Selection:
         return sum(compress(counts[1::2], self._chosen(counts[::2])))
 
 
-def count_numbers(subjects: Column) -> array[int] | None:
-    """Each number of a column but 0, followed by how often it occurs; ``None`` if they are many."""
-    counts = Counter(subjects)
-    del counts[0]
-    return array("I", chain(*counts.items())) if len(counts) <= _COUNTED else None
+def count_numbers(columns: Iterable[Column], most: int) -> array[int] | None:
+    """Each number of some columns but 0, followed by how often it occurs; ``None`` if there are
+    more than ``most``."""
+    counts: Counter[int] = Counter()
+    for subjects in columns:
+        counts.update(subjects)
+        del counts[0]
+        if len(counts) > most:
+            return None
+    return array("I", chain(*counts.items()))
 
 
 if COMPILED and not TYPE_CHECKING:
-    from pubsub.jetstream.native.selection import Selection, count_numbers
+    from pubsub.jetstream.native.selection import SelectedNumbers, count_numbers

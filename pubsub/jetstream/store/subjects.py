@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.subject_tree import SubjectTree
+from pubsub.jetstream.subject_tree import TokenTree
 from pubsub.store_interfaces import SubjectState
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class SubjectTable:
         self._by_text: dict[bytes, IndexedSubject] = {}
         self._by_number: dict[int, IndexedSubject] = {}
         #: has the keys of ``_by_text``
-        self._tree = SubjectTree()
+        self._tree = TokenTree()
 
     def __len__(self) -> int:
         return len(self._by_text)

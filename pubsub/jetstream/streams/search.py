@@ -13,7 +13,7 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.sequence_sets import SequenceSet
+from pubsub.jetstream.sequence_sets import SequenceSorter
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams.fetching import fetched
@@ -109,7 +109,7 @@ def last_sequences(
 
     Messages that are removed between two steps may be among them.
     """
-    found, ordered = SequenceSet(), array("Q")
+    found, ordered = SequenceSorter(), array("Q")
     yield from _each_last(store, selected, up_to, found.add)
     for number, part in enumerate(found.take(), 1):
         ordered += part

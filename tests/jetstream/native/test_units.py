@@ -11,7 +11,7 @@ import pytest
 from pubsub.extensions import are_enabled
 from pubsub.jetstream import sequence_sets, subject_tree
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.store import index, memory, selection
+from pubsub.jetstream.store import index, memory
 from pubsub.jetstream.store.files import records, runs
 from pubsub.jetstream.streams import batches, headers
 
@@ -96,7 +96,6 @@ def test_numbers_are_those_of_python() -> None:
     assert _numbers("index_tail")["FARTHEST"] == index._FARTHEST
     for name in ("DEEPEST", "FIRST_TRY"):
         assert _numbers("subject_tree")[name] == getattr(subject_tree, f"_{name}")
-    assert _numbers("selection")["COUNTED"] == selection._COUNTED
     assert _numbers("sequence_sets") == {"RANGE": sequence_sets._RANGE}
     assert _numbers("log_tail") == {"IN_MEMORY": memory._OVERHEAD}
     for name, value in _numbers("runs").items():

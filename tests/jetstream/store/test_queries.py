@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.store import blocks, index, queries
+from pubsub.jetstream.store import blocks, index, queries, selection
 from pubsub.jetstream.store.columns import Column, is_even, pack
 from pubsub.jetstream.store.files.placed import PlacedIndex
 from pubsub.jetstream.store.memory import MemoryStream
-from pubsub.jetstream.store.selection import Selection
+from pubsub.jetstream.store.selection import SelectedNumbers
 from pubsub.jetstream.store.subjects import SubjectTable
 from pubsub.jetstream.streams import search
 from tests.finished import finished
@@ -132,7 +132,8 @@ def _frozen(numbers: array[int]) -> Column:
 def limits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Small blocks, and limits with which small streams take each way to an answer."""
     use_small_blocks(monkeypatch)
-    monkeypatch.setattr(queries, "_NEAR", 5)
+    for name, value in {"_NEAR": 5, "_GROUP": 2, "_COUNTED": 6, "_GROUP_COUNTED": 16}.items():
+        monkeypatch.setattr(queries, name, value)
     for name, value in zip(("_SOME", "_MANY", "_STRIDE"), request.param, strict=True):
         monkeypatch.setattr(queries, name, value)
 
@@ -223,9 +224,9 @@ def test_numbers_far_apart_are_not_confused() -> None:
         own.remove(own.append(b"gone.%d" % number, 1, 0))
         own.append(b"b.%d" % number, 1, 0)
     own.append(b"a.1", 1, 0)
-    selection = Selection(own.table, SubjectFilter([b"a.*"]), 1)
-    selection.add(array("I", [1]))
-    assert sum(selection.count(block.subject, 0, 4096) for _, block in own.blocks_from(1)) == 2
+    chosen = SelectedNumbers(own.table, SubjectFilter([b"a.*"]), 1)
+    chosen.add(array("I", [1]))
+    assert sum(chosen.count(block.subject, 0, 4096) for _, block in own.blocks_from(1)) == 2
 
 
 def test_a_large_table_is_freed_in_steps() -> None:
@@ -258,7 +259,7 @@ def examined(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     class Watched:
         def __init__(self, *arguments: Any) -> None:
-            self._own = Selection(*arguments)
+            self._own = SelectedNumbers(*arguments)
 
         def __getattr__(self, name: str) -> Any:
             found = getattr(self._own, name)
@@ -271,9 +272,12 @@ def examined(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
             return read
 
-    counted = queries.count_numbers
-    monkeypatch.setattr(queries, "Selection", Watched)
-    monkeypatch.setattr(queries, "count_numbers", lambda c: (sizes.append(len(c)), counted(c))[1])
+    def count_numbers(columns: list[Column], most: int) -> array[int] | None:
+        sizes.extend(map(len, columns))
+        return selection.count_numbers(columns, most)
+
+    monkeypatch.setattr(queries, "SelectedNumbers", Watched)
+    monkeypatch.setattr(queries, "count_numbers", count_numbers)
     return sizes
 
 
@@ -297,6 +301,22 @@ def test_counts_of_blocks_spare_the_next_count_their_messages(
     own.remove(expected[len(expected) // 2])
     assert own.count(SubjectFilter([pattern]), 100) == len(expected) - 1
     assert 2 * blocks.BLOCK < sum(examined) <= 3 * blocks.BLOCK
+
+
+def test_counts_of_groups_serve_blocks_with_many_subjects(
+    examined: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queries, "_GROUP", 2)
+    own = _filled(b"S.%d.%d" % (seq % 2, seq % 500) for seq in range(1, _MESSAGES + 10))
+    selected, seq = SubjectFilter([b"S.1.*"]), 2 * blocks.BLOCK - 10
+    expected = _MESSAGES // 2 - blocks.BLOCK + 10
+    assert own.count(selected, seq) == expected
+    assert sum(examined) >= 8 * blocks.BLOCK
+    examined.clear()
+    assert own.count(selected, seq) == expected
+    assert sum(examined) < 2 * blocks.BLOCK
+    own.remove(5 * blocks.BLOCK + 1)
+    assert own.count(selected, seq) == expected - 1
 
 
 def test_a_search_skips_blocks_without_its_subjects(examined: list[int]) -> None:
