@@ -283,3 +283,6 @@ class IStreamReader(Interface):
 
     def needs(seq: int, subject: bytes) -> bool:
         """Whether the stream has to keep the message for this consumer."""
+
+    def first_unread() -> int:
+        """The consumer needs all messages from this sequence on that its filters select."""

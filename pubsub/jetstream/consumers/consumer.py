@@ -415,6 +415,10 @@ class Consumer:
         explicit = self.config.ack_policy in (ACK_EXPLICIT, ACK_NONE)
         return self.sender.is_ahead(seq, subject) or self._progress.needs(seq, explicit)
 
+    def first_unread(self) -> int:
+        """The consumer needs all messages from this sequence on that its filters select."""
+        return max(self.sender.cursor.seq, self.sender.cursor.snapshot + 1)
+
     # configuration and state
 
     def interest_changed(self, change: int) -> None:

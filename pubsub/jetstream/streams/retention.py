@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
+from itertools import chain, islice
 from typing import TYPE_CHECKING, TypeGuard, cast
 
 from pubsub.jetstream import errors
@@ -49,6 +51,8 @@ _ASKING = TURN / 2
 _SPARSE = 8
 #: The number of filters whose messages are examined separately after their consumers have ended.
 _RELEASED = 64
+#: The number of consumers, and of their filters, that are compared with one that has ended.
+_COMPARED = 8
 #: The record of a replicated stream that may have messages which no consumer needs. A new leader
 #: would otherwise have to examine all messages.
 _RELEASING = "server.releasing"
@@ -421,15 +425,33 @@ class Retention:
         if not stream.readers and not stream.closed:
             yield from remove_selected(stream, None, store.last_seq + 1)
             return
-        seq = max(first, store.first_seq)
-        while seq and not stream.closed:
+        seq, end = max(first, store.first_seq), self._first_unread(selected)
+        while 0 < seq < end and not stream.closed:
             found, seq = store.search(selected, seq, _SINGLE)
-            rest = [*found]
+            rest = [*found[: bisect_left(found, end)]]
             while rest and not stream.closed:
                 rest = self._remove_if_unneeded(rest, awaited=True)
                 yield from stream.notices.pause()
             if seq and not found:
                 yield
+
+    def _first_unread(self, selected: SubjectFilter | None) -> int:
+        """A sequence from which on other consumers need all messages that a filter selects. Those
+        are examined when these consumers acknowledge them, or end."""
+        stream = self._stream
+        own = {*selected.patterns} if selected is not None else {">"}
+        # consumers that share the work have the same filters, or none
+        others = chain(
+            islice(stream.filters.everything.readers, _COMPARED),
+            islice(stream.readers.values(), _COMPARED),
+        )
+        unread = (
+            each.first_unread()
+            for each in others
+            if len(filters := each.config.filters) <= _COMPARED
+            and (not filters or ">" in filters or own <= {*filters})
+        )
+        return min(unread, default=stream.store.last_seq + 1)
 
     def _is_needed(self, seq: int, subject: bytes) -> bool:
         return any(each.needs(seq, subject) for each in self._stream.filters.candidates(subject))

@@ -91,6 +91,22 @@ def test_index_follows_updates_and_deletions(queues: World, asked: list[str]) ->
     assert messages(queues) == 1
 
 
+@pytest.mark.parametrize(("other", "examined"), [("", 2), ("S.*", 2), ("S.a", 9)])
+def test_deletion_examines_no_message_that_a_like_consumer_has_not_read(
+    world: World, asked: list[str], other: str, examined: int
+) -> None:
+    world.stream(retention="interest")
+    world.consumer("deleted", filter_subject="S.*")
+    world.consumer(filter_subject=other)
+    for _ in range(9):
+        world.publish("S.a")
+    acknowledge(world, "c")
+    world.pull()
+    asked.clear()
+    assert world.request("CONSUMER.DELETE.S.deleted")["success"]
+    assert (messages(world), len(asked)) == (8, examined)
+
+
 def test_many_questions_are_asked_in_steps(
     queues: World, asked: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
