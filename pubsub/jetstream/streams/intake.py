@@ -47,8 +47,6 @@ __all__ = ["Intake"]
 _ONLY_TRACED = "batch publish does not support trace-only messages"
 #: The number of messages whose ids are read at once.
 _FEW = 256
-#: The bytes that may wait for the followers of a stream: nats-server's ``max_buffered_size``.
-MOST_WAITING = 128 * 1024 * 1024
 #: the headers of messages that can need much work before they are stored
 _SLOW = re.compile(rb"\r\nNats-(?:Expected-Last-Subject-Sequence|Rollup|Batch-Commit)")
 
@@ -201,7 +199,7 @@ class Intake:
         answer, code = self._refusal(error), status(429, "Too Many Requests")
         for waiting in replication.drained():
             yield waiting
-            refused = self.collect(MOST_WAITING)
+            refused = self.collect(stream.account.server_limits.max_buffered_size)
             if refused and stream.may_log():
                 self._log.warn(
                     "Stream {account} > {stream} drops messages, as they arrive faster than its "

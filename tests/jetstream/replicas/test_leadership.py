@@ -15,7 +15,7 @@ from pubsub.jetstream.interfaces import IReplication
 from pubsub.jetstream.replicas import leadership
 from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
 from pubsub.jetstream.store.interfaces import IReplicaObserver
-from pubsub.jetstream.streams import intake
+from tests.jetstream.catalog.kit import reload
 from tests.jetstream.replicas.failover import SECOND, STORAGES, Failover, failover, in_both
 from tests.jetstream.world import Received
 from tests.simulation.client import NO_RESPONDERS
@@ -208,7 +208,9 @@ def test_messages_are_refused_when_too_many_wait(
     files: Failover, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(leadership, "MOST_UNCOMMITTED", 10_000)
-    monkeypatch.setattr(intake, "MOST_WAITING", 20_000)
+    for each in files.cluster:
+        each.config = each.config.replace("jetstream {", "jetstream { max_buffered_size: 20000")
+        reload(each)
     files.stream()
     cluster, leader = files.cluster, files.leader()
     client = cluster.client(leader)
