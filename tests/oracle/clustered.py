@@ -11,6 +11,7 @@ from tests.oracle.view import Info
 
 RULES = Rules()
 _TTL_ERRORS = (10165, 10166), ("invalid per-message TTL", "per-message TTL is disabled")
+_GET_ERRORS = (400, 404), (10003, 10059), ("bad request", "stream not found")
 
 
 def has_group(consumer: Info, stream: Info) -> bool:
@@ -165,6 +166,10 @@ CLUSTERED = [
     Row(r"error\.(description|err_code)",
         "a cluster of nats-server notices first that TTLs are disabled, a single server that one "
         "is invalid", lambda d, s: (d.ours, d.theirs) in _TTL_ERRORS),
+    Row(r"error\.(code|description|err_code)",
+        "a cluster of nats-server looks for the stream before it reads a request for a message",
+        lambda d, s: s.request == "STREAM.MSG.GET" and not s.config
+        and (d.ours, d.theirs) in _GET_ERRORS),
     Row(r"last_active", "a new leader does not know when its consumers were last active",
         lambda d, s: d.ours is MISSING and _has_stepped_down(d, s)),
     Row(r"answers[-\d]+", "a fast batch ends with its leader, so the next one does not confirm it",
