@@ -104,6 +104,7 @@ ROWS = (
     Row("log-memory", "memory after a restart", _LOG, _memory_after_restart, True, 1, MEMORY, True),
     _filling("deletes", "delete them", _DELETES),
     Row("subjects", "stream info with all of them", _SUBJECTS, streams.list_subjects, True),
+    Row("backup", "backup, with one message of each", _SUBJECTS, streams.back_up, True, 1),
     _memory("age-memory", "memory", _AGING),
     _restart("ids-restart", _IDS, streams.restart_ids),
     _filling("sources", "100,000 messages through them", _SOURCES, touches_all=False),

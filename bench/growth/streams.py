@@ -6,12 +6,15 @@ import contextlib
 import itertools
 import time
 
+from bench.clients import wait_for
 from bench.generator import Failure, build, converse
 from bench.growth.consumers import temporary
-from bench.growth.site import HOUR, Site, expect
+from bench.growth.site import DELIVERIES, HOUR, Site, expect
+from pubsub.wire.s2 import S2Reader
 
 __all__ = [
     "add_many",
+    "back_up",
     "delete_inside",
     "fill_ids",
     "fill_log",
@@ -30,7 +33,7 @@ __all__ = [
 _LOG = [f"S.a{number % 100}.b{number // 100}" for number in range(1000)]
 #: Messages with ids that are sent before the next wait for an acknowledgement.
 _WINDOW = 2000
-#: Maximum seconds until messages have passed through sources.
+#: Maximum seconds until messages have passed through sources, or for a chunk of a backup.
 _PATIENCE = 180.0
 #: The length of a run with one message in flight; see ``bench.publishing.MIN_SECONDS``.
 _SECONDS = 2.0
@@ -107,6 +110,26 @@ def list_subjects(site: Site) -> float:
         expect(len(subjects), site.size, "subjects")
 
     return site.cost_of_each(get)
+
+
+def back_up(site: Site) -> float:
+    """Receive a snapshot of the stream that :func:`fill_subjects` has made."""
+    chunks: list[bytes] = []
+    messages = site.reader.messages
+
+    def receive() -> None:
+        site.api.request("STREAM.SNAPSHOT.S", deliver_subject=DELIVERIES)
+        while not chunks or chunks[-1]:
+            wait_for([site.reader], lambda: bool(messages), _PATIENCE, "no chunk")
+            chunk = messages.pop(0)
+            chunks.append(chunk.payload)
+            if chunk.reply:
+                site.reader.send(f"PUB {chunk.reply} 0\r\n\r\n".encode())
+
+    cost = site.cost(receive)
+    archive = b"".join(S2Reader().feed(b"".join(chunks)))
+    expect(b"S.%d" % (site.size - 1) in archive, True, "the last message is in the backup")
+    return cost
 
 
 def _with_id(number: int, reply: str = "") -> bytes:
