@@ -35,7 +35,7 @@ from pubsub.jetstream.streams.search import (
 )
 from pubsub.jetstream.streams.snapshots import Snapshot
 from pubsub.router.subjects import has_wildcard
-from pubsub.store_interfaces import StoredMessage, StoreFailed
+from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
 from pubsub.wire.long_json import read_payload
 
 if TYPE_CHECKING:
@@ -339,9 +339,12 @@ class DirectGet:
             number += 1
 
     def _subjects(
-        self, patterns: Sequence[str], selected: SubjectFilter | None
+        self, patterns: Sequence[str], selected: SubjectFilter | None, limit: int
     ) -> Steps[Iterable[bytes]]:
-        """The subjects that match one of the patterns, which ``selected`` consists of."""
+        """The subjects that match one of the patterns, which ``selected`` consists of.
+
+        :raises _Refused: too many of them have a message up to the sequence ``limit``.
+        """
         literals: dict[bytes, None] = {}
         for number, pattern in enumerate(map(str.encode, patterns), 1):
             if not pattern or has_wildcard(pattern):
@@ -352,9 +355,14 @@ class DirectGet:
         else:
             return literals
         found: list[bytes] = []
-        yield from each_subject(
-            self._stream.store, selected, lambda subject, state: found.append(subject)
-        )
+
+        def add(subject: bytes, state: SubjectState) -> None:
+            if state.first <= limit:
+                found.append(subject)
+            if len(found) > _MOST_SUBJECTS:
+                raise _Refused(413, "Too Many Results")
+
+        yield from each_subject(self._stream.store, selected, add)
         return found
 
     def _lasts(self, patterns: Sequence[str], limit: int) -> Steps[list[int]]:
@@ -377,7 +385,8 @@ class DirectGet:
                 raise _Refused(413, "Too Many Results")
 
         start, together = store.last_seq, _MANY if limit > store.last_seq else _FEW
-        for number, subject in enumerate((yield from self._subjects(patterns, selected)), 1):
+        subjects = yield from self._subjects(patterns, selected, limit)
+        for number, subject in enumerate(subjects, 1):
             add(subject)
             if number % together == 0:
                 yield
