@@ -26,6 +26,7 @@ from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_segments
 from pubsub.jetstream.store.files.placed import place_at
+from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES
 from pubsub.jetstream.store.files.upkeep import Job
 from pubsub.store_interfaces import StoreProblem
 from pubsub.values.links import TURN
@@ -290,9 +291,17 @@ class Reclaimer:
         return older[first : last + 1]
 
     def _choose_small(self, older: list[Segment], most: int) -> list[Segment]:
-        """Choose adjacent segments of similar size, to limit the number of segments."""
+        """Choose adjacent segments of similar size, to limit the number of segments.
+
+        The result has about as many messages as a full segment at most. Small messages fill a
+        segment long before its size does, and one removal must not make a million of them move.
+        """
+        index = self._index()
+        room = MOST_SEQUENCES * index.size // index.messages if index.messages else most
         for start in range(len(older) - _MANY + 1):
             run = older[start : start + _MANY]
+            if sum(index.live[each.key] for each in run) > room:
+                continue
             total = sum(each.size for each in run)
             if total + total // 15 <= most and 4 * max(each.size for each in run) <= total:
                 return run

@@ -88,3 +88,24 @@ def test_bucket_takes_little_more_than_its_keys(seed: int) -> None:
     expected = contents(stream)
     files.reopen()
     assert contents(files.streams["S"]) == expected
+
+
+@pytest.mark.parametrize(("most", "is_copied"), [(50, False), (5000, True)])
+def test_one_removal_does_not_copy_full_segments(
+    monkeypatch: pytest.MonkeyPatch, most: int, is_copied: bool
+) -> None:
+    """Segments of 50 messages are joined only if they are small compared with a full one."""
+    monkeypatch.setattr(rollover, "MOST_SEQUENCES", 50)
+    monkeypatch.setattr(reclaim, "MOST_SEQUENCES", most)
+    files = Files()
+    stream = files.create()
+    for number in range(700):
+        stream.append(number, b"a", b"", b"")
+        assert files.settle(stream.commit()) is None
+    let_work(files)
+    before = len(stream.log.segments)
+    stream.remove(300)
+    assert files.settle(stream.commit()) is None
+    stream.settle()
+    let_work(files)
+    assert (len(stream.log.segments) < before) == is_copied
