@@ -17,6 +17,7 @@ from pubsub.gojson import (
     JsonObject,
     decode,
     decode_object,
+    decode_plain,
     fields_of,
     fold,
     go_json,
@@ -220,3 +221,28 @@ def test_json_preserves_any_text(text: str) -> None:
 
 def test_empty_members_are_omitted() -> None:
     assert omit_empty(a=0, b="", c=[], d=False, e="x", f=1) == {"e": "x", "f": 1}
+
+
+@pytest.mark.parametrize(
+    "raw",
+    [
+        b'{"a":1,"A":[2.5,{"b":null}],"a":true}',
+        b' {"a":1} ',
+        b'{"a":1}x',
+        b'{"a":"\xff"}',
+        b'{"a":"\\ud800"}',
+        b'{"a":' + b"9" * 30 + b"}",
+        b'{"a":NaN}',
+        b"[" * 100_000,
+        b"",
+    ],
+    ids=range(9),
+)
+def test_plain_decoding_gives_the_same_values_and_errors(raw: bytes) -> None:
+    def outcome(read: Callable[[bytes], Any]) -> str:
+        try:
+            return json.dumps(read(raw))
+        except InvalidJson as error:
+            return str(error)
+
+    assert outcome(decode_plain) == outcome(decode)
