@@ -17,7 +17,7 @@ from pubsub.jetstream.sequence_sets import SequenceSorter
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams.fetching import fetched
-from pubsub.steps import Collected, discard, for_each, sort
+from pubsub.steps import Collected, for_each, sort
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
@@ -38,6 +38,7 @@ __all__ = [
     "last_sequence",
     "last_sequences",
     "next_message",
+    "release",
 ]
 
 #: The number of subjects between two steps.
@@ -247,7 +248,7 @@ def count_subjects(
     counted()
     unchanged = (each for each in found if each[0] not in changed) if changed else found
     ordered = yield from _sorted(chain(unchanged, changed.items()))
-    yield from discard(found)
+    yield from release(found)
     return ordered
 
 
@@ -272,7 +273,19 @@ def _sorted(items: Iterator[tuple[bytes, int]]) -> Steps[Collected[tuple[bytes, 
         ordered += sorted(between)
         if cut is not None:
             yield
+    while runs:
+        runs.pop()
+        if runs:
+            yield
     return ordered
+
+
+def release(subjects: list[tuple[bytes, int]]) -> Steps[None]:
+    """Empty a result of :func:`count_subjects` in steps."""
+    while len(subjects) > _RUN:
+        del subjects[-_RUN:]
+        yield
+    subjects.clear()
 
 
 def deleted(store: IStreamStore) -> Steps[Collected[int]]:
