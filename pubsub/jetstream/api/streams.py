@@ -30,7 +30,13 @@ from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.direct import GetRequest
 from pubsub.jetstream.streams.fetching import fetched
-from pubsub.jetstream.streams.search import count_subjects, deleted, last_message, next_message
+from pubsub.jetstream.streams.search import (
+    count_subjects,
+    deleted,
+    last_message,
+    next_message,
+    release,
+)
 from pubsub.steps import Collected, awaited, discard
 
 if TYPE_CHECKING:
@@ -267,8 +273,9 @@ def _detailed_info(
     if not subjects:
         del answer["state"]["subjects"]
     encoded = yield from request.encode(answer)
-    yield from discard([found, missing])
-    request.account.slices.empty(subjects)
+    # a page of subjects is freed in a few milliseconds
+    yield from release(found)
+    yield from discard(missing)
     return encoded
 
 
