@@ -187,9 +187,10 @@ class Benchmark:
             conditions.check()
         found = Rounds(conditions, plan.labels, {row: {} for row in plan.rows}, plan.most_rounds)
         if options.resume or options.again:
-            found = self._load()
-            if found.conditions != conditions:
-                raise ValueError(f"the saved runs have other conditions: {found.conditions.text()}")
+            saved = self._load()
+            if saved.conditions != conditions:
+                raise ValueError(f"the saved runs have other conditions: {saved.conditions.text()}")
+            found.runs.update(saved.runs)
         for row in options.again:
             if row not in plan.rows:
                 raise ValueError(f"there is no row {row!r}, only: {'; '.join(plan.rows)}")

@@ -30,7 +30,7 @@ _SHADES = COLOURS[True][0], COLOURS[False][0]
 #: in inches: the height of a row, the space for an axis, and that for the title and the legend
 _ROW, _AXIS, _TOP = 0.27, 0.65, 1.0
 #: the left edges of the texts beside a panel, in widths of the panel
-_HEADINGS, _TITLES, _RATIOS = -1.12, -0.6, 1.03
+_HEADINGS, _TITLES, _RATIOS = -1.36, -0.6, 1.03
 
 
 def _tick(value: float, unit: str) -> str:
@@ -63,7 +63,7 @@ def _draw_panel(axes: Any, unit: str, results: Sequence[Result]) -> None:
             style = {"va": "center", "fontsize": 9, "fontweight": "bold"}
             axes.text(_HEADINGS, place, result.heading, transform=rows, **style)
             rule = {"color": "#bbbbbb", "linewidth": 0.6, "clip_on": False}
-            axes.plot([_HEADINGS, 1.3], [place - 0.5] * 2, transform=rows, **rule)
+            axes.plot([_HEADINGS, 1.36], [place - 0.5] * 2, transform=rows, **rule)
     values = [value for each in results for value in (*each.ours.values(), *each.theirs.values())]
     low = 10.0 ** math.floor(math.log10(min(values)))
     high = 10.0 ** math.ceil(math.log10(max(values) * 1.1))
@@ -108,11 +108,11 @@ def save(results: Sequence[Result], labels: Sequence[str], path: Path) -> None:
     }
     total = _TOP + _ROW * len(results) + _AXIS * len(panels)
     figure_class = importlib.import_module("matplotlib.figure").Figure
-    figure = figure_class(figsize=(11.5, total), dpi=130, facecolor="white")
+    figure = figure_class(figsize=(12.5, total), dpi=130, facecolor="white")
     top = total - _TOP
     for unit, rows in panels.items():
         height = _ROW * len(rows)
-        axes = figure.add_axes((0.47, (top - height) / total, 0.41, height / total))
+        axes = figure.add_axes((0.52, (top - height) / total, 0.37, height / total))
         _draw_panel(axes, unit, rows)
         if top == total - _TOP:
             _draw_title(axes, labels, height)
