@@ -59,7 +59,11 @@ class Site:
         self._scale = scale
         self._server = server
         self._directory = tempfile.TemporaryDirectory(prefix="pubsub-growth-")
-        self._config = f'jetstream {{ store_dir: "{self._directory.name}/store"\n{jetstream}\n}}'
+        # the clients answer no PING while other servers are measured
+        self._config = f"""
+            ping_interval: "24h"
+            jetstream {{ store_dir: "{self._directory.name}/store", {jetstream} }}
+        """
         self._start()
 
     def _start(self) -> None:
