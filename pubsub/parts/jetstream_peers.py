@@ -86,7 +86,8 @@ class JetStreamPeers:
         #: whether this server replicates; the ids of the linked servers that have said so, too
         self._replicates = self._is_clustered = False
         self._heard: set[str] = set()
-        #: by id: since when a server is awaited
+        #: By id: since when a server is awaited. In a cluster that is 0 until its first statistics,
+        #: which may overtake the announcement of a server that starts slowly.
         self._awaited: dict[str, float] = {}
         self._gateway_time = 0.0
         self._routes = cast("ClusterMembers", state.cluster.members)
@@ -181,7 +182,8 @@ class JetStreamPeers:
         linked = dict(self._linked())
         self._heard &= linked.keys()
         self._awaited = {
-            key: self._awaited.get(key, self._clock.seconds())
+            key: self._awaited.get(key)
+            or (self._clock.seconds() if peer.received or not self._is_clustered else 0.0)
             for key, peer in linked.items()
             if self._replicates and self._is_unheard(key, peer)
         }
@@ -228,7 +230,7 @@ class JetStreamPeers:
             # announcements, and show that this one sends none.
             now: float = self._clock.seconds()
             proven = peer.received if self._is_clustered else now
-            return proven >= self._awaited.get(server_id, now) + _AWAITED
+            return proven >= (self._awaited.get(server_id) or now) + _AWAITED
         database = self._database()
         if database is None or not peer.is_pubsub:
             return True

@@ -12,7 +12,7 @@ from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.founding import Founding
 from pubsub.jetstream.catalog.meta import Report
-from pubsub.jetstream.catalog.presence import Hello
+from pubsub.jetstream.catalog.presence import Hello, Presence
 from pubsub.jetstream.catalog.records import ServerRecord
 from pubsub.jetstream.catalog.snapshot import MetaMembership
 from pubsub.jetstream.replicas import raft_log
@@ -368,3 +368,23 @@ def test_a_cluster_goes_on_beside_a_new_server_that_is_only_silent() -> None:
         late.pause()
         cluster.advance(8)
         assert (cluster.client().publish("S.a")["seq"], health(cluster["n1"])) == (1, "")
+
+
+def test_a_cluster_goes_on_if_statistics_overtake_a_first_announcement() -> None:
+    with Cluster(3) as cluster:
+        held, announce = [True], Presence.announce
+        late = cluster.add()
+        cluster.patch.setattr(
+            Presence,
+            "announce",
+            lambda self, hello: (held and hello.record.name == "n4") or announce(self, hello),
+        )
+        late.start()
+        cluster.until(lambda: len(cluster["n1"].server.cluster.members.remotes) == 3)
+        late.pause()
+        cluster.advance(4)
+        late.pause(False)
+        cluster.advance(1.1)
+        held.clear()
+        cluster.settle()
+        assert [line for line in cluster.log if "JetStream is suspended" in line] == []
