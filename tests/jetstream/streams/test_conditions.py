@@ -173,6 +173,8 @@ def test_a_rollup_that_no_consumer_needs_still_removes_messages(
     world.publish("S.a")
     world.publish("S.b")
     stream = world.jetstream.accounts["A"].streams["S"].stream
+    # compiled code remembers the wanted subjects until the consumers change
+    world.consumer("other", filter_subject="S.c")
     stream.retention.has_interest = lambda subject: False  # type: ignore[method-assign]
     assert world.publish("S.a", b"", f"Nats-Rollup: {kind}")["seq"] == 3
     assert stream.store.messages == left

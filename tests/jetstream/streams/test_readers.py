@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from array import array
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import pytest
 
+from pubsub.jetstream.store import queries
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import Received, SlowClock, World, file_store
 
@@ -18,6 +20,20 @@ _GET = "$JS.API.DIRECT.GET.S"
 def put(world: World, keys: Sequence[object], value: int) -> None:
     for key in keys:
         world.client().publish(f"S.{key}".encode(), b"%d" % value)
+
+
+@pytest.fixture(autouse=True)
+def _small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let 200 subjects take as many steps as hundreds of thousands do."""
+    subject_parts = queries.subject_parts
+
+    def small_parts(index: Any, selected: Any) -> Iterator[array[int]]:
+        for numbers in subject_parts(index, selected):
+            for at in range(0, len(numbers), 32):
+                yield array("I", filter(index.table.numbered, numbers[at : at + 32]))
+
+    monkeypatch.setattr(queries, "subject_parts", small_parts)
+    monkeypatch.setattr(queries, "last_at_once", lambda index, selected: None)
 
 
 @pytest.fixture
