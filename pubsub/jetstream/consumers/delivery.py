@@ -32,6 +32,7 @@ from pubsub.jetstream.consumers.push import PushSubject
 from pubsub.jetstream.consumers.read_ahead import ReadAhead
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.status import status
+from pubsub.jetstream.streams.commits import CONFIRMED
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.jetstream.streams.headers import add_headers
 from pubsub.router.internal import BacklogPace
@@ -113,6 +114,7 @@ class Sender:
         self._ahead = ReadAhead(stream, weakly(self._deliver_read))
         self.last_delivered = self.unanswered = 0
         self.is_busy = self._closed = False
+        self._confirmed_until = 0.0
         #: whether the last batch ended because a subscriber has too much pending output
         self._is_held = False
         self.keys: KeyOrder | None = None
@@ -190,6 +192,9 @@ class Sender:
                 if self.push is None or self.cursor.horizon > self._stream.visible:
                     self._at_end()
                 return self.cursor.is_searching
+            if self._stream.commits.is_in_doubt and self._seconds() >= self._confirmed_until:
+                self._confirm()
+                return False
             done = 0 if again else self._run(seq)
             left -= done or 1
             if done:
@@ -200,6 +205,19 @@ class Sender:
             if message is not None and not self._send(message, again):
                 return False
         return True
+
+    def _confirm(self) -> None:
+        """Deliver nothing until a quorum has confirmed this leader. One that has stalled would
+        repeat messages that were acknowledged to its successor."""
+
+        def ended(failure: StoreFailed | None = None) -> None:
+            # counted from the end, or slow commits would stop all deliveries
+            self._confirmed_until = self._seconds() + CONFIRMED
+            self.unanswered -= 1
+            self._wake()
+
+        self.unanswered += 1
+        self._stream.commits.after(ended, ended)
 
     def _at_end(self) -> None:
         """No durable message can be delivered now."""

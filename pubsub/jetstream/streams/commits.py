@@ -34,13 +34,17 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["Commits"]
+__all__ = ["CONFIRMED", "Commits"]
 
 #: Seconds until changes are committed that no client waits for. A crash before the commit causes
 #: redeliveries.
 _LATER = 0.05
 #: The number of such changes that is committed at once: more would take too long in one turn.
 _MANY = 16_384
+
+#: Seconds for which a commit shows that this server leads: a third of the silence after which the
+#: others elect another one.
+CONFIRMED = 0.5
 
 #: A function to call after the commit, and one to call if the changes are lost. The first is
 #: ``None`` if the second is no answer, but reverts a change: then it cannot wait.
@@ -79,6 +83,7 @@ class Commits:
         self._failed = failed
         self.begun = self.durable = self.failed_last = 0
         self._failure = StoreFailed("")
+        self._confirmed_until = 0.0
         self.before_commit: Callable[[], object] | None = None
         self._changed = False
         self._touched = 0
@@ -97,6 +102,11 @@ class Commits:
     def ended(self) -> int:
         """The number of commits that have succeeded or failed."""
         return self.begun - len(self._under_way)
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether another server may lead: no commit that began lately has succeeded."""
+        return self._commit is not None and self._clock.seconds() >= self._confirmed_until
 
     def replicate(self, commit: Callable[[], Deferred[None]] | None) -> None:
         """Commit with this function from now on; with the store again for ``None``.
@@ -218,9 +228,15 @@ class Commits:
         self._under_way.append(group)
         self.begun += 1
         given = (group, self.begun)
-        (self._commit or self._store.commit)().addCallbacks(
-            self._committed, self._lost, callbackArgs=given, errbackArgs=given
-        )
+        if self._commit is None:
+            ended = self._store.commit()
+        else:
+            began = self._clock.seconds()
+            ended = self._commit().addCallback(self._confirmed, began)
+        ended.addCallbacks(self._committed, self._lost, callbackArgs=given, errbackArgs=given)
+
+    def _confirmed(self, _: object, began: float) -> None:
+        self._confirmed_until = began + CONFIRMED
 
     def _committed(self, _: object, group: list[_Waiting], number: int) -> None:
         under_way = self._under_way
