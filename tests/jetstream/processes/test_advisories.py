@@ -104,7 +104,8 @@ def play(site: Site, name: str) -> list[str]:
     client.api("STREAM.PURGE.S")
     client.api("STREAM.DELETE.S")
     wait_for_event(client, "STREAM.DELETED.S")
-    return events(client, "STREAM.DELETE.S")
+    # nats-server sometimes omits this one if the stream's snapshot has just ended
+    return [each for each in events(client, "STREAM.DELETE.S") if "STREAM.DELETED.B" not in each]
 
 
 @pytest.mark.interop
