@@ -84,7 +84,8 @@ def _is_level_of_the_request(d: Difference, s: Situation) -> bool:
 
 
 def _was_lost(d: Difference, s: Situation) -> bool:
-    config = s.view.owner_of(d.path, 1)["config"]
+    # an answer of nats-server without a configuration is another difference
+    config = s.view.owner_of(d.path, 1).get("config", {})
     return s.has_restarted and config.get("storage") == "memory"
 
 
