@@ -44,6 +44,7 @@ SECTIONS = {
         *("store-4096", "store-always", "store-1", "store-1-always", "store-64-single"),
         *("store-1024", "store-full", "store-bucket", "postgresql-4096"),
         *("postgresql-1", "consume-in-order", "consume-acked", "consume-queue"),
+        *("consume-keys-plain", "consume-keys-ordered"),
     ),
     "connections": (
         *("idle", "idle-tls", "reconnect-1", "reconnect-64", "reconnect-tls", "reconnect-tls-rsa"),
