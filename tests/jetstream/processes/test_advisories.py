@@ -104,15 +104,17 @@ def play(site: Site, name: str) -> list[str]:
     client.api("STREAM.PURGE.S")
     client.api("STREAM.DELETE.S")
     wait_for_event(client, "STREAM.DELETED.S")
-    # nats-server sometimes omits this one if the stream's snapshot has just ended
-    return [each for each in events(client, "STREAM.DELETE.S") if "STREAM.DELETED.B" not in each]
+    return events(client, "STREAM.DELETE.S")
 
 
 @pytest.mark.interop
 def test_the_same_requests_cause_the_same_events(site: Site) -> None:
     for name, kind in (("a", "native"), ("n", "newer")):
         site.start(name, kind, site.jetstream(name, "domain: hub") + ACCOUNTS)
-    assert play(site, "a") == play(site, "n")
+    ours, theirs = play(site, "a"), play(site, "n")
+    (deleted,) = (each for each in ours if each.startswith("$JS.EVENT.ADVISORY.STREAM.DELETED.B "))
+    # nats-server can omit this one, see differences.rst
+    assert theirs in (ours, [each for each in ours if each != deleted])
 
 
 def test_reading_a_message_is_neither_audited_nor_counted(site: Site, kind: str) -> None:
