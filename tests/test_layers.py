@@ -31,6 +31,7 @@ LAYERS = (
         "gojson",
         "planted",
         "text_files",
+        "threads",
     ),
     ("errors",),
     ("values",),

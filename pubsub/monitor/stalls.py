@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.logger import Logger
 
 from pubsub.monitor.stacks import Call, stack_of
+from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -73,7 +74,7 @@ class StallLog:
 
     def start(self) -> None:
         """Start the thread."""
-        threading.Thread(target=self._watch, name="stalls", daemon=True).start()
+        OwnedThread(target=self._watch, name="stalls").start()
 
     def stop(self) -> None:
         """End the checks."""

@@ -8,12 +8,13 @@ from urllib.parse import quote
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.interfaces import IConsumer
-from twisted.web.client import Agent, RedirectAgent
+from twisted.web.client import RedirectAgent
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgent, IBodyProducer
 from zope.interface import implementer
 
 from pubsub.ocsp.responses import MAX_RESPONSE, OcspError
+from pubsub.transport.http_agent import create_agent
 from pubsub.transport.http_body import read_body
 
 __all__ = ["ResponderClient"]
@@ -31,7 +32,7 @@ class ResponderClient:
 
     def __init__(self, reactor: Any, agent: IAgent | None = None) -> None:
         self._clock = reactor
-        self._agent = agent or RedirectAgent(Agent(reactor))
+        self._agent = agent or RedirectAgent(create_agent(reactor))
 
     async def post(self, url: str, request: bytes, timeout: float) -> bytes:
         """Send a request as the body of a POST, and return the response.

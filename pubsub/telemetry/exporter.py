@@ -17,7 +17,7 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from queue import Full, Queue
-from threading import Event, Thread
+from threading import Event
 from typing import TYPE_CHECKING
 
 from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
@@ -34,6 +34,8 @@ from opentelemetry.trace import (
     TraceFlags,
     set_span_in_context,
 )
+
+from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan
@@ -144,7 +146,7 @@ class SpanThread:
         self._tracer = self._provider.get_tracer("pubsub")
         self._queue: Queue[Work | None] = Queue(MOST_WAITING)
         self._stopping = Event()
-        self._thread = Thread(target=self._run, name="spans", daemon=True)
+        self._thread = OwnedThread(target=self._run, name="spans")
 
     def start(self) -> None:
         """Start the thread. From now on, the threads of this process change more often."""
@@ -163,7 +165,7 @@ class SpanThread:
     def stop(self, stopped: Callable[[], object]) -> None:
         """Send all spans, then call ``stopped`` in another thread. This can take half a minute if
         the collector does not answer."""
-        Thread(target=self._stop, args=(stopped,), name="last spans", daemon=True).start()
+        OwnedThread(target=self._stop, args=(stopped,), name="last spans").start()
 
     def _stop(self, stopped: Callable[[], object]) -> None:
         self._stopping.set()

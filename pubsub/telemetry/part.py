@@ -25,6 +25,7 @@ from pubsub.part_interfaces import IServerPartPlugin
 from pubsub.parts.part import ServerPart
 from pubsub.steps import NOTICEABLE, report_operation
 from pubsub.telemetry.spans import SpanFields, convert_report
+from pubsub.threads import current_owner
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -151,6 +152,7 @@ class TelemetryPart(ServerPart):
         late = partial(report_operation, "turn of the reactor")
         self._pauses = PauseMeter(server.clock, late=late)
         self._observer = cast("ILogObserver", self._observe)
+        self._owner = current_owner()
 
     def open(self) -> None:
         """Start the thread, and subscribe."""
@@ -243,7 +245,7 @@ class TelemetryPart(ServerPart):
 
     def _observe(self, event: Mapping[str, Any]) -> None:
         """Look for slow operations in the log. Called in any thread."""
-        seconds = event.get("seconds")
+        seconds = event.get("seconds") if current_owner() is self._owner else None
         if event.get("log_namespace") != report_operation.__module__ or seconds is None:
             return
         if seconds >= self._options.slow:

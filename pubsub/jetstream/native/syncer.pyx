@@ -6,12 +6,13 @@ while the reactor is busy. This thread writes a byte to a pipe that the reactor 
 """
 
 import os
-import threading
 
 from libc.errno cimport EINTR, errno
 from libc.stdlib cimport free, realloc
 
 from twisted.logger import Logger
+
+from pubsub.threads import OwnedThread
 
 cdef extern from *:
     """
@@ -86,7 +87,7 @@ cdef class Syncer:
         self.reactor = reactor
         self.woken, self.wake = os.pipe()
         self.ended, self.end = os.pipe()
-        threading.Thread(target=self.run, name="sync", daemon=True).start()
+        OwnedThread(target=self.run, name="sync").start()
         reactor.addReader(self)
 
     def __dealloc__(self):

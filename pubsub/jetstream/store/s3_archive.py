@@ -15,7 +15,6 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from queue import Empty, SimpleQueue
-from threading import Thread
 from typing import Any, TypeVar
 
 from twisted.logger import Logger
@@ -25,6 +24,7 @@ from zope.interface import implementer
 from pubsub.errors import ConfigError
 from pubsub.extensions import advice_for_extra
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
+from pubsub.threads import OwnedThread
 
 try:
     from botocore.config import Config
@@ -223,7 +223,7 @@ def _try_out(archive: S3Archive) -> Exception | None:
         else:
             results.put(None)
 
-    Thread(target=check, name="pubsub archive", daemon=True).start()
+    OwnedThread(target=check, name="pubsub archive").start()
     try:
         return results.get(timeout=_CHECK)
     except Empty:

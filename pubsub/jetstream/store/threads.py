@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from queue import SimpleQueue
-from threading import Thread
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
+
+from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorFromThreads
@@ -49,7 +50,7 @@ class PatientThreads:
         self._work.put(work)
         if self._started < self._count:
             self._started += 1
-            Thread(target=self._serve, name=self._name, daemon=True).start()
+            OwnedThread(target=self._serve, name=self._name).start()
         return done
 
     def _serve(self) -> None:

@@ -11,6 +11,7 @@ from zope.interface import implementer
 
 from pubsub.logs.formats import message_of
 from pubsub.logs.levels import Level, level_of
+from pubsub.threads import current_owner
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps
@@ -34,6 +35,7 @@ class LogTail:
 
     def __init__(self, publisher: LogPublisher = globalLogPublisher) -> None:
         self._publisher = publisher
+        self._owner = current_owner()
         self._started = False
         #: the number of lines so far
         self.number = 0
@@ -55,7 +57,7 @@ class LogTail:
     def __call__(self, event: Mapping[str, Any]) -> None:
         """Keep a line."""
         level = level_of(event)
-        if level >= Level.INF:
+        if level >= Level.INF and current_owner() is self._owner:
             self.number += 1
             self.lines.append(
                 {

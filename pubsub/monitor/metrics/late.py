@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from importlib import import_module
-from threading import Thread
 from typing import TYPE_CHECKING, Any
+
+from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps
@@ -29,7 +30,7 @@ def import_late(name: str) -> Steps[Any]:
         except Exception as error:  # noqa: BLE001  it is passed on
             found.append(error)
 
-    thread = Thread(target=load, name="import", daemon=True)
+    thread = OwnedThread(target=load, name="import")
     thread.start()
     while thread.is_alive():
         thread.join(_WAIT)

@@ -101,19 +101,23 @@ cdef inline int append_client_frame(Conn* dest, Sub* sub, Message* m, bint strip
 
 # --- delivering to one subscription -----------------------------------------------------
 
-#: the handler of the link whose message an internal subscriber is receiving
-cdef object current_requester = None
+# The handler of the link whose message an internal subscriber is receiving; call_internal holds the
+# reference. Each embedded server has a thread, which may run while another one is in a subscriber.
+cdef extern from *:
+    """static _Thread_local PyObject* current_requester;"""
+    PyObject* current_requester
 
 
 def requester():
     """See ``IRouter.requester``."""
-    return current_requester
+    return None if current_requester == NULL else <object>current_requester
 
 
 cdef int call_internal(Conn* origin, Conn* dest, Sub* sub, Message* m, bint strip) except -1:
     """Call a subscriber inside this process; log its exceptions."""
     global current_requester
-    cdef object before = current_requester
+    cdef PyObject* before = current_requester
+    cdef object handler = <object>origin.handler if origin != NULL else None
     cdef int hdr = m.hdr if m.hdr > 0 else 0
     cdef bytes sid = (sid_of(sub))[:sub.sid_len]
     cdef bytes subject = m.subject[:m.slen]
@@ -121,7 +125,7 @@ cdef int call_internal(Conn* origin, Conn* dest, Sub* sub, Message* m, bint stri
     cdef bytes headers = b"" if strip else <bytes>m.payload[:hdr]
     cdef bytes payload = m.payload[hdr:m.size]
     spend_all(dest.core)
-    current_requester = <object>origin.handler if origin != NULL else None
+    current_requester = <PyObject*>handler
     try:
         (<object>dest.handler).message_received(sid, subject, reply, headers, payload)
     except Exception:

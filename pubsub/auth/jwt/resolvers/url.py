@@ -109,14 +109,15 @@ class UrlResolver:
 def _agent(
     reactor: Any, timeout: float, tls: TlsOptions | None
 ) -> tuple[HTTPConnectionPool, IAgent]:
-    from twisted.web.client import Agent, HTTPConnectionPool, RedirectAgent
+    from twisted.web.client import HTTPConnectionPool, RedirectAgent
+
+    from pubsub.transport.http_agent import create_agent
 
     pool = HTTPConnectionPool(reactor)
     pool.maxPersistentPerHost = 2
-    arguments = {"connectTimeout": timeout, "pool": pool}
-    if tls is not None:
-        arguments["contextFactory"] = _policy(tls)
-    return pool, RedirectAgent(Agent(reactor, **arguments), _REDIRECTS)
+    policy = None if tls is None else _policy(tls)
+    agent = create_agent(reactor, connect_timeout=timeout, policy=policy, pool=pool)
+    return pool, RedirectAgent(agent, _REDIRECTS)
 
 
 def _policy(tls: TlsOptions) -> Any:

@@ -17,7 +17,7 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from threading import Condition, Lock, Thread
+from threading import Condition, Lock
 from typing import TYPE_CHECKING, Any
 
 import psycopg
@@ -32,6 +32,7 @@ from pubsub.jetstream.store.postgresql.hosts import (
 from pubsub.jetstream.store.postgresql.schemas import Schema
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import StoreFailed
+from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -262,7 +263,7 @@ class Sessions:
         with self._state:
             if not (self._connecting or self._connected or self._closed):
                 self._connecting = True
-                Thread(target=self._connect, name="pubsub database", daemon=True).start()
+                OwnedThread(target=self._connect, name="pubsub database").start()
             self._state.wait_for(lambda: self._connected or self._interruption or self._closed)
             if self._interruption or self._connected is None:
                 raise StoreFailed(self._interruption or "the server stops")

@@ -28,7 +28,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from threading import Event, Thread
+from threading import Event
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote
 
@@ -65,6 +65,7 @@ from pubsub.store_interfaces import (
     StoreFailed,
     StoreProblem,
 )
+from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from psycopg import Connection
@@ -297,7 +298,7 @@ class PostgresqlStreams:
         """
         recovered = Event()
         active = [(each._sessions[0], each._writer) for each in self.neighbours if each._is_active]
-        Thread(target=self._show_opening, args=(active, recovered), daemon=True).start()
+        OwnedThread(target=self._show_opening, args=(active, recovered)).start()
         try:
             acquired.callback(store)
         finally:
