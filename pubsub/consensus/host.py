@@ -50,6 +50,7 @@ from pubsub.consensus.members import Members, decode_members
 from pubsub.consensus.memory import MemoryRaftLog
 from pubsub.consensus.peers import RaftPeer
 from pubsub.consensus.requests import ReplicaRequests
+from pubsub.end_of_turn import EndOfTurnCall
 
 _FLUSH: Final = RECORD.pack(Command.FLUSH, 0, 0, 0, 0, 0, 0)
 #: the bytes that state machines get before the reactor has its turn: a few milliseconds
@@ -115,7 +116,7 @@ class RaftHost:
         self._attending: dict[RaftGroup, None] = {}
         self._calls: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._reminders: dict[int, list[RaftGroup]] = {}
-        self._turn_call: IDelayedCall | None = None
+        self._turn_call = EndOfTurnCall(clock, self._run)
         self._tick_call: IDelayedCall | None = None
         self._later_call: IDelayedCall | None = None
 
@@ -225,7 +226,8 @@ class RaftHost:
         # The other servers learn that the groups are gone, and elect at once.
         self._run()
         self._is_closed = True
-        for call in self._turn_call, self._tick_call, self._later_call:
+        self._turn_call.cancel()
+        for call in self._tick_call, self._later_call:
             if call is not None and call.active():
                 call.cancel()
         for peer in list(self._peers.values()):
@@ -349,14 +351,10 @@ class RaftHost:
 
     def schedule(self) -> None:
         """Have a turn soon."""
-        if self._turn_call is None and not self._is_turning and not self._is_closed:
-            self._turn_call = self.clock.callLater(0, self._scheduled)
+        if not self._is_turning and not self._is_closed:
+            self._turn_call.plan()
 
     # Turns
-
-    def _scheduled(self) -> None:
-        self._turn_call = None
-        self._run()
 
     def _run(self, kind: int = 0, a: int = 0, budget: int = _BUDGET) -> None:
         """Have a turn now, with one more command; or after the turn that is running."""
