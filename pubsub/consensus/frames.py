@@ -71,8 +71,11 @@ def encode_frame(
     sender: int, receiver: int, deaf: bool, position: int, received: int, parts: Sequence[Buffer]
 ) -> bytes:
     """Join the fields of the header, and the parts of whole records."""
-    checked = b"".join((_HEADER.pack(sender, receiver, deaf, position, received), *parts))
-    return _PREFIX.pack(VERSION, crc32(checked)) + checked
+    header = _HEADER.pack(sender, receiver, deaf, position, received)
+    checksum = crc32(header)
+    for part in parts:
+        checksum = crc32(part, checksum)
+    return b"".join((_PREFIX.pack(VERSION, checksum), header, *parts))
 
 
 def decode_frame(frame: bytes) -> tuple[tuple[int, int, bool, int, int], memoryview]:

@@ -16,10 +16,12 @@ import contextlib
 import os
 from collections import deque
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.consensus import log_format as form
@@ -33,7 +35,6 @@ if TYPE_CHECKING:
     from random import Random
 
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
-    from twisted.python.failure import Failure
 
     from pubsub.consensus.log_interfaces import LogCipher, LogDisk, LogSyncer
 
@@ -319,23 +320,25 @@ class RaftLog:
     def _sync(self, then: Callable[..., None], *arguments: object) -> None:
         descriptors, self._unsynced = [*self._unsynced], {}
         self._is_syncing, self._is_head_due = True, False
+        ended = partial(self._sync_ended, then, arguments)
         if self._syncer is not None:
-            synced: Deferred[list[int]] = Deferred()
-            self._syncer.sync(descriptors, synced.callback)
+            self._syncer.sync(descriptors, ended)
         else:
-            synced = self._in_thread(_sync_all, self._disk, descriptors)
-        synced.addCallback(self._sync_ended, then, arguments).addErrback(self._broken)
+            self._in_thread(_sync_all, self._disk, descriptors).addCallbacks(ended, self._broken)
 
     def _sync_ended(
-        self, errors: list[int], then: Callable[..., None], arguments: tuple[object, ...]
+        self, then: Callable[..., None], arguments: tuple[object, ...], errors: list[int]
     ) -> None:
-        if any(errors):
-            # the system may have dropped the data, and would report the next sync as a success
-            self._end(f"cannot sync {self._directory}: {os.strerror(max(errors))}")
-        else:
-            then(*arguments)
-        self._is_syncing = False
-        self._run()
+        try:
+            if any(errors):
+                # the system may have dropped the data, and would report the next sync as a success
+                self._end(f"cannot sync {self._directory}: {os.strerror(max(errors))}")
+            else:
+                then(*arguments)
+            self._is_syncing = False
+            self._run()
+        except BaseException:  # noqa: BLE001 - as for a failure in the thread, the log has to end
+            self._broken(Failure())
 
     def _broken(self, failure: Failure) -> None:
         if failure.check(Exception):
@@ -347,7 +350,7 @@ class RaftLog:
     def _synced(self, has_write: bool, is_erased: bool) -> None:
         if has_write:
             self._durable = self._used[-1].last
-            self._note(self._head._replace(synced=self._head.synced + 1))
+            self._note(self._head.after_write())
             if self.problem:
                 self.problem = ""
                 self._log.info("{path} can be written again", path=self._directory)

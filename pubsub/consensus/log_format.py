@@ -22,6 +22,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from pubsub.consensus.interfaces import LogFailed
+from pubsub.wire.sectors import fill_sectors
 
 VERSION = 1
 #: the smallest sector of any disk
@@ -41,7 +42,6 @@ entry_record = struct.Struct("<BQQQBIII")
 _header = struct.Struct("<QIII")
 _sum = struct.Struct("<I")
 HEADER_SIZE = _header.size + _sum.size
-_pieces = struct.Struct(f"{ROOM}s")
 _contents = struct.Struct(f"{ROOM}s{_STAMP}x")
 _stamps = struct.Struct(f"<{ROOM}xQ")
 
@@ -69,10 +69,8 @@ def encode_write(
     """Encode a write whose bodies have ``size`` bytes in all."""
     header = _header.pack(number, len(records), size, crc32(records))
     checksum = _sum.pack(crc32(header, identity & 0xFFFFFFFF))
-    padding = bytes(-(HEADER_SIZE + len(records) + size) % ROOM)
-    data = b"".join((header, checksum, records, *bodies, padding))
     stamp = _stamp(identity, number).to_bytes(_STAMP, "little")
-    return stamp.join([*chain.from_iterable(_pieces.iter_unpack(data)), b""])
+    return fill_sectors((header, checksum, records, *bodies), ROOM, stamp)
 
 
 def without_stamps(data: bytes | memoryview) -> bytes:
@@ -158,6 +156,11 @@ class LogHead(NamedTuple):
     active: int
     active_size: int
     is_sealed: bool
+
+    def after_write(self) -> LogHead:
+        """The head when one more write is durable."""
+        identity, active_first, synced, first, active, active_size, is_sealed = self
+        return LogHead(identity, active_first, synced + 1, first, active, active_size, is_sealed)
 
     def encode(self) -> bytes:
         """The whole file."""
