@@ -23,6 +23,7 @@ from pubsub.jetstream.interfaces import IStreamAccount
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.jetstream.origins.stream import StreamOrigins
+from pubsub.jetstream.streams.commit_queue import CommitQueue
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.unserved import UnservedStreams
@@ -128,6 +129,7 @@ class JetStreamAccount:
             if IReservingStore.providedBy(store)
         }
         self._server = server
+        self.commit_queue = CommitQueue(clock)
         self.open_batches = server.open_batches
         self._router = router
         self._inbox = ConsumerInbox(router, name, clock, slices)
@@ -384,6 +386,7 @@ class JetStreamAccount:
 
     def leave(self) -> None:
         """Stop publishing, after all streams are closed."""
+        self.commit_queue.close()
         self._inbox.close()
         self.client.close()
 

@@ -88,6 +88,8 @@ class Commits:
         self._changed = False
         self._touched = 0
         self._held = False
+        #: how often the next commit was postponed
+        self._postponed = 0
         self._collecting: list[_Waiting] = []
         self._under_way: deque[list[_Waiting]] = deque()
         self._due = DueCalls(slices, clock)
@@ -120,12 +122,34 @@ class Commits:
         """Schedule nothing until :meth:`flush`, which has to follow in this turn."""
         self._held = True
 
+    def postpone(self) -> bool:
+        """End :meth:`hold` without a commit, unless more waits for that than the call that makes
+        new messages visible; return whether it did. :meth:`resume` has to follow then."""
+        if self._commit is not None or len(self._collecting) != self._postponed + 1:
+            return False
+        self._held = False
+        self._postponed += 1
+        return True
+
+    def resume(self) -> None:
+        """Make a postponed commit, unless it was made in the meantime."""
+        if self._postponed:
+            self.flush()
+
     def changed(self) -> None:
         """Schedule a commit for the end of this turn."""
         if not self._changed:
             self._changed = True
             if not self._held:
                 self._plan(0)
+        elif self._postponed:
+            self._hurry()
+
+    def _hurry(self) -> None:
+        """Make a postponed commit at the end of this turn, as it has more than messages now."""
+        if not self._held:
+            self._postponed = 0
+            self._plan(0)
 
     def touched(self, count: int = 1) -> None:
         """Schedule a commit after a short delay, as no client waits for the change.
@@ -167,6 +191,8 @@ class Commits:
             self._due.add([partial(failed, failure)])
         elif self._changed:
             self._collecting.append((callback, failed))
+            if self._postponed:
+                self._hurry()
         elif self._commit is not None and confirmed:
             # a commit that is under way shows only who led before the request arrived
             self.changed()
@@ -213,7 +239,7 @@ class Commits:
 
     def flush(self) -> None:
         """Commit the changes now."""
-        self._held = False
+        self._held, self._postponed = False, 0
         if self._planned is not None:
             if self._planned.active():
                 self._planned.cancel()
@@ -317,7 +343,7 @@ class Commits:
         """Cancel all callbacks that wait for a commit."""
         if self._planned is not None and self._planned.active():
             self._planned.cancel()
-        self._planned = None
+        self._planned, self._postponed = None, 0
         self._collecting.clear()
         for group in self._under_way:
             group.clear()

@@ -182,12 +182,16 @@ class Intake:
             return self._wait(stream.replication)
         if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
             return self._ids.read()
-        before = stream.store.last_seq
+        before, answers = stream.store.last_seq, None
         stream.commits.hold()
         try:
-            self._confirm((self.compiled or self).store_all(batch, now, end), before)
+            answers = (self.compiled or self).store_all(batch, now, end)
+            self._confirm(answers, before)
         finally:
-            stream.commits.flush()
+            if answers:
+                stream.commits.flush()
+            else:
+                stream.account.commit_queue.flush(stream.commits, stream.store)
             if not stream.closed:
                 # after the commit has begun, so that the disk works meanwhile
                 stream.count()
