@@ -2,6 +2,7 @@
 
 A server is named by its key (:func:`~pubsub.consensus.interfaces.server_key`). Entries and
 snapshots contain the records as JSON arrays, so a new field goes to the end, and has a default.
+It raises the format of snapshots. Entries keep theirs, so that servers can be upgraded one by one.
 """
 
 from __future__ import annotations

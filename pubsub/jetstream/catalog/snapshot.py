@@ -1,6 +1,6 @@
 """The files of the meta group, in the directory of the store.
 
-``catalog`` is a snapshot: the text ``pubsub catalog 1`` and a newline, then frames (see
+``catalog`` is a snapshot: the text ``pubsub catalog 2`` and a newline, then frames (see
 :mod:`~pubsub.jetstream.store.files.frames`), each with a checksum or encrypted. Their contents are
 lines of JSON: a head with the membership, the position and the number of records, then the records.
 
@@ -32,7 +32,8 @@ __all__ = ["CatalogSnapshot", "MetaFiles", "MetaMembership", "Remembered", "has_
 
 _T = TypeVar("_T")
 
-_VERSION = 1
+#: Readers of format 1 may drop the field ``consumers`` of a stream.
+_VERSION = 2
 _MAGIC = b"pubsub catalog %d\n" % _VERSION
 _FORMAT = re.compile(rb"pubsub catalog ([0-9]{1,9})\n")
 _CATALOG, _MEMBERSHIP = "catalog", "membership"

@@ -5,7 +5,7 @@ delivered in their order, so one sequence says which of them are left: the *mark
 ``Progress.next_seq``, a message is undelivered if, and only if, its key has a mark at or before it.
 
 A store keeps a mark as a pending message whose time is :func:`~.key_rule.mark_of` the key. So marks
-need no format of their own, are in the same commits as deliveries, and stay valid when their
+need no entry of their own, are in the same commits as deliveries, and stay valid when their
 message is removed. A mark is stored when ``next_seq`` passes it, and before the delivery that does
 so: a store may write between any two calls, and must not have a state that skips a message.
 

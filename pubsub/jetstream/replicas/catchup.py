@@ -436,11 +436,6 @@ class Recovery:
     ) -> IReplicatedStream:
         if is_beside and self._stores.free_bytes() < (needed := min(self._needed, state.size)):
             raise Interrupted(f"its copy needs at least {needed} free bytes")
-        try:
-            # afterwards, a failure would leave a store that belongs to no group
-            self._stores.expect_replicas()
-        except OSError as error:
-            raise Interrupted(f"its store cannot be written: {error.strerror}") from None
         create = self._stores.create_beside if is_beside else self._stores.create
         made = create(self._account, self._name, state.config, self._created, state.first_seq)
         store = cast("IReplicatedStream", made)

@@ -168,12 +168,6 @@ class IReplicatingStore(IStore):
     """A store whose streams provide :class:`IReplicatedStream`. The Deferreds may fail with
     ``StoreFailed``."""
 
-    def expect_replicas() -> None:
-        """Prepare for streams with a position.
-
-        :raises OSError: that cannot be recorded.
-        """
-
     def create_beside(
         account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> IReplicatedStream:

@@ -353,9 +353,6 @@ class MemoryStore:
             stream.discard_with(self._slices.empty)
         return stream
 
-    def expect_replicas(self) -> None:
-        """Do nothing, as there is no format to record."""
-
     def create_beside(
         self, account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> MemoryStream:

@@ -203,14 +203,14 @@ def test_after_the_loss_of_all_catalogs_a_rescue_finds_the_streams(cluster: Clus
 def test_a_catalog_of_a_later_release_is_left_alone(cluster: Cluster, logged_failures: Any) -> None:
     machine = cluster["n1"]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(snapshot, "_VERSION", 2)
-        patch.setattr(snapshot, "_MAGIC", b"pubsub catalog 2\n")
+        patch.setattr(snapshot, "_VERSION", 3)
+        patch.setattr(snapshot, "_MAGIC", b"pubsub catalog 3\n")
         cluster.client().stream()
         stop_all(cluster)
     before = machine.disk.copy_of(CATALOG)
     machine.start()
     cluster.advance(1)
-    assert "has format 2, which needs a later release" in cluster.failures.pop()
+    assert "has format 3, which needs a later release" in cluster.failures.pop()
     assert machine.disk.copy_of(CATALOG) == before
     logged_failures.flush(ConfigError)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Iterator
 
 import pytest
@@ -12,7 +11,6 @@ from pubsub.jetstream.replicas.pieces import PieceKind, PieceRequest
 from pubsub.jetstream.replicas.source import PieceSource
 from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import (
-    STORE,
     converge,
     logged,
     payloads,
@@ -204,22 +202,6 @@ def test_store_whose_raft_log_is_lost_keeps_its_messages(
     assert payloads(converge(cluster)) == published(120)
     assert min(each.start for each in requests if each.kind == PieceKind.MESSAGES) == 21
     assert replica_of(behind).group.replica not in before.replicas
-
-
-def test_wiped_server_begins_no_copy_while_it_cannot_record_its_format(cluster: Cluster) -> None:
-    def fail(name: str, path: str) -> None:
-        if name == "write" and path == f"{STORE}/pubsub-store" and replica_of(wiped):
-            raise OSError(errno.EIO, "Input/output error")
-
-    cluster.client().stream()
-    publish(cluster, 1, 8)
-    wiped = cluster.others(cluster.leader_of())[0]
-    wiped.wipe()
-    wiped.start()
-    wiped.disk.on_call = fail
-    cluster.until(lambda: replica_of(wiped) and "cannot be written" in replica_of(wiped).problem)
-    wiped.disk.on_call = lambda name, path: None
-    assert payloads(converge(cluster)) == published(8)
 
 
 def test_meta_leader_gives_its_catalog_to_the_voter_that_its_first_commit_needs(

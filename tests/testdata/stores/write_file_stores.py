@@ -11,6 +11,7 @@ NAME       COMMIT
 file-1     f4834144  plain; its checksums have no salt
 file-2     d7895325  encrypted
 file-3     267cea3c  plain, with a manifest
+file-4     63b95e30  a replica
 keys-1     09fdc4bc  got its key when its oldest segments were in an archive: they stay plain
 journal-1  09fdc4bc  after a power failure: the last commits are only in the journal
 archive-1  09fdc4bc  compressed, with the oldest segments in an archive
@@ -103,6 +104,9 @@ def write(name, root):
         stream.remove_before(3)
         stream.remove(9)
     publish(clock, streams, range(31, 41))
+    if name == "file-4":
+        position = importlib.import_module("pubsub.consensus.interfaces").Position
+        finish(clock, streams[0].set_position(77, position(1, 1, b"the founder")))
     if name == "journal-1":
         for path, data in synced.items():
             path.write_bytes(data)

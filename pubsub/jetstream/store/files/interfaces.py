@@ -56,8 +56,5 @@ class Containing(Protocol):
     def remove_log(self, log: StreamLog) -> Deferred[None]:
         """Delete the files of a log."""
 
-    def expect_replicas(self) -> None:
-        """Record durably that logs may have positions; raises ``OSError``."""
-
     def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
         """Close a stream, and read it again."""

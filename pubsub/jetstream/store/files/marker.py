@@ -1,12 +1,13 @@
 """The file ``pubsub-store``: the format of a store, its state, and a lock against a second server.
 
-Its lines are ``pubsub store 3``, ``open`` or ``closed``, possibly ``frames`` and ``encrypted``, and
+Its lines are ``pubsub store 5``, ``open`` or ``closed``, possibly ``frames`` and ``encrypted``, and
 the CRC-32 of these lines. Earlier versions of the server refuse later formats:
 
 1. has plain files only;
 2. may have files that consist of frames;
 3. has a ``manifest``, the line ``frames`` and the checksum;
-4. may have replicas of streams. A store keeps format 3 until it gets the first one.
+4. may have replicas of streams;
+5. may have the marks of keys among pending messages, see ``consumers/key_progress.py``.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Marker"]
 
-VERSION, _WITHOUT_REPLICAS = 4, 3
+VERSION = 5
 _OPEN, _CLOSED = b"open  \n", b"closed\n"
 _FRAMES, _ENCRYPTED = b"frames\n", b"encrypted\n"
 _FORMAT = re.compile(rb"pubsub store ([0-9]+)\n")
@@ -39,7 +40,6 @@ class Marker:
     :ivar crashed: whether the last server ended without closing the store, or after a failed sync.
     :ivar framed: whether files may consist of frames.
     :ivar encrypted: whether files may be encrypted.
-    :ivar replicated: whether logs may have the positions of replicas.
     :raises StoreFailed: another server uses the store, or it is of a newer version.
     """
 
@@ -71,8 +71,7 @@ class Marker:
         self.crashed = _OPEN in lines
         self.framed = self.version == 2 or _FRAMES in lines
         self.encrypted = _ENCRYPTED in lines
-        self.replicated = self.version > _WITHOUT_REPLICAS
-        if found == self._encode(closed=not self.crashed):
+        if self.version > 2 and found == self._encode(self.version, closed=not self.crashed):
             return
         if _WITHOUT_CHECKSUM.fullmatch(found):
             # the end of the file may be missing
@@ -83,8 +82,7 @@ class Marker:
             self.version, self.crashed, self.framed = 0, True, True
             self.encrypted = "keys" in names
 
-    def _encode(self, *, closed: bool) -> bytes:
-        version = VERSION if self.replicated else _WITHOUT_REPLICAS
+    def _encode(self, version: int, *, closed: bool) -> bytes:
         text = b"pubsub store %d\n" % version + (_CLOSED if closed else _OPEN)
         text += _FRAMES * self.framed + _ENCRYPTED * self.encrypted
         return text + b"%08x\n" % crc32(text)
@@ -92,7 +90,7 @@ class Marker:
     def write(self, *, closed: bool = False) -> None:
         """Write the format and the state. Except for ``closed``, return when they are on disk:
         recovery relies on it that a closed store has no interrupted writes."""
-        text = self._encode(closed=closed)
+        text = self._encode(VERSION, closed=closed)
         self._disk.write(self._file, text, 0)
         if self._disk.size(self._file) > len(text):
             self._disk.truncate(self._file, len(text))
@@ -103,16 +101,6 @@ class Marker:
         """Record that files may consist of frames, and return when that is on disk."""
         self.framed = True
         self.write()
-
-    def use_replicas(self) -> None:
-        """Record that there may be replicas, and return when that is on disk."""
-        if not self.replicated:
-            self.replicated = True
-            try:
-                self.write()
-            except OSError:
-                self.replicated = False
-                raise
 
     def release(self) -> None:
         """Unlock the store."""

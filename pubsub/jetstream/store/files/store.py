@@ -242,10 +242,6 @@ class FileStore:
         log.least_number = contents.new_segment
         if not contents.consumers.in_checkpoint:
             log.checkpoint = log.active.number
-        if contents.position.end:
-            # the marker may have been damaged; nothing else depends on it here
-            with contextlib.suppress(OSError):
-                self.expect_replicas()
         # the group knows the sequences of a replica
         contents.has_unknown_end &= not contents.position.standing.group
         stream = FileStream(log, self._group, contents, self, self._kept)
@@ -353,13 +349,6 @@ class FileStore:
         return removed.addErrback(_failed_to_remove, log.directory).addCallback(lambda _: None)
 
     # replicas
-
-    def expect_replicas(self) -> None:
-        """Record durably that logs may have positions, so that earlier versions refuse the store.
-
-        :raises OSError: that cannot be written.
-        """
-        self._marker.use_replicas()
 
     def create_beside(
         self, account: str, name: str, config: bytes, created: int, first_seq: int

@@ -756,10 +756,6 @@ class FileStream(ReplicatedStream):
         """Declare the state to be that of a position."""
         if self._failure is not None:
             return fail(self._failure)
-        try:
-            self._home.expect_replicas()
-        except OSError as error:
-            return fail(store_failed(f"replicate {self.log.directory}", error))
         held = self._hold_writes()
         self._move_to(group, position, erased_at)
         return self._write_position(held)

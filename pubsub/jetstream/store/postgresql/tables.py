@@ -13,7 +13,9 @@ their numbers again. So an epoch consists of the number of the *turn* and 32 ran
 ``pubsub_epochs`` has the last block of each earlier epoch. Within an epoch, a number of a block is
 never used twice: so both together identify the contents of all files.
 
-Format 1 has neither that table nor the random bits. The server that takes over changes the format.
+Format 1 has neither that table nor the random bits. Format 3 has the tables of format 2, and files
+of format 5: so a waiting server reports at once that it could not open them. The server that takes
+over changes the format.
 """
 
 from __future__ import annotations
@@ -64,7 +66,7 @@ __all__ = [
 #: waiting servers are notified on it when the active one stops, and when another one has opened the
 #: streams. All schemas of a database share it, so the payload is the number of ``pubsub_writer``.
 CHANNEL = "pubsub_streams"
-FORMAT = 2
+FORMAT = 3
 #: The number of random bits in an epoch.
 _RANDOM = 32
 #: The number of turns after which a waiting server that has not looked copies everything again.

@@ -1,4 +1,7 @@
-"""Converts a database of format 1, which had no checksums, to format 2.
+"""Converts a database of an earlier format.
+
+Format 1 had no checksums. Format 3 has the tables of format 2, but its deliveries may be the marks
+of keys, see ``consumers/key_progress.py``.
 
 The database may be larger than the free space, so it is converted in place. The first transaction
 converts all but the messages, and sets the version. The following ones each move some messages from
@@ -26,6 +29,7 @@ __all__ = ["is_migrated", "migrate"]
 _TOGETHER, _ROW = 2 * 1024 * 1024, 100
 #: Seconds between two lines about the progress.
 _REPORT = 5.0
+_WITH_CHECKSUMS = 2
 
 _log = Logger()
 
@@ -35,9 +39,9 @@ def _version(database: sqlite3.Connection) -> int:
 
 
 def is_migrated(database: sqlite3.Connection) -> bool:
-    """Whether the whole database has the current format."""
+    """Whether the whole database has the current tables."""
     rest = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages_1'").fetchall()
-    return _version(database) == VERSION and not rest
+    return _version(database) >= _WITH_CHECKSUMS and not rest
 
 
 def migrate(
@@ -50,6 +54,8 @@ def migrate(
 
     :raises sqlite3.Error: the disk is full, or the database is damaged. Nothing is lost then.
     """
+    if _WITH_CHECKSUMS <= _version(database) < VERSION:
+        upkeep.transact(partial(database.execute, f"PRAGMA user_version = {VERSION}"), 0)
     if is_migrated(database):
         return
     _log.info("Converting {path} to format {version}", path=path, version=VERSION)

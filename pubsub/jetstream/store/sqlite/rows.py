@@ -44,7 +44,7 @@ __all__ = [
 
 #: "nats" in ``PRAGMA application_id``, and the version of the tables in ``user_version``.
 APPLICATION = 0x6E617473
-VERSION = 2
+VERSION = 3
 
 TABLES = (
     """CREATE TABLE streams (

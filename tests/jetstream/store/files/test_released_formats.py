@@ -19,6 +19,7 @@ FORMATS = {
     "file-1": {},
     "file-2": {"encrypted": True},
     "file-3": {},
+    "file-4": {},
     "keys-1": {"encrypted": True, "archive": True},
     "journal-1": {},
     "archive-1": {"archive": True, "compressed": True},
@@ -66,7 +67,11 @@ def test_store_opens_whole_and_goes_on(name: str, gets_key: bool, tmp_path: Path
     store.encrypted |= gets_key
     for last, end in ((40, store.kill), (41, store.stop), (42, store.stop)):
         store.start()
+        assert (store.path / "pubsub-store").read_bytes().startswith(b"pubsub store 5\n")
         check(store, "ABCD" if name == "journal-1" else "A", last)
+        if name == "file-4" and last == 40:
+            assert store.streams["A"].applied == FIRST
+            store.clock.finish(store.streams["A"].drop_position())
         for each, stream in store.streams.items():
             stream.append(*message(each, last + 1)[1:])
             store.commit(each)
@@ -80,8 +85,6 @@ def test_stream_becomes_a_replica_in_place(name: str, tmp_path: Path) -> None:
     store = unpack(name, tmp_path)
     store.start()
     store.work()
-    marker = store.path / "pubsub-store"
-    assert marker.read_bytes().startswith(b"pubsub store 3\n")
     before = {path: path.read_bytes() for path in store.segments("A")}
     store.clock.finish(store.streams["A"].set_position(GROUP, FIRST))
     assert all(path.read_bytes().startswith(data) for path, data in before.items())
@@ -89,7 +92,6 @@ def test_stream_becomes_a_replica_in_place(name: str, tmp_path: Path) -> None:
     check(store, "A", 40)
     assert store.streams["A"].applied == FIRST
     store.stop()
-    assert marker.read_bytes().startswith(b"pubsub store 4\n")
     assert store.admin("verify") == 0
 
 

@@ -16,17 +16,17 @@ from tests.jetstream.store.postgresql.sites import Node, Site, eventually
 STORES = Path(__file__).parents[3] / "testdata" / "stores"
 KEY = 'encryption_key: "the key of the stored streams, 32+"'
 OTHER = 'encryption_key: "another key, which is long enough"'
-#: the files of format 1, and the options of their servers
-FORMAT_1: dict[str, dict[str, Any]] = {
+#: the files of earlier formats, and the options of their servers
+EARLIER: dict[str, dict[str, Any]] = {
     "plain": {},
     "encrypted-shards": {"shards": 2, "jetstream": KEY},
 }
 
 
-def restore(kind: str) -> str:
+def restore(kind: str, version: int = 1) -> str:
     """Create a database from a dump; return its connection string."""
     url = database().url_of(database().new_database())
-    dump = gzip.decompress((STORES / f"postgresql-1-{kind}.sql.gz").read_bytes())
+    dump = gzip.decompress((STORES / f"postgresql-{version}-{kind}.sql.gz").read_bytes())
     database().sql(dump.decode(), url)
     return url
 
@@ -55,18 +55,21 @@ async def check_streams(node: Node) -> None:
     assert not await node.problem()
 
 
-@pytest.mark.parametrize("kind", FORMAT_1)
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("kind", EARLIER)
 @pytest_twisted.ensureDeferred
-async def test_format_1_opens_whole_and_is_migrated(site: Site, kind: str) -> None:
-    url = restore(kind)
+async def test_earlier_format_opens_whole_and_is_migrated(
+    site: Site, kind: str, version: int
+) -> None:
+    url = restore(kind, version)
     for seq in (4, 5):
-        node = await site.start(url, **FORMAT_1[kind])
+        node = await site.start(url, **EARLIER[kind])
         await check_streams(node)
         assert await node.store(b"events %d" % seq, "events.a") == seq
         assert await node.messages("EVENTS") == {n: b"events %d" % n for n in range(1, seq + 1)}
         await node.server.close()
     found = contents(url)
-    assert {rows[0][0] for table, rows in found.items() if table.endswith("_writer")} == {2}
+    assert {rows[0][0] for table, rows in found.items() if table.endswith("_writer")} == {3}
     assert (b"secret of" in repr(found).encode()) == (kind == "plain")
 
 
@@ -111,9 +114,9 @@ async def test_newer_format_is_refused_and_left_untouched(
     await one.create()
     await one.server.close()
     column = "wish" if shards == 1 else "shards"
-    database().sql(f"UPDATE {table} SET format = 3; ALTER TABLE {table} DROP {column}", url)
+    database().sql(f"UPDATE {table} SET format = 4; ALTER TABLE {table} DROP {column}", url)
     before = contents(url)
-    with pytest.raises(ConfigError, match=r"format 3: .* newer version"):
+    with pytest.raises(ConfigError, match=r"format 4: .* newer version"):
         await site.start(url, shards=shards)
     assert contents(url) == before
 
@@ -123,7 +126,7 @@ async def test_waiting_server_reports_that_a_newer_one_has_taken_over(site: Site
     url = database().new_schema()
     await site.start(url)
     two = await site.start(url, "two")
-    database().sql("UPDATE pubsub_writer SET format = 3", url)
+    database().sql("UPDATE pubsub_writer SET format = 4", url)
     await two.until_problem("newer version")
 
 

@@ -1,4 +1,4 @@
-"""A database of format 1 opens with all its contents, also after a crash during its conversion."""
+"""An earlier database opens with all its contents, also after a crash during its conversion."""
 
 from __future__ import annotations
 
@@ -56,12 +56,16 @@ def check_whole(directory: Path) -> None:
     store.close()
 
 
-def test_database_of_format_1_is_converted(directory: Path) -> None:
+@pytest.mark.parametrize("version", [1, 2])
+def test_earlier_database_is_converted(directory: Path, version: int) -> None:
+    stored = OLD.with_name(f"sqlite-{version}.gz").read_bytes()
+    (directory / "streams.sqlite").write_bytes(gzip.decompress(stored))
     with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
-        assert database.execute("PRAGMA user_version").fetchall() == [(1,)]
+        assert database.execute("PRAGMA user_version").fetchall() == [(version,)]
     check_whole(directory)
     with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
         assert migration.is_migrated(database)
+        assert database.execute("PRAGMA user_version").fetchall() == [(3,)]
     check_whole(directory)
 
 
@@ -119,10 +123,10 @@ def test_newer_format_that_is_only_in_the_log_is_left_untouched(
     directory: Path, tmp_path: Path
 ) -> None:
     with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
-        database.execute("PRAGMA user_version = 3")
+        database.execute("PRAGMA user_version = 4")
         shutil.copytree(directory, tmp_path / "new")
     files = [tmp_path / "new" / name for name in ("streams.sqlite", "streams.sqlite-wal")]
     before = [*map(Path.read_bytes, files)]
-    with pytest.raises(StoreFailed, match="format 3, and this version reads 1 to 2"):
+    with pytest.raises(StoreFailed, match="format 4, and this version reads 1 to 3"):
         SqliteStore(os.fspath(tmp_path / "new"), Clock(), execute)
     assert [*map(Path.read_bytes, files)] == before
