@@ -21,12 +21,14 @@ class EndOfTurnCall:
     :ivar is_planned: whether the call is still to come.
     """
 
-    __slots__ = ("_clock", "_function", "_timer", "is_planned")
+    __slots__ = ("_calls", "_clock", "_function", "_timer", "is_planned")
 
     def __init__(self, clock: IReactorTime, function: Callable[[], object]) -> None:
         self._clock = clock
         self._function = function
         self._timer: IDelayedCall | None = None
+        #: the reactor's list for the last turn in which this was planned
+        self._calls: object = None
         self.is_planned = False
 
     def plan(self) -> None:
@@ -35,9 +37,11 @@ class EndOfTurnCall:
             return
         self.is_planned = True
         calls = getattr(self._clock, "after_events", None)
-        if calls is None:
-            self._timer = self._clock.callLater(0, self._call)
+        # once in each turn, or functions that plan each other would keep all events waiting
+        if calls is None or calls is self._calls:
+            self._timer = self._clock.callLater(0, self._call_late)
         else:
+            self._calls = calls
             calls.append(self._call)
 
     def cancel(self) -> None:
@@ -48,6 +52,10 @@ class EndOfTurnCall:
             self._timer = None
 
     def _call(self) -> None:
-        if self.is_planned:
-            self.is_planned, self._timer = False, None
+        if self.is_planned and self._timer is None:
+            self.is_planned = False
             self._function()
+
+    def _call_late(self) -> None:
+        self._timer = None
+        self._call()

@@ -21,6 +21,7 @@ from twisted.internet.task import Cooperator
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
@@ -220,6 +221,8 @@ class Slices:
         self._full_at = 0.0
         self._stopped = self._in_step = False
         self.spare = TURN
+        self._ending = EndOfTurnCall(clock, self._begin_turn)
+        self._renewal = EndOfTurnCall(clock, self._renew_spare)
 
     def run(self, steps: Steps[Result]) -> Deferred[Result]:
         """Start the work in the next turn, and return a Deferred with its result. Cancelling it
@@ -243,13 +246,7 @@ class Slices:
     def begin(self, steps: Steps[Result]) -> Deferred[Result]:
         """The same as :meth:`run`, but do the first step at once if there is time in this turn. So
         short work has usually ended when this method returns."""
-        if self._stopped:
-            return self.run(steps)
-        now = self._clock.seconds()
-        if not self._full_at:
-            self._full_at = now + TURN / 2
-            self._next_turn(self._begin_turn)
-        if now >= self._full_at:
+        if not self.has_time():
             return self.run(steps)
         try:
             waiting = next(steps)
@@ -258,6 +255,29 @@ class Slices:
         except Exception:  # noqa: BLE001  it is passed on
             return fail()
         return self.run(steps if waiting is None else _resume(waiting, steps))
+
+    def has_time(self) -> bool:
+        """Whether this turn has time to begin another piece of work."""
+        if self._stopped:
+            return False
+        now = self._clock.seconds()
+        if not self._full_at:
+            self._full_at = now + TURN / 2
+            self._ending.plan()
+        return now < self._full_at
+
+    def start(self, steps: Steps[None]) -> None:
+        """The same as :meth:`begin` without a Deferred, which takes as long as short work."""
+        if not self.has_time():
+            self.run(steps)
+            return
+        try:
+            waiting = next(steps, steps)
+        except Exception:  # noqa: BLE001  as in a later step, it does not reach the caller
+            _log.failure("Work in steps failed")
+            return
+        if waiting is not steps:
+            self.run(steps if waiting is None else _resume(waiting, steps))
 
     def call(self, function: Callable[[], object]) -> None:
         """Call a function at once if there is time in this turn, otherwise in a later one. Use this
@@ -268,7 +288,7 @@ class Slices:
             return
             yield
 
-        self.begin(once())
+        self.start(once())
 
     def spend(self, seconds: float) -> None:
         """Subtract from ``spare`` the time of work that is usually too short for :meth:`begin`."""
@@ -276,7 +296,7 @@ class Slices:
         self.spare -= seconds
         # Short work adds up over many turns, since a timer in each would take longer than the work.
         if self.spare < TURN * 3 / 4 <= before and not self._stopped:
-            self._next_turn(self._renew_spare)
+            self._renewal.plan()
 
     def _renew_spare(self) -> None:
         self.spare = TURN

@@ -73,6 +73,29 @@ def test_call_that_plans_itself_lets_the_reactor_go_on(reactor: Any) -> None:
     assert (len(calls), len(reactor.getDelayedCalls())) == (1, 1)
 
 
+def test_call_that_another_one_plans_needs_no_timer(reactor: Any) -> None:
+    order: list[str] = []
+    second = EndOfTurnCall(reactor, lambda: order.append("second"))
+    Event(reactor, EndOfTurnCall(reactor, second.plan).plan)
+    reactor.doPoll(0)
+    assert (order, reactor.getDelayedCalls()) == (["second"], [])
+
+
+@pytest.mark.parametrize("cause", ["new timer", "earlier timer", "thread", "stop"])
+def test_running_reactor_notices_what_an_event_has_asked_for(reactor: Any, cause: str) -> None:
+    """The compiled one stays out of Twisted's main loop as long as it can."""
+    late = reactor.callLater(3600, reactor.crash)
+    causes = {
+        "new timer": lambda: reactor.callLater(0, reactor.crash),
+        "earlier timer": lambda: late.reset(0.001),
+        "thread": lambda: reactor.callFromThread(reactor.crash),
+        "stop": reactor.stop,
+    }
+    Event(reactor, lambda: Event(reactor, causes[cause]))
+    reactor.run(installSignalHandlers=False)
+    assert late.active() == (cause != "earlier timer")
+
+
 def test_failed_call_does_not_prevent_the_others(reactor: Any, logged_failures: Any) -> None:
     order: list[str] = []
     failing = EndOfTurnCall(reactor, lambda: 1 / 0)

@@ -48,8 +48,8 @@ class PubSubEPollReactor(EPollReactor):
         self.postponed: OrderedDict[int, tuple[Any, int]] = OrderedDict()
         #: the number of open connections that were read as usual in busy turns
         self._passed = 0
-        #: While events are served: the functions to call after them, before any timer. Otherwise
-        #: ``None``, so that functions which plan each other do not keep other events waiting.
+        #: The functions to call after the events of this turn, before any timer. They may add
+        #: further ones. Each turn has a new list; between turns, this is ``None``.
         self.after_events: list[Callable[[], object]] | None = None
         super().__init__()  # type: ignore[no-untyped-call]
 
@@ -89,14 +89,19 @@ class PubSubEPollReactor(EPollReactor):
         try:
             self._poll(timeout)
         finally:
+            self.end_turn(calls)
             self.after_events = None
-            for call in calls:
-                try:
-                    call()
-                except Exception:  # noqa: BLE001  as for a timer, the other calls are still due
-                    _log.failure("A call at the end of a turn failed")
 
     doIteration = doPoll
+
+    def end_turn(self, calls: list[Callable[[], object]]) -> None:
+        """Make the calls of :attr:`after_events`."""
+        for call in calls:
+            try:
+                call()
+            except Exception:  # noqa: BLE001  as for a timer, the other calls are still due
+                _log.failure("A call at the end of a turn failed")
+        calls.clear()
 
     def _poll(self, timeout: float | None) -> None:
         """Wait for events, and process them; those of ended connections last.

@@ -41,7 +41,7 @@ def batching_reactor() -> Any:
     try:
         base: Any = python_reactor()
 
-        from pubsub.router.native.poller import forget, poll, watch
+        from pubsub.router.native.poller import forget, take_turns, watch
     except ImportError as error:
         raise BackendUnavailable(
             f"the batching epoll reactor needs epoll and the compiled extension: {error}"
@@ -50,8 +50,11 @@ def batching_reactor() -> Any:
     class BatchingEPollReactor(base):  # type: ignore[misc]
         """The same with the router's poll loop."""
 
-        def _poll(self, timeout: float | None) -> None:
-            poll(self, self._poller.fileno(), timeout, self._selectables)
+        def doPoll(self, timeout: float | None) -> None:
+            """Serve events until Twisted has other work."""
+            take_turns(self, self._poller.fileno(), timeout, self._selectables)
+
+        doIteration = doPoll
 
         def addReader(self, reader: Any) -> None:
             """Call Twisted's method, unless only the descriptor is new."""

@@ -25,6 +25,7 @@ USED = {
     "OpenSSL.SSL:Context": "_context _verify_callback",
     "twisted.internet.epollreactor:EPollReactor": (
         "_add _disconnectSelectable _doReadOrWrite _poller _reads _remove _selectables _writes"
+        " _justStopped _newTimedCalls _pendingTimedCalls"
     ),
     "twisted.internet.tcp:Connector": "_makeTransport",
     "twisted.internet.tcp:Port": "_buildAddr _preexistingSocket _realPortNumber",

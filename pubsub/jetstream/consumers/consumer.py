@@ -68,6 +68,7 @@ _PARTS = 4
 _FOR_PENDING = ("ack_wait", "backoff", "max_deliver", "deliver_subject")
 #: The most seconds of a timer. Reactors cannot wait for years, which a client can ask for.
 _FARTHEST = 86400.0
+_NEVER = float("inf")
 
 
 @implementer(IStreamReader)
@@ -128,6 +129,7 @@ class Consumer:
         #: whether the end of the pause has to be announced
         self._was_paused = self.sender.is_paused
         self._timer: IDelayedCall | None = None
+        self._due = _NEVER
         #: whether the stream assumes that a client waits for new messages
         self._waits = True
         stream.add_reader(name, self, listed=not config.direct)
@@ -151,24 +153,40 @@ class Consumer:
 
     def _plan(self, *, soon: bool = False) -> None:
         """Set the timer for the next thing to do."""
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-        self._timer = None
         if self._closed:
             return
-        if self._stream.filters.is_used or not self._waits:
-            push = self.sender.push
-            self._waits = push.active if push is not None else bool(self.sender.pulls)
-            self._stream.filters.set_waiting(self, self._waits)
+        stream, sender = self._stream, self.sender
+        if stream.filters.is_used or not self._waits:
+            self._waits = sender.push.active if sender.push is not None else bool(sender.pulls)
+            stream.filters.set_waiting(self, self._waits)
         now = self._seconds()
-        times = [self._progress.next_deadline(), *self.sender.due_times(now, soon)]
-        times.append(None if self.sender.unanswered else self._inactivity.deadline())
-        if self._was_paused or self.sender.is_paused:
-            times.append(now + (self.config.pause_until - self._stream.now()) / _SECOND)
-        due = min((time for time in times if time is not None), default=float("inf"))
-        if due != float("inf"):
-            call, seconds = self._stream.account.slices.call, min(max(0.0, due - now), _FARTHEST)
-            self._timer = self._stream.clock.callLater(seconds, call, self._tick)
+        times = sender.due_times(now, soon)
+        times.append(self._progress.next_deadline())
+        if self.config.inactive_threshold and not sender.unanswered:
+            times.append(self._inactivity.deadline())
+        if self._was_paused or sender.is_paused:
+            times.append(now + (self.config.pause_until - stream.now()) / _SECOND)
+        due = _NEVER
+        for time in times:
+            if time is not None and time < due:
+                due = time
+        if due != self._due:
+            self._set_timer(due, now)
+
+    def _set_timer(self, due: float, now: float) -> None:
+        timer, seconds = self._timer, min(max(0.0, due - now), _FARTHEST)
+        is_later, self._due = self._due < due < _NEVER, due
+        if timer is not None and is_later:
+            # This leaves the reactor's heap alone. For an earlier time, it would search all of it.
+            timer.reset(seconds)
+            return
+        if timer is not None:
+            timer.cancel()
+        self._timer = None if due == _NEVER else self._stream.clock.callLater(seconds, self._ring)
+
+    def _ring(self) -> None:
+        self._timer, self._due = None, _NEVER
+        self._stream.account.slices.call(self._tick)
 
     def _tick(self) -> None:
         if self._closed:
@@ -569,6 +587,6 @@ class Consumer:
         self.sender.close()
         for part in (self._dead_letters, self._earlier, self._removed):
             part.close()
-        if self._timer is not None and self._timer.active():
+        if self._timer is not None:
             self._timer.cancel()
-        self._timer = None
+            self._timer = None

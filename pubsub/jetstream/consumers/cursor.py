@@ -300,9 +300,9 @@ class Cursor:
         """Count a part of the new messages up to ``visible``, or up to :attr:`horizon`; return
         whether all are counted."""
         self.update()
-        store, first, visible = self._store, self.counted + 1, max(visible, self.horizon)
-        if first > visible:
+        if self.counted >= visible and self.counted >= self.horizon:
             return True
+        store, first, visible = self._store, self.counted + 1, max(visible, self.horizon)
         if self.selected is None:
             self.left += store.count(None, first) - store.count(None, visible + 1)
             self.counted = visible
@@ -314,7 +314,11 @@ class Cursor:
                 return True
         for _ in range(_PARTS if self.horizon >= first else 1):
             found, after = self._find(self.counted + 1, _COUNTED)
-            self.left += bisect_right(found, visible)
+            count = bisect_right(found, visible)
+            if count and (self.seq > self.counted or self._searched > self.counted):
+                # :meth:`peek` would repeat this search
+                self._searched = found[0]
+            self.left += count
             self.counted = min(after - 1, visible) if after else visible
             if self.counted == visible:
                 return True
@@ -410,9 +414,11 @@ class Cursor:
     def peek(self, visible: int) -> int:
         """The next message to deliver; 0 if there is none up to the sequence ``visible``."""
         self.update()
+        self.is_searching = False
+        if self.seq > visible and self.lasts is None:
+            return 0
         seq, store = max(self.seq, self._searched), self._store
         visible = min(visible, self.counted)
-        self.is_searching = False
         if (lasts := self.lasts) is not None:
             if found := lasts.search(seq, 1)[0]:
                 return found[0] if found[0] <= visible else 0

@@ -370,7 +370,7 @@ class Progress:
 
     def next_again(self) -> int:
         """The next message to deliver again; 0 if there is none."""
-        return self._again.first()
+        return self._again.first() if self._again.seqs else 0
 
     @property
     def waiting_again(self) -> int:

@@ -130,7 +130,7 @@ class PullRequests:
         self.last_active = self._seconds()
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return self._waiting.count
 
     def _send_status(self, reply: bytes, headers: bytes) -> None:
         if headers:
@@ -242,15 +242,20 @@ class PullRequests:
 
     def next_run(self) -> Run | None:
         """The targets of the next batch; ``None`` if :meth:`choose` is needed for each message."""
-        now, first = self._seconds(), self._waiting.first(_MOST_TARGETS)
-        if self.config.priority_policy != NO_PRIORITY or any(
-            waiting.body.max_bytes > 0 or 0 < waiting.expires <= now for waiting in first
-        ):
+        if self.config.priority_policy != NO_PRIORITY:
             return None
+        now, first = self._seconds(), self._waiting.first(_MOST_TARGETS)
         # the first requests may get only one message each before it is the turn of the others
-        rounds = min(w.left for w in first) if len(first) == len(self._waiting) else 1
+        rounds = first[0].left if len(first) == self._waiting.count else 1
+        replies = []
+        for waiting in first:
+            if waiting.body.max_bytes > 0 or 0 < waiting.expires <= now:
+                return None
+            if waiting.left < rounds:
+                rounds = waiting.left
+            replies.append(waiting.reply)
         self._targets = first
-        return Run([waiting.reply for waiting in first], rounds * len(first))
+        return Run(replies, rounds * len(first))
 
     def ran(self, count: int, size: int) -> None:
         """Record that ``count`` messages were delivered to the targets of the batch."""

@@ -95,6 +95,9 @@ class _Line:
         self._parts: dict[int, dict[int, WaitingPull]] = {}
         self._ticket = 0
 
+    def __bool__(self) -> bool:
+        return bool(self._parts)
+
     def __iter__(self) -> Iterator[WaitingPull]:
         return chain.from_iterable(map(dict.values, self._parts.values()))
 
@@ -113,10 +116,11 @@ class _Line:
 class WaitingPulls:
     """The requests of one consumer, in the order in which they are served.
 
+    :ivar count: their number.
     :ivar wanted: the number of messages that they can still get.
     """
 
-    __slots__ = ("_checked", "_count", "_ranks", "_satisfied", "_times", "wanted")
+    __slots__ = ("_checked", "_ranks", "_satisfied", "_times", "count", "wanted")
 
     def __init__(self) -> None:
         #: all requests, in the order of :meth:`least_checked`
@@ -126,15 +130,15 @@ class WaitingPulls:
         #: sorted; a heartbeat may have been postponed since its entry was made
         self._times: list[_Planned] = []
         self._satisfied = _Line()
-        self._count = self.wanted = 0
+        self.count = self.wanted = 0
 
     def __len__(self) -> int:
-        return self._count
+        return self.count
 
     def add(self, pull: WaitingPull, rank: int) -> None:
         """Add a request after those with the same or a lower rank."""
         pull.owner, pull.in_checked = self, self._checked.append(pull)
-        self._count += 1
+        self.count += 1
         self.wanted += pull.left
         self._append(pull, rank)
         self._plan(pull)
@@ -158,7 +162,7 @@ class WaitingPulls:
         self._ranks[pull.rank].remove(pull.in_rank)
         if pull.in_satisfied:
             self._satisfied.remove(pull.in_satisfied)
-        self._count -= 1
+        self.count -= 1
         self.wanted -= pull.left
         self._cancel(pull)
         return True
@@ -171,7 +175,7 @@ class WaitingPulls:
 
     def move_back(self, pull: WaitingPull, rank: int) -> None:
         """Move a request behind those with the same or a lower rank, if it is still there."""
-        if pull.owner is self:
+        if pull.owner is self and (self.count > 1 or rank != pull.rank):
             self._ranks[pull.rank].remove(pull.in_rank)
             self._append(pull, rank)
 
@@ -189,12 +193,12 @@ class WaitingPulls:
 
     def satisfied(self, most: int) -> list[WaitingPull]:
         """Requests with ``no_wait`` that end when there are no further messages."""
-        return [*islice(self._satisfied, most)]
+        return [*islice(self._satisfied, most)] if self._satisfied else []
 
     def least_checked(self, most: int) -> list[WaitingPull]:
         """Return some requests; further calls return the others."""
         found = [*islice(self._checked, most)]
-        if self._count > most:
+        if self.count > most:
             for pull in found:
                 self._checked.remove(pull.in_checked)
                 pull.in_checked = self._checked.append(pull)

@@ -229,6 +229,8 @@ cdef class CompiledDelivery:
                 done.add(seq)
                 if done.count % LOOK_AFTER == 0 and self.is_full(targets):
                     break
+                if seq >= visible and chosen is None:
+                    break
                 if most:
                     seq = self.next_after(seq, visible, min(most, done.count + PORTION))
         finally:

@@ -9,6 +9,7 @@ import os
 
 from libc.errno cimport EINTR, errno
 from libc.stdlib cimport free, realloc
+from posix.time cimport CLOCK_MONOTONIC, clock_gettime, timespec
 
 from twisted.logger import Logger
 
@@ -31,8 +32,15 @@ cdef extern from *:
     #else
     #define sync_data fsync
     #endif
+    #if defined(SYNC_FILE_RANGE_WRITE)
+    /* Without the flags to wait, this leaves all errors of the device to the next sync. */
+    #define start_writeback(descriptor) sync_file_range(descriptor, 0, 0, SYNC_FILE_RANGE_WRITE)
+    #else
+    #define start_writeback(descriptor) (-1)
+    #endif
     """
     int sync_data(int) nogil
+    int start_writeback(int) nogil
 
 cdef extern from "unistd.h" nogil:
     ssize_t read(int, void*, size_t)
@@ -40,10 +48,23 @@ cdef extern from "unistd.h" nogil:
 
 _log = Logger()
 
+# A disk that has taken less than these seconds for a sync has room in its queue.
+cdef double QUICK = 0.001
+# For so many seconds after that, the queue is assumed to have room still.
+cdef double LATELY = 0.002
+# If the reactor has had to wait all the same, it does not try for so many times as long.
+cdef double RESTRAINT = 100
+
 # A file to sync, and the result: 0 or an errno.
 cdef struct File:
     int descriptor
     int error
+
+
+cdef double seconds() noexcept nogil:
+    cdef timespec now
+    clock_gettime(CLOCK_MONOTONIC, &now)
+    return now.tv_sec + now.tv_nsec / 1e9
 
 
 cdef int next_byte(int pipe) noexcept nogil:
@@ -71,6 +92,8 @@ cdef class Syncer:
 
     # The reactor sets no prefix for log messages: that would take as long as the rest of ``doRead``.
     has_log_prefix = False
+    # ``doRead`` neither raises nor returns an error, so the compiled reactor calls it directly.
+    never_fails = True
 
     cdef object reactor
     cdef object waiting
@@ -82,6 +105,9 @@ cdef class Syncer:
     cdef int woken
     cdef int end
     cdef int ended
+    # between these times, ``start_writing`` may use the disk
+    cdef double free_from
+    cdef double free_until
 
     def __init__(self, reactor):
         self.reactor = reactor
@@ -96,13 +122,33 @@ cdef class Syncer:
     def run(self):
         """The main function of the thread."""
         cdef int i
+        cdef double began, now
         with nogil:
             while next_byte(self.woken):
+                began = seconds()
                 for i in range(self.count):
                     self.files[i].error = sync_file(self.files[i].descriptor)
+                now = seconds()
+                self.free_until = now + LATELY if now - began < QUICK else 0
                 write(self.end, b"x", 1)
         os.close(self.woken)
         os.close(self.end)
+
+    def start_writing(self, int descriptor):
+        """Pass the changes of a file to the disk without waiting for them, so that it works while
+        the thread wakes up for the :meth:`sync` that follows. Return whether that was done.
+
+        The system would wait for room in the queue of a busy disk, so this needs a quick sync just
+        before. It could also wait to allocate space: the changes must be a few overwritten bytes.
+        """
+        cdef double began = seconds()
+        if self.waiting is not None or not self.free_from <= began < self.free_until:
+            return False
+        cdef bint is_done = start_writeback(descriptor) == 0
+        cdef double took = seconds() - began
+        if took >= QUICK:
+            self.free_from = began + RESTRAINT * took
+        return is_done
 
     def sync(self, list descriptors not None, ended not None):
         """Sync these files, then call ``ended`` with a list of an errno for each, or 0.

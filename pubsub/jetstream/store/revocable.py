@@ -67,7 +67,8 @@ class RevocableIndex(MessageIndex):
 
     def mark(self) -> Mark:
         """The current position."""
-        return Mark(self._kept.removals + len(self._removed), self.last_seq)
+        # each commit needs one, and the constructor of a named tuple is Python code
+        return tuple.__new__(Mark, (self._kept.removals + len(self._removed), self.last_seq))
 
     def keep(self, mark: Mark | None = None) -> None:
         """Make the changes up to a position permanent, by default all."""

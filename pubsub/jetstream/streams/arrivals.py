@@ -109,6 +109,15 @@ class Arrivals:
     def _read(self, last: int) -> None:
         """Add some more messages to the lists, up to a sequence."""
         selection, store = self._selection, self._stream.store
+        if last == selection.indexed + 1 and is_valid_literal(subject := store.subject_of(last)):
+            # the same for a single message, in less time
+            only = selection.subjects
+            for pattern in selection.matching(subject) if only is None or subject in only else ():
+                pattern.recent.append(last)
+                pattern.uncounted += 1
+                self._due[pattern] = max(self._due.get(pattern, 0), last)
+            selection.indexed = last
+            return
         found, after = store.search(None, selection.indexed + 1, _PART) if selection else ((), 0)
         last = min(after - 1, last) if after else last
         subjects = by_subject(store, found[: bisect_right(found, last)], selection.subjects)
@@ -135,7 +144,7 @@ class Arrivals:
         """More messages are visible: notify their consumers in steps."""
         if not self._announcing:
             self._announcing = True
-            self._stream.account.slices.begin(self._announce())
+            self._stream.account.slices.start(self._announce())
 
     def _announce(self) -> Steps[None]:
         stream, selection = self._stream, self._selection

@@ -19,10 +19,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from operator import itemgetter
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from twisted.internet.defer import Deferred, fail
 
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.streams.due_calls import DueCalls
 from pubsub.store_interfaces import StoreFailed
@@ -49,6 +51,7 @@ CONFIRMED = 0.5
 #: A function to call after the commit, and one to call if the changes are lost. The first is
 #: ``None`` if the second is no answer, but reverts a change: then it cannot wait.
 _Waiting: TypeAlias = tuple[Callable[[], object] | None, Callable[[StoreFailed], object]]
+_CALLBACK = itemgetter(0)
 
 
 def _ignore(failure: StoreFailed) -> None:
@@ -93,7 +96,9 @@ class Commits:
         self._collecting: list[_Waiting] = []
         self._under_way: deque[list[_Waiting]] = deque()
         self._due = DueCalls(slices, clock)
-        self._planned: IDelayedCall | None = None
+        self._soon = EndOfTurnCall(clock, self.flush)
+        #: Outlasts a commit, as it is cheaper to postpone a timer than to replace it.
+        self._later: IDelayedCall | None = None
 
     @property
     def idle(self) -> bool:
@@ -141,7 +146,7 @@ class Commits:
         if not self._changed:
             self._changed = True
             if not self._held:
-                self._plan(0)
+                self._soon.plan()
         elif self._postponed:
             self._hurry()
 
@@ -149,7 +154,7 @@ class Commits:
         """Make a postponed commit at the end of this turn, as it has more than messages now."""
         if not self._held:
             self._postponed = 0
-            self._plan(0)
+            self._soon.plan()
 
     def touched(self, count: int = 1) -> None:
         """Schedule a commit after a short delay, as no client waits for the change.
@@ -162,14 +167,16 @@ class Commits:
         if self._changed:
             return
         if before < _MANY <= self._touched:
-            self._plan(0)
+            self._soon.plan()
         elif not before:
-            self._plan(_LATER)
+            if self._later is None:
+                self._later = self._clock.callLater(_LATER, self._flush_late)
+            else:
+                self._later.reset(_LATER)
 
-    def _plan(self, seconds: float) -> None:
-        if self._planned is not None and self._planned.active():
-            self._planned.cancel()
-        self._planned = self._clock.callLater(seconds, self.flush)
+    def _flush_late(self) -> None:
+        self._later = None
+        self.flush()
 
     def after(
         self,
@@ -240,10 +247,8 @@ class Commits:
     def flush(self) -> None:
         """Commit the changes now."""
         self._held, self._postponed = False, 0
-        if self._planned is not None:
-            if self._planned.active():
-                self._planned.cancel()
-            self._planned = None
+        if self._soon.is_planned:
+            self._soon.cancel()
         if not self._changed and not self._touched:
             return
         if self.before_commit is not None:
@@ -276,7 +281,7 @@ class Commits:
             return
         self.durable = number
         if group:
-            self._due.add([callback for callback, _ in group if callback])
+            self._due.add(filter(None, map(_CALLBACK, group)))
 
     def _position(self, group: list[_Waiting]) -> int:
         """The number of groups before this one; -1 if it is not under way any more."""
@@ -341,9 +346,11 @@ class Commits:
 
     def stop(self) -> None:
         """Cancel all callbacks that wait for a commit."""
-        if self._planned is not None and self._planned.active():
-            self._planned.cancel()
-        self._planned, self._postponed = None, 0
+        self._postponed = 0
+        self._soon.cancel()
+        if self._later is not None:
+            self._later.cancel()
+            self._later = None
         self._collecting.clear()
         for group in self._under_way:
             group.clear()

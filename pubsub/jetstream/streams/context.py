@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
@@ -142,14 +143,14 @@ class StreamContext:
 
     def appended(self) -> None:
         """Notify consumers of new messages when these are durable."""
-        self.commits.changed()
-        last, begun = self.store.last_seq, self.commits.begun
-        self.commits.after(lambda: self._show(last, begun))
+        commits = self.commits
+        commits.changed()
+        commits.after(partial(self._show, self.store.last_seq, commits.begun))
 
     def _show(self, seq: int, begun: int) -> None:
         assert self.commits.ended > begun or self.closed
         # a later commit may have failed while this call waited, and has set what is visible
-        if not self.commits.failure_since(begun):
+        if self.commits.failed_last <= begun:
             self.visible = seq
         if self.readers:
             self.arrivals.announce()

@@ -7,7 +7,7 @@ delay all other clients.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
@@ -42,7 +42,7 @@ class DueCalls:
         self._calls: deque[tuple[float, Callable[[], object]]] = deque()
         self.busy = False
 
-    def add(self, calls: list[Callable[[], object]]) -> None:
+    def add(self, calls: Iterable[Callable[[], object]]) -> None:
         """Make calls after all earlier ones: at once, as far as this turn has time."""
         now = self._seconds()
         for call in calls:

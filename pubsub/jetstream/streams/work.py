@@ -75,7 +75,7 @@ class StreamWork:
         self._waiting.append(request)
         if not self._busy:
             self._busy = True
-            self._slices.begin(self._serve())
+            self._slices.start(self._serve())
 
     def _serve(self) -> Steps[None]:
         while self._waiting:

@@ -15,6 +15,7 @@ from twisted.python import log
 
 from pubsub.values.links import TURN
 
+from cpython.exc cimport PyErr_CheckSignals
 from cpython.ref cimport PyObject
 
 from pubsub.router.native.closing cimport begin_turn, end_turn
@@ -48,6 +49,8 @@ cdef enum:
     FLUSH = 256
     # The number of postponed connections that are served between two looks at the clock.
     TOGETHER = 64
+    # The most seconds to wait for events, as their milliseconds have to fit into an int.
+    LONGEST = 86400
 
 cdef enum Pass:
     # Input comes first: clients wait for its processing.
@@ -114,11 +117,38 @@ def forget(int poller, int descriptor, set reads, set writes, dict selectables):
         epoll_ctl(poller, EPOLL_CTL_DEL, descriptor, &event)
 
 
-def poll(reactor, int descriptor, timeout, dict selectables):
-    """Wait for events on an epoll descriptor, at most ``timeout`` seconds, and serve them.
+def take_turns(reactor, int descriptor, timeout, dict selectables):
+    """The compiled ``doPoll``. It takes further turns while Twisted's main loop would find nothing
+    to do between them, which takes as long as routing a request.
 
     :param reactor: a reactor of :mod:`pubsub.transport.reactor`.
     """
+    cdef list timers
+    cdef list calls
+    while True:
+        reactor.after_events = calls = []
+        try:
+            poll(reactor, descriptor, timeout, selectables)
+        finally:
+            if calls:
+                reactor.end_turn(calls)
+            reactor.after_events = None
+        PyErr_CheckSignals()
+        if (
+            not reactor.running or reactor._justStopped or reactor._newTimedCalls
+            or reactor.threadCallQueue
+        ):
+            return
+        timers = reactor._pendingTimedCalls
+        if not timers:
+            return
+        timeout = min(<double>timers[0].time - monotonic(), <double>LONGEST)
+        if timeout <= 0:
+            return
+
+
+cdef poll(reactor, int descriptor, timeout, dict selectables):
+    """Wait for events on an epoll descriptor, at most ``timeout`` seconds, and serve them."""
     cdef epoll_event events[EVENTS]
     cdef int milliseconds = -1 if timeout is None else <int>(timeout * 1000 + 0.999)
     cdef int count
@@ -199,7 +229,9 @@ cdef int call_twisted(reactor, dict selectables, int fd, unsigned int events) ex
     selectable = selectables.get(fd)
     if selectable is None:
         return 0
-    if getattr(selectable, "has_log_prefix", True):
+    if events == EPOLLIN and getattr(selectable, "never_fails", False):
+        selectable.doRead()
+    elif getattr(selectable, "has_log_prefix", True):
         log.callWithLogger(selectable, reactor._doReadOrWrite, selectable, fd, events)
     else:
         reactor._doReadOrWrite(selectable, fd, events)

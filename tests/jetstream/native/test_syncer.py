@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import errno
 import select
+import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -68,6 +70,24 @@ def test_only_one_sync_is_under_way(readers: Readers, syncer: Any) -> None:
         syncer.sync([], results.append)
     readers.read()
     assert results == [[]]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs sync_file_range")
+def test_reactor_starts_a_write_only_right_after_a_quick_sync(
+    readers: Readers, syncer: Any, tmp_path: Path
+) -> None:
+    def starts_after(seconds: float) -> bool:
+        syncer.sync([], len)
+        assert not syncer.start_writing(file.fileno())
+        readers.read()
+        # the thread has no other clock than that of the system
+        time.sleep(seconds)
+        return bool(syncer.start_writing(file.fileno()))
+
+    with (tmp_path / "a").open("wb") as file:
+        assert not syncer.start_writing(file.fileno())
+        assert not starts_after(0.005)
+        assert any(starts_after(0) for _ in range(1000))
 
 
 def test_other_disks_and_clocks_need_python() -> None:

@@ -175,6 +175,8 @@ class GroupCommit:
         Then the disk works during the rest of the turn. A wrong guess costs the others one sync.
         """
         if stream is self._alone and not self._waiting and stream.log.held is None:
+            if stream.log.overwritten is not None:
+                self._syncer.start_writing(stream.log.overwritten)
             self._waiting[stream] = []
             self._sync()
 

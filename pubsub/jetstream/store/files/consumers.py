@@ -275,10 +275,12 @@ class FileConsumer(KeptProgress):
             self._add(records.PROGRESS, self.name.encode(), self.encode())
             self._unwritten, self._joinable = (b"", b""), False
         else:
-            numbers = acknowledged_runs(self._acknowledged)
-            if numbers:
+            acknowledged = b""
+            if self._acknowledged:
+                numbers = acknowledged_runs(self._acknowledged)
                 self._highest = max(self._highest, last_acknowledged(numbers))
-            own = _pack(self._new), _pack(numbers)
+                acknowledged = _pack(numbers)
+            own = _pack(self._new), acknowledged
             self._unwritten = self._unwritten[0] + own[0], self._unwritten[1] + own[1]
             changes = self._unwritten if self._lost else own
             payload = _encode(self._delivered, self._floor, *changes)

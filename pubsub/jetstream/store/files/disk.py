@@ -374,15 +374,14 @@ class OpenFiles:
         """The descriptor of a file, valid until ``release``; ``None`` if too many are held."""
         if len(self._held) >= MOST_HELD:
             return None
-        descriptor = self.descriptor(path)
+        descriptor = self._open.get(path) or self.descriptor(path)
         self._held[path] = self._held.get(path, 0) + 1
         return descriptor
 
     def release(self, path: str) -> None:
         """Release a descriptor from ``hold``."""
-        self._held[path] -= 1
-        if not self._held[path]:
-            del self._held[path]
+        if others := self._held.pop(path) - 1:
+            self._held[path] = others
 
     def forget(self, path: str) -> None:
         """Close a file that is no longer needed."""

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
@@ -116,7 +117,8 @@ class Write(NamedTuple):
     data: bytes | bytearray
 
 
-class SyncWork(NamedTuple):
+@dataclass(slots=True)
+class SyncWork:
     """The files and directories to sync for a log."""
 
     #: files with their descriptors; None if a file has to be opened for the sync
@@ -141,6 +143,8 @@ class StreamLog:
         succeeds only when it has passed the commit's entries, unless there is a sync interval.
     :ivar checkpoint: the number of the last segment with a complete checkpoint; 0 if unknown.
     :ivar least_number: the lowest number for a new segment; those before may have been in use.
+    :ivar overwritten: right after :meth:`write`, the descriptor of the file if all that is left to
+        sync is a few bytes in the place of zeros.
     :ivar segment_synced: called when the name of a new segment is on disk.
     """
 
@@ -157,6 +161,7 @@ class StreamLog:
         self.least_number = 1
         self.segment_synced: Callable[[], object] = lambda: None
         self.held: HeldWrites | None = None
+        self.overwritten: int | None = None
         self._named = False
         #: the segment whose last entry from before the start may not be on disk, until a sync
         self._inherited = ""
@@ -297,7 +302,11 @@ class StreamLog:
         descriptor = self.append(active, self._buffer, active.size)
         size = len(self.take())
         self._small_writes = self._small_writes + 1 if size <= _MUCH else 0
-        if active.size + size > active.zeroed and self._small_writes >= _OFTEN:
+        self.overwritten = None
+        if active.size + size <= active.zeroed:
+            if len(self._writes) == 1:
+                self.overwritten = descriptor
+        elif self._small_writes >= _OFTEN:
             self._write_ahead(descriptor)
         return True
 
@@ -314,16 +323,17 @@ class StreamLog:
         :raises OSError: some of them may be in the file.
         """
         path = segment.path
-        descriptor = self.files.descriptor(path, create=not offset)
+        descriptor = self.files.descriptor(path, not offset)
         if not offset:
             self._new_names.append(self.directory)
-        written = self.files.disk.append(descriptor, data, offset)
+        at, written = self.files.disk.append(descriptor, data, offset)
         self._write_size += len(data)
         if self._write_size <= _MUCH:
-            self._writes.append(Write(self.stream_id, segment.number, *written))
+            # the constructor of a named tuple is Python code
+            self._writes.append(tuple.__new__(Write, (self.stream_id, segment.number, at, written)))
         else:
             self._writes = []
-        if path not in self._unsynced:
+        if self._unsynced.get(path) is None:
             # a replica syncs rarely, and must not keep one of the few descriptors so long
             self._unsynced[path] = self.files.hold(path) if self.held is None else None
         return descriptor
@@ -347,6 +357,14 @@ class StreamLog:
             with contextlib.suppress(OSError):
                 self.files.disk.truncate(self.files.descriptor(active.path), active.size)
         active.zeroed = 0
+
+    def release_files(self) -> None:
+        """Hold no descriptors for the next sync, which is not expected soon: there are only a few
+        for all streams."""
+        for path, descriptor in self._unsynced.items():
+            if descriptor is not None:
+                self.files.release(path)
+                self._unsynced[path] = None
 
     @property
     def has_entries(self) -> bool:

@@ -30,6 +30,8 @@ def is_rollover_due(log: StreamLog, size: int, last_seq: int) -> bool:
     :param size: the bytes of the stream's messages.
     """
     segment = log.active
+    if segment.size <= SMALLEST_SEGMENT and last_seq - segment.base <= MOST_SEQUENCES:
+        return False
     if segment.size > HUGE_SEGMENT:
         return True
     largest = max(min(max(size, SMALLEST_SEGMENT), LARGEST_SEGMENT), _STATES * segment.state)

@@ -277,10 +277,13 @@ class FileStream(ReplicatedStream):
 
     def _write(self) -> None:
         """Write all changes to the active segment."""
+        log = self.log
         self._add_changes()
-        self._checkpoints.advance()
+        has_checkpoint = log.checkpoint == log.active.number
+        if not has_checkpoint:
+            self._checkpoints.advance()
         try:
-            wrote = self.log.write()
+            wrote = log.write()
         except OSError as error:
             wrote = self._write_into_reserve(error, removes=self._index.can_revert)
             if not wrote:
@@ -298,7 +301,8 @@ class FileStream(ReplicatedStream):
             self._index.freed = 0
             self._reclaimer.removed()
             due = True
-        self._checkpoints.written()
+        if not has_checkpoint:
+            self._checkpoints.written()
         if wrote:
             if self.log.active.size > self._upkeep.covered:
                 self._upkeep.cover()
@@ -338,10 +342,13 @@ class FileStream(ReplicatedStream):
         if self._closed:
             return
         self.log.shorten()
+        was_synced = self.log.is_synced
         if not self._upkeep.closing and not self._has_changes and not self._changed:
             self._reclaim_rest()
         if self.log.is_synced and self.log.unmarked > SMALL_MARK:
             self._write_mark()
+        if was_synced:
+            self.log.release_files()
 
     def _reclaim_rest(self) -> None:
         index = self._index
@@ -441,13 +448,14 @@ class FileStream(ReplicatedStream):
     def _keep(self) -> None:
         """Mark all changes so far as written."""
         self._index.keep()
-        for consumer in self._written.values():
-            consumer.written()
-        self._written.clear()
-        self._undo.clear()
-        for consumer in self._deleted:
-            consumer.free()
-        self._deleted.clear()
+        if self._written or self._undo or self._deleted:
+            for consumer in self._written.values():
+                consumer.written()
+            self._written.clear()
+            self._undo.clear()
+            for consumer in self._deleted:
+                consumer.free()
+            self._deleted.clear()
         self._kept = (self.config, self.last_time)
         #: the last sequence, as long as no message is appended
         self._no_messages_until = self._index.last_seq
@@ -458,27 +466,31 @@ class FileStream(ReplicatedStream):
         Removals follow the messages that replace the removed ones, and progress follows removals:
         nothing is lost if a crash leaves only the first entries of a commit.
         """
-        add = self.log.add
+        if self._removed or self._floor_rose:
+            self._add_removed()
+        if self._changed:
+            for consumer in self._changed.values():
+                # a deleted consumer, or one that could not be stored, may still be in use
+                if self._consumers.get(consumer.name) is consumer:
+                    consumer.write()
+            self._written.update(self._changed)
+            self._changed.clear()
+        if self.log.has_entries:
+            self.log.mark(self._index.last_seq)
+
+    def _add_removed(self) -> None:
         first = self._index.first_seq
         removed = [seq for seq in self._removed if seq >= first]
         if removed:
             self._add_removals(records.REMOVED, records.pack_ranges(removed))
         if self._floor_rose:
-            add(records.FLOOR, first)
+            self.log.add(records.FLOOR, first)
             if self.losses.text:
                 self.losses.remove_before(first)
                 # damaged segments may go now, although no message was freed
                 self._upkeep.waits = True
         self._removed = []
         self._floor_rose = False
-        for consumer in self._changed.values():
-            # a deleted consumer, or one that could not be stored, may still be in use
-            if self._consumers.get(consumer.name) is consumer:
-                consumer.write()
-        if self.log.has_entries:
-            self.log.mark(self.last_seq)
-        self._written.update(self._changed)
-        self._changed.clear()
 
     def _add_removals(self, kind: int, payload: bytes) -> None:
         place = self.log.add(kind, payload=payload)

@@ -11,7 +11,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock, deferLater
 
-from pubsub.jetstream.store.files import commit
+from pubsub.jetstream.store.files import commit, disk
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.store_interfaces import StoreFailed
@@ -26,10 +26,15 @@ class Syncs:
     def __init__(self) -> None:
         self.clock = Clock()
         self.begun: list[int] = []
+        self.early_writes = 0
         self.ended: Callable[[list[int]], object] | None = None
 
     def in_thread(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         return deferLater(self.clock, 0, function, *arguments)
+
+    def start_writing(self, descriptor: int) -> None:
+        assert self.ended is None
+        self.early_writes += 1
 
     def sync(self, descriptors: list[int], ended: Callable[[list[int]], object]) -> None:
         assert self.ended is None
@@ -124,3 +129,29 @@ def test_failed_sync_loses_its_messages(opened: Opened) -> None:
     syncs.end(errno.EIO)
     assert all(failure.check(StoreFailed) for (failure,) in results)
     assert stream.last_seq == 1
+
+
+def test_only_small_writes_over_zeros_go_to_the_disk_before_their_sync(opened: Opened) -> None:
+    syncs, stream, _ = opened
+    path = Path(stream.log.active.path)
+    for size in [1000] * 150 + [33_000]:
+        length, early = path.stat().st_size, syncs.early_writes
+        result = publish(stream, size)
+        assert syncs.early_writes - early == (size == 1000 and path.stat().st_size == length)
+        assert not result
+        syncs.end()
+    assert syncs.early_writes > 100
+
+
+def test_idle_streams_leave_the_descriptors_to_busy_ones(
+    opened: Opened, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without a descriptor, a sync takes the long way through a thread of Python."""
+    syncs, *streams = opened
+    monkeypatch.setattr(disk, "MOST_HELD", 1)
+    for stream in streams * 2:
+        syncs.clock.pump([commit.SETTLED] * 3)
+        result = publish(stream)
+        syncs.end_all()
+        assert result == [None]
+    assert syncs.begun == [1] * 4
