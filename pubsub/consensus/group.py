@@ -157,6 +157,7 @@ class RaftGroup:
             and self._is_applying
             and self.applied.term == self.term
             and self.replica in self.members.voters
+            and self.members.has_vote(self.replica)
             and 0 < self._host.status(self)[0] <= self.applied.index
         )
 
@@ -166,7 +167,7 @@ class RaftGroup:
         return [
             Follower(
                 replica,
-                is_voter=replica not in members.learners,
+                is_voter=members.has_vote(replica),
                 is_current=replica in progress and progress[replica].is_current,
                 lag=max(self.committed - progress[replica].match, 0) if replica in progress else 0,
                 silence=self._host.silence(server_of(replica)),

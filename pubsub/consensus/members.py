@@ -60,6 +60,11 @@ class Members(NamedTuple):
         """All members, in the order of their ids."""
         return sorted({*self.voters, *self.outgoing, *self.learners})
 
+    def has_vote(self, replica: int) -> bool:
+        """Whether a replica can make up for the loss of another. A new one cannot until joint
+        consensus has ended: so long, most of the earlier voters are needed."""
+        return replica in (self.outgoing or self.voters)
+
     def can_elect(self, candidate: int, replicas: Collection[int]) -> bool:
         """Whether the candidate is a voter, and the votes of these replicas would elect it."""
         return candidate in (*self.voters, *self.outgoing) and all(

@@ -120,6 +120,25 @@ def test_a_wiped_server_replaces_its_earlier_replica(name: str) -> None:
     assert machine.bodies == [b"1"]
 
 
+@pytest.mark.parametrize("witness", "ac")
+def test_another_server_may_die_as_soon_as_a_wiped_one_counts_as_current(witness: str) -> None:
+    """A rolling restart waits for that. Until joint consensus ends, the earlier voters decide."""
+    cluster = RaftCluster("abc")
+    leader = cluster.create(7)["a"].group
+    group = wipe(cluster, "c").group
+
+    def is_current() -> bool:
+        if witness == "c":
+            return group.is_current
+        return any(f.replica == group.replica and f.is_voter for f in leader.followers())
+
+    cluster.until(is_current, 5)
+    cluster["b"].crash()
+    index = leader.log_range[1]
+    leader.propose(b"next")
+    cluster.until(lambda: leader.applied.index > index, 5)
+
+
 def test_a_wiped_server_gives_no_vote_in_the_name_of_its_earlier_replica() -> None:
     """Otherwise the replica that lacks the committed entry would be elected."""
     cluster = RaftCluster()

@@ -58,7 +58,7 @@ def _members(replica: Replica) -> dict[int, dict[str, Any]]:
             is_current = each.is_current or each.replica == group.leader
             states[server_of(each.replica)] = is_current, each.lag, not each.is_voter
         is_current = bool(group.is_current) and not replica.problem
-        states[site.host.server] = is_current, 0, group.replica not in group.members.voters
+        states[site.host.server] = is_current, 0, not group.members.has_vote(group.replica)
     members = {}
     for server, (is_current, lag, is_pending) in states.items():
         peer = _peer(site, server)

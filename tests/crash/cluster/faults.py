@@ -36,6 +36,8 @@ def isolate(scenario: Scenario, machines: Sequence[Machine], *, closes: bool = F
 
 
 async def _leader(scenario: Scenario) -> Machine:
+    """A leader without which all streams have a quorum: no wiped server is still joining one."""
+    await _all_current(scenario)
     return (await scenario.members(scenario.chance.choice(scenario.workloads)))[0]
 
 
@@ -104,6 +106,7 @@ async def random_partition(scenario: Scenario) -> None:
 async def power_cut_of_the_only_witness(scenario: Scenario) -> None:
     """A bare quorum has the latest entries. One of its followers loses power, and then forms
     a quorum with the servers that lack them."""
+    await _all_current(scenario)
     leader, witness, *others = await scenario.members(scenario.workloads[0])
     absent = others[: scenario.replicas // 2]
     isolate(scenario, absent, closes=True)
