@@ -15,6 +15,7 @@ __all__ = [
     "CALLED_BACK",
     "COUNTED",
     "LIMITED",
+    "MQTT",
     "PARSED",
     "SERVER",
     "SUPERCLUSTER",
@@ -63,6 +64,8 @@ SERVER = 32
 #: That server belongs to the same cluster or supercluster. It has already processed the imports for
 #: its messages, and forwards only messages from clients and leaf nodes.
 SUPERCLUSTER = 64
+#: The client speaks MQTT. No kind has this bit: ``IMqttRouter.mqtt_link`` adds it.
+MQTT = 128
 
 
 class PeerKind(enum.IntEnum):

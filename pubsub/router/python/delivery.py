@@ -35,6 +35,7 @@ __all__ = [
     "deliver_to_subscriber",
     "frame_head",
     "stall_limit",
+    "stall_publisher",
     "traced_payload",
 ]
 
@@ -256,6 +257,8 @@ def _send_to_link(
     publisher: Link | None, sub: Subscription, message: Message, payload: bytes
 ) -> bool:
     link = sub.link
+    if link.mqtt is not None:
+        return link.mqtt.deliver(publisher, sub, _without_prefix(link, message), payload)
     if message.header_size and not link.options.headers:
         payload = payload[message.header_size :]
         digits = b"%d" % len(payload)
@@ -273,7 +276,7 @@ def _send_to_link(
     if behind and publisher is not None and publisher.capabilities & LIMITED:
         if settings.no_fast_producer_stall:
             return False
-        _stall_publisher(publisher, link)
+        stall_publisher(publisher, link)
     message = _without_prefix(link, message)
     link.expect_answer(message.reply)
     if publisher is not None and publisher.capabilities & SERVER and is_tracked(message.reply):
@@ -348,7 +351,7 @@ def stall_limit(settings: RouterSettings) -> int:
     return settings.max_pending // 4 * 3
 
 
-def _stall_publisher(publisher: Link, link: Link) -> None:
+def stall_publisher(publisher: Link, link: Link) -> None:
     """Pause the producer for a slow consumer, once per read."""
     if publisher.stalled:
         return

@@ -27,7 +27,7 @@ from pubsub.router.python.prefixes import gateway_prefix_of
 from pubsub.router.python.publish import RESERVED_REPLIES, is_reserved
 from pubsub.router.python.subscription import RemoteSubscription, Subscription
 from pubsub.router.subjects import is_valid_literal
-from pubsub.values.links import CALLED_BACK, COUNTED, SERVER
+from pubsub.values.links import CALLED_BACK, COUNTED, MQTT, SERVER
 from pubsub.wire.traces import DEST
 
 if TYPE_CHECKING:
@@ -386,7 +386,7 @@ def _is_odd(sub: Subscription, with_headers: bool) -> bool:
     return bool(
         sub.max
         or reader.trace
-        or reader.capabilities & (CALLED_BACK | SERVER)
+        or reader.capabilities & (CALLED_BACK | SERVER | MQTT)
         or (with_headers and not reader.options.headers)
     )
 

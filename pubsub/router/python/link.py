@@ -125,6 +125,7 @@ class PythonLink(Link):
         self.kept = b""
         self.message: Message | None = None
         self.message_account: Account | None = None
+        self.mqtt = None
         self.undelivered = None
         self.body = bytearray()
         self.backlog: deque[bytes] = deque()
@@ -327,7 +328,8 @@ class PythonLink(Link):
 
     def write(self, data: bytes) -> None:
         """Queue protocol bytes in order with the messages."""
-        if self.closed:
+        # Hooks answer with -ERR, which an MQTT client cannot read. No packet begins so.
+        if self.closed or (self.mqtt is not None and data.startswith(b"-ERR")):
             return
         self.out.append(data)
         self.pending_bytes += len(data)
@@ -522,6 +524,8 @@ class PythonLink(Link):
         self.clear_subscriptions()
         self.home.remove_link(self)
         self.router.detach(self)
+        if self.mqtt is not None:
+            self.mqtt.link_closed()
         self.backlog.clear()
         self.plans.clear()
         self.routes.clear()

@@ -99,6 +99,8 @@ def parse_input(link: PythonLink) -> None:
 
 def _parse_piece(link: PythonLink, data: bytes) -> bytes:
     """Parse until the link is closed or paused, or its slice is over; the rest of the input."""
+    if link.mqtt is not None:
+        return link.mqtt.parse(data)
     turns = link.router.turns
     if link.state == START and link.kept:
         data = link.kept + data

@@ -29,7 +29,14 @@ if TYPE_CHECKING:
     from pubsub.router.python.account import Account
     from pubsub.router.python.state import Link
 
-__all__ = ["RESERVED_REPLIES", "is_reserved", "publish_as", "publish_parsed"]
+__all__ = [
+    "RESERVED_REPLIES",
+    "admit",
+    "is_reserved",
+    "publish_admitted",
+    "publish_as",
+    "publish_parsed",
+]
 
 #: Subjects of gateways' replies; the second is that of old servers.
 _GATEWAY_REPLIES = (b"_GR_.", b"$GR.")
@@ -133,6 +140,15 @@ def _server_may_publish(link: Link, subject: bytes) -> bool:
 
 
 def _publish(link: Link, message: Message, payload: bytes, parsed: bool) -> int:
+    if not admit(link, message, payload):
+        return 0
+    if parsed and link.options.verbose:
+        write_ok(link)
+    return publish_admitted(link, message, payload, parsed)
+
+
+def admit(link: Link, message: Message, payload: bytes) -> bool:
+    """Count a client's message and map its subject; whether permissions and the hook allow it."""
     link.in_msgs += 1
     link.in_bytes += message.size
     link.last_activity = link.last_input = link.router.clock()
@@ -141,16 +157,18 @@ def _publish(link: Link, message: Message, payload: bytes, parsed: bool) -> int:
     if link.trace:
         traced_payload(link, "in", payload)
     if not _permitted(link, message):
-        return 0
+        return False
     hook = link.router.hook
     if hook is not None and link.capabilities & LIMITED:
         cut = message.header_size
-        if not hook.publishing(
+        return hook.publishing(
             cast(ILink, link), message.subject, message.reply, payload[:cut], payload[cut:]
-        ):
-            return 0
-    if parsed and link.options.verbose:
-        write_ok(link)
+        )
+    return True
+
+
+def publish_admitted(link: Link, message: Message, payload: bytes, parsed: bool) -> int:
+    """Deliver a message after :func:`admit`; return the number of deliveries."""
     if link.closed:
         return 0
     if is_tracked(message.subject):

@@ -58,6 +58,7 @@ from pubsub.values.links import SERVER, TURN
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
+    from pubsub.router.mqtt_interfaces import IMqttHandler, IMqttLink, ITickets
     from pubsub.steps import Steps
 
 __all__ = ["PythonRouter"]
@@ -251,6 +252,18 @@ class PythonRouter(Router):
         if kind == PeerKind.ROUTE:
             self.routes[link] = None
         return link
+
+    def mqtt_link(self, link: ILink, handler: IMqttHandler, max_packet: int) -> IMqttLink:
+        """See :class:`~pubsub.router.mqtt_interfaces.IMqttRouter`."""
+        from pubsub.router.python.mqtt_parser import PythonMqttLink
+
+        return PythonMqttLink(cast(PythonLink, link), handler, max_packet)
+
+    def mqtt_tickets(self, account: str, prefix: bytes) -> ITickets:
+        """See :class:`~pubsub.router.mqtt_interfaces.IMqttRouter`."""
+        from pubsub.router.python.mqtt_tickets import PythonTickets
+
+        return PythonTickets(self, account, prefix)
 
     def detach(self, link: Link) -> None:
         """Remove a closed link."""

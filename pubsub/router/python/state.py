@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from pubsub.router.python.cache import ResultCache
     from pubsub.router.python.index import Entry, Result
     from pubsub.router.python.interfaces import Undelivered
+    from pubsub.router.python.mqtt_parser import PythonMqttLink
     from pubsub.steps import Steps
 
 __all__ = ["GatewayMatch", "Gateways", "Link", "Router"]
@@ -69,7 +70,7 @@ class Link(ABC):
     __slots__ = (
         "allowed_replies", "announce_first_ping", "batch", "capabilities", "cid", "closed",
         "deliver_check", "handler", "home", "in_bytes", "in_msgs", "kind",
-        "last_activity", "last_input", "mapped_replies", "message", "message_account",
+        "last_activity", "last_input", "mapped_replies", "message", "message_account", "mqtt",
         "no_deliveries", "out", "out_bytes", "out_msgs", "output_paused", "peer_account",
         "pending_bytes", "publish_check", "remote_subs", "router", "shadow_accounts", "stalled",
         "stalls", "subs", "subscribe_check", "undelivered", "verb", "waiting",
@@ -98,6 +99,7 @@ class Link(ABC):
     verb: bytes
     message: Message | None
     message_account: Account | None
+    mqtt: PythonMqttLink | None
     undelivered: Undelivered | None
     waiting: bool
     batch: list[tuple[bytes, bytes, bytes, bytes, bytes]]

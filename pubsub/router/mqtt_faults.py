@@ -1,0 +1,33 @@
+"""The faults of MQTT clients that depend on the state of their link, for both routers."""
+
+from __future__ import annotations
+
+from pubsub.errors import ClientFault, go_quote
+from pubsub.wire.mqtt.packets import name_of
+from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
+
+__all__ = ["bad_alias", "long_topic", "not_committed", "wrong_packet"]
+
+
+def bad_alias(alias: int, highest: int) -> MqttFault:
+    """A topic alias is out of range, or has no topic yet."""
+    if 0 < alias <= highest:
+        return protocol_error(f"the topic alias {alias} has no topic")
+    return MqttFault(Reason.TOPIC_ALIAS_INVALID, f"topic alias {alias}; the highest is {highest}")
+
+
+def long_topic(size: int, limit: int) -> MqttFault:
+    """A subject is longer than NATS clients and other servers expect."""
+    detail = f"the subject of a topic has {size} bytes; max_control_line is {limit}"
+    return MqttFault(Reason.TOPIC_NAME_INVALID, detail)
+
+
+def wrong_packet(kind: int, packet_id: int) -> MqttFault:
+    """A packet does not continue the exchange that has its id."""
+    return protocol_error(f"unexpected {name_of(kind)} with the packet id {packet_id}")
+
+
+def not_committed(cause: bytes, closes: bool) -> ClientFault:
+    """A message was not stored. ``cause`` can be the answer of a stream."""
+    detail = f"a message was not stored: {go_quote(cause[:256])}"
+    return MqttFault(Reason.UNSPECIFIED_ERROR, detail) if closes else NotCommitted(detail)

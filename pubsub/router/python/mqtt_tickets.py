@@ -1,0 +1,295 @@
+"""Messages from an MQTT client: their copies, and the answers that wait for commits.
+
+Theory of operation. A message can have three *keepers*: the stream that listens on its subject, the
+retained messages, and the session store. Each gets it with a ticket as the reply subject, and
+answers when it has committed. The PUBACK or PUBREC waits in the *ring* of the link until all have
+answered, and leaves in order. A full ring pauses the input.
+
+The session store commits the packet id of a persistent session's message with QoS 2, and from then
+on a repetition is answered without being published. So the store gets such a message last, when the
+other keepers have answered. The input pauses meanwhile, which keeps later messages behind it.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import TYPE_CHECKING, cast
+
+from zope.interface import implementer
+
+from pubsub.errors import ClientFault, PublishPermissionViolation
+from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
+from pubsub.router.mqtt_faults import not_committed, wrong_packet
+from pubsub.router.mqtt_interfaces import IMqttHandler, ITickets
+from pubsub.router.python.message import Message
+from pubsub.router.python.mqtt_delivery import MqttOutput
+from pubsub.router.python.permissions import Decisions
+from pubsub.router.python.publish import admit, publish_admitted
+from pubsub.wire.mqtt.headers import retained_headers, with_lines, with_message_id
+from pubsub.wire.mqtt.packets import PUBACK, PUBCOMP, PUBLISH, PUBREC, RETAIN
+from pubsub.wire.mqtt.reasons import MqttFault, Reason
+from pubsub.wire.mqtt.topics import RESERVED
+
+if TYPE_CHECKING:
+    from pubsub.router.python.link import PythonLink
+
+__all__ = ["MqttPublisher", "PythonTickets"]
+
+#: The keepers, as bits. A ticket ends with the number of its answer, and one of these digits.
+_STREAM, _RETAINED, _SESSIONS = 1, 2, 4
+#: Failures in one call of ``expire``: each can close a connection.
+_EXPIRED_AT_ONCE = 64
+
+
+@dataclass(slots=True)
+class _Answer:
+    """A PUBACK, PUBREC or PUBCOMP in the ring."""
+
+    owner: MqttPublisher
+    kind: int
+    packet_id: int
+    reason: int = Reason.SUCCESS
+    #: the keepers that have not answered
+    keepers: int = 0
+    number: int = 0
+    #: why the message was not stored
+    failure: bytes = b""
+    #: whether the session store may have committed the packet id
+    is_held: bool = False
+
+
+@implementer(ITickets)
+class PythonTickets:
+    """See :class:`~pubsub.router.mqtt_interfaces.ITickets`. It is the handler of a SINK link."""
+
+    def __init__(self, router: IRouter, account: str, prefix: bytes) -> None:
+        self.sessions = self.retained = self.domain = b""
+        self.streams: Decisions | None = None
+        self._router = router
+        self._account = account
+        self._prefix = prefix + b"."
+        self._open: dict[int, _Answer] = {}
+        #: the last number, now and at the previous call of :meth:`expire`
+        self._last = self._old = 0
+        self._link = router.attach(cast(ILinkHandler, self), PeerKind.SINK, 0, account)
+        self._link.subscribe(self._prefix + b"*", b"", b"1")
+
+    def set_streams(self, listens: Callable[[bytes], bool] | None) -> None:
+        """Set the test for whether a stream stores the messages on a subject."""
+        self.streams = None if listens is None else Decisions(listens)
+
+    def ticket(self, answer: _Answer, keeper: int) -> bytes:
+        """The reply subject for one of ``answer.keepers``."""
+        if not answer.number:
+            answer.number = self._last = self._last + 1
+            self._open[answer.number] = answer
+        return b"%b%d%d" % (self._prefix, answer.number, keeper)
+
+    def copy(
+        self, answer: _Answer | None, keeper: int, subject: bytes, headers: bytes, payload: bytes
+    ) -> None:
+        """Publish the copy for a keeper."""
+        reply = b"" if answer is None else self.ticket(answer, keeper)
+        if not self._router.publish(self._account, subject, reply, headers, payload) and answer:
+            self.fail(answer, b"JetStream is not available")
+
+    def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
+        """Process the answers of keepers. NATS services see tickets, too, and may send others."""
+        owners = {}
+        for _, subject, _, _, payload in messages:
+            digits = subject[len(self._prefix) :]
+            number, keeper = divmod(int(digits) if digits.isdigit() and len(digits) < 19 else 0, 10)
+            answer = self._open.get(number)
+            if answer is None or keeper & (keeper - 1) or not answer.keepers & keeper:
+                continue
+            domain = payload.partition(b',"domain":"')[2].partition(b'"')[0]
+            if keeper != _STREAM and domain != self.domain:
+                continue
+            if payload.startswith(b'{"error":'):
+                self.fail(answer, payload)
+            elif payload.startswith(b'{"stream":'):
+                if keeper == _SESSIONS and not payload.endswith(b'"seq":0}'):
+                    answer.reason = Reason.SUCCESS
+                answer.keepers &= ~keeper
+                if not answer.keepers:
+                    del self._open[number]
+            owners[answer.owner] = None
+        for owner in owners:
+            owner.keepers_answered()
+
+    def fail(self, answer: _Answer, cause: bytes) -> None:
+        """Wait for no more keepers of a message."""
+        self._open.pop(answer.number, None)
+        answer.keepers, answer.reason, answer.failure = 0, Reason.UNSPECIFIED_ERROR, cause
+
+    def expire(self) -> bool:
+        """Fail old messages; return whether there may be more of them."""
+        oldest = islice(self._open.values(), _EXPIRED_AT_ONCE)
+        late = [answer for answer in oldest if answer.number <= self._old]
+        if len(late) < _EXPIRED_AT_ONCE:
+            self._old = self._last
+        for answer in late:
+            self.fail(answer, b"no answer within js_api_timeout")
+        for answer in late:
+            answer.owner.keepers_answered()
+        return len(late) == _EXPIRED_AT_ONCE
+
+    def close(self) -> None:
+        """Receive no more answers."""
+        self._link.close()
+
+
+class MqttPublisher(MqttOutput):
+    """The members of :class:`~pubsub.router.mqtt_interfaces.IMqttLink` for publishing."""
+
+    #: set by ``start``
+    _tickets: PythonTickets
+
+    def __init__(self, link: PythonLink, handler: IMqttHandler) -> None:
+        super().__init__(link, handler)
+        self._ring: deque[_Answer] = deque()
+        self._is_congested = False
+        #: after a fault that closes the connection
+        self._has_failed = False
+        #: the ids of messages with QoS 2 until their PUBCOMP; how many an earlier connection left
+        self._received: set[int] = set()
+        self._restored = 0
+        self._number = 0
+        self._released: list[int] = []
+        #: the copy that the session store gets last
+        self._last_copy: tuple[_Answer, bytes, bytes, bytes] | None = None
+
+    def restore(self, received: Sequence[int], number: int) -> None:
+        """Continue a session."""
+        self._received = set(received)
+        self._restored = len(self._received)
+        self._number = number
+
+    def complete(self, packet_id: int) -> None:
+        """Write PUBCOMP, and forget the id."""
+        self._received.discard(packet_id)
+        self._acknowledge(PUBCOMP, packet_id)
+
+    def _publish(self, flags: int, packet_id: int, message: Message, data: bytes) -> None:
+        """Process a valid PUBLISH; ``data`` is its headers and payload."""
+        link, settings, qos = self.link, self.settings, flags >> 1 & 3
+        answer = _Answer(self, PUBACK if qos == 1 else PUBREC, packet_id)
+        is_new = packet_id not in self._received
+        if not is_new and qos == 1:
+            raise wrong_packet(PUBLISH, packet_id)
+        if is_new:
+            is_full = len(self._received) - self._restored >= settings.receive_maximum
+            if qos and is_full and settings.version == 5:
+                raise MqttFault(Reason.RECEIVE_MAXIMUM_EXCEEDED)
+            if message.subject.startswith(RESERVED):
+                link.handler.fault(PublishPermissionViolation(message.subject))
+                answer.reason = Reason.NOT_AUTHORIZED
+            elif admit(link, message, data):
+                self._distribute(flags, answer, message, data)
+            else:
+                answer.reason = Reason.NOT_AUTHORIZED
+        if qos:
+            self._ring.append(answer)
+            self._advance()
+
+    def _distribute(self, flags: int, answer: _Answer, message: Message, data: bytes) -> None:
+        """Publish a message for its subscribers and its keepers."""
+        tickets, session, qos = self._tickets, self.settings.session, flags >> 1 & 3
+        subject, cut = message.subject, message.header_size
+        headers, payload = data[:cut], data[cut:]
+        keepers = _RETAINED if flags & RETAIN else 0
+        if qos:
+            keepers |= _STREAM if tickets.streams is not None and tickets.streams(subject) else 0
+            keepers |= _SESSIONS if tickets.sessions else 0
+            answer.keepers = keepers
+        if qos == 2:
+            self._received.add(answer.packet_id)
+            self._number += 1
+        is_held = qos == 2 and bool(session)
+        if keepers & _STREAM:
+            own = headers
+            if is_held:
+                own = with_message_id(headers, session, answer.packet_id, self._number)
+            message = Message.of(subject, tickets.ticket(answer, _STREAM), own, payload)
+            data = own + payload
+        if not publish_admitted(self.link, message, data, True):
+            if keepers & _STREAM:
+                tickets.fail(answer, b"JetStream is not available")
+            elif qos == 1:
+                answer.reason = Reason.NO_MATCHING_SUBSCRIBERS
+        if keepers & _RETAINED and not answer.failure:
+            own = retained_headers(headers, subject, not payload, self.settings.retained_lines)
+            waiting = answer if qos else None
+            tickets.copy(waiting, _RETAINED, tickets.retained + subject, own, payload)
+        if keepers & _SESSIONS and not answer.failure:
+            if session:
+                held = b" %d %d" % (answer.packet_id, self._number) if is_held else b""
+                headers = with_lines(headers, b"Nmqtt-Session:%b%b\r\n" % (session, held))
+            if is_held and keepers != _SESSIONS:
+                self._last_copy = (answer, tickets.sessions + subject, headers, payload)
+            else:
+                answer.is_held = is_held
+                tickets.copy(answer, _SESSIONS, tickets.sessions + subject, headers, payload)
+
+    def _release_received(self, packet_id: int) -> None:
+        """Process PUBREL, behind the PUBREC, for which a client might not have waited."""
+        self._ring.append(_Answer(self, PUBCOMP, packet_id))
+        self._advance()
+
+    def keepers_answered(self) -> None:
+        """Continue after answers or failures."""
+        self._advance()
+        self._report()
+
+    def _advance(self) -> None:
+        """Write the answers that are due, and pause or resume the input."""
+        ring = self._ring
+        if self._last_copy is not None and not self._last_copy[0].keepers & ~_SESSIONS:
+            (answer, *fields), self._last_copy = self._last_copy, None
+            if answer.keepers and not self.link.closed:
+                answer.is_held = True
+                self._tickets.copy(answer, _SESSIONS, *fields)
+        while ring and not ring[0].keepers:
+            self._answer(ring.popleft())
+        most = self.settings.receive_maximum
+        is_full = len(ring) > most // 2 if self._is_congested else len(ring) > most
+        congested = is_full or self._last_copy is not None
+        if congested != self._is_congested and not self.link.closed:
+            self._is_congested = congested
+            self.handler.congested(congested)
+
+    def _answer(self, answer: _Answer) -> None:
+        packet_id, reason = answer.packet_id, answer.reason
+        if self._has_failed or self.link.closed:
+            return
+        if answer.kind == PUBCOMP:
+            if self.settings.session and packet_id in self._received:
+                self._released.append(packet_id)
+            else:
+                self.complete(packet_id)
+            return
+        if answer.failure:
+            # After a reason code, the client would use the id again while the store may hold it.
+            self._fault(not_committed(answer.failure, self.settings.version < 5 or answer.is_held))
+            if answer.kind == PUBREC:
+                self._received.discard(packet_id)
+        elif answer.kind == PUBREC and not reason and packet_id not in self._received:
+            # the repetition of a message that has failed
+            reason = Reason.UNSPECIFIED_ERROR
+        if not self._has_failed:
+            self._acknowledge(answer.kind, packet_id, reason)
+
+    def _report(self) -> None:
+        """Give the handler what was collected for it."""
+        self._report_acknowledged()
+        if self._released:
+            released, self._released = self._released, []
+            self.handler.released(released)
+
+    def _fault(self, fault: ClientFault) -> None:
+        self._has_failed |= fault.closes
+        self._report()
+        self.link.handler.fault(fault)
