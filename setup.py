@@ -72,7 +72,8 @@ LEVELS = {
     # other C for each message or subscription
     "-O2": {
         "router": """
-            batches deferred_free index interest literal_index output subscribing trie turns verbs
+            batches deferred_free index interest literal_index mqtt_codec output subscribing trie
+            turns verbs
         """,
         "jetstream": "answers chains headers index_tail intake log_tail subject_tree subjects",
     },
@@ -80,8 +81,8 @@ LEVELS = {
     "-O1": {
         "router": """
             backlog engine gateway_matching group_names grouping headers large_dicts long_delivery
-            long_matching pending_requests permissions poller prefixes server_publish services
-            sockets unsubscribe_all
+            long_matching mqtt_delivery mqtt_parser mqtt_tickets pending_requests permissions
+            poller prefixes server_publish services sockets unsubscribe_all
         """,
         "jetstream": """
             acks atomic_batches columns copying delivery fast_batches keys pages reader removal
@@ -455,6 +456,8 @@ TEST = [
     "hypothesis>=6.100",
     # with WebSocket
     "nats-py[aiohttp]>=2.7",
+    # a second opinion about our MQTT packets
+    "mqtt5>=0.8; python_version >= '3.11' and implementation_name == 'cpython'",
     # clients with keys, and a second opinion about ours
     "nkeys>=0.2",
     # the authenticator of examples/oidc_authenticator

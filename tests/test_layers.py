@@ -94,6 +94,18 @@ CALLED_FROM_OUTSIDE = {
     "pytest_addoption": "pytest",
     "pytest_configure": "pytest",
     "monitoring_port": "programs with a server inside",
+    "IMqttRouter": "the MQTT protocol",
+    "connack": "the MQTT protocol",
+    "connect_version": "the MQTT protocol",
+    "parse_auth": "the MQTT protocol",
+    "parse_connect": "the MQTT protocol",
+    "parse_disconnect": "the MQTT protocol",
+    "parse_filter": "the MQTT protocol",
+    "parse_reply": "the MQTT protocol",
+    "parse_subscribe": "the MQTT protocol",
+    "parse_unsubscribe": "the MQTT protocol",
+    "suback": "the MQTT protocol",
+    "unsuback": "the MQTT protocol",
 }
 
 #: Words that public names must not contain. The nouns and verbs of NATS say more: announce, send,

@@ -40,6 +40,7 @@ TESTS = (
     "tests/sanitize",
     "tests/transport/test_epoll.py",
     "tests/transport/test_reactor.py",
+    "tests/wire/mqtt",
     "tests/wire/test_crc32.py",
     "tests/wire/test_frame_reader.py",
     "tests/wire/test_highwayhash.py",

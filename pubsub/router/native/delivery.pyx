@@ -44,9 +44,9 @@ from pubsub.router.native.random_choice cimport random32
 from pubsub.router.native.text cimport starts_with, write_field, write_number
 from pubsub.router.native.turns cimport UNLIMITED, end_slice, slice_over, spend, spend_all
 from pubsub.router.native.types cimport (
-    ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, LEAF_KIND, LIMITED, ORDINARY, PARSED,
-    PREFIXED_REPLY, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER, Account, Block, Conn, Core,
-    Message, Result, Sub,
+    ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, LEAF_KIND, LIMITED, MQTT, ORDINARY,
+    PARSED, PREFIXED_REPLY, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER, Account, Block, Conn,
+    Core, Message, Result, Sub,
 )
 
 cdef enum:
@@ -177,12 +177,10 @@ cdef int send_to_link(Core* core, Conn* origin, Conn* dest, Sub* sub, Message* m
     cdef int size = m.size - m.hdr if strip else m.size
     if m.gateway_flags & PREFIXED_REPLY:
         return send_without_prefix(core, origin, dest, sub, m)
-    dest.out_msgs += 1
-    dest.out_bytes += size
-    if dest.capabilities & COUNTED:
-        dest.account.out_msgs += 1
-        dest.account.out_bytes += size
-    if dest.capabilities & CALLED_BACK:
+    if dest.capabilities & (CALLED_BACK | MQTT):
+        if dest.capabilities & MQTT:
+            return core.send_to_mqtt(origin, dest, sub, m)
+        count_delivery(dest, size)
         if dest.allowed_replies != NULL and m.rlen:
             expect_answer(dest, m.reply, m.rlen)
         if dest.capabilities & BATCHED:
@@ -195,6 +193,7 @@ cdef int send_to_link(Core* core, Conn* origin, Conn* dest, Sub* sub, Message* m
         else:
             call_internal(origin, dest, sub, m, strip)
         return 1
+    count_delivery(dest, size)
     if (
         dest.pending > core.early_flush and dest.fd >= 0 and not dest.writing
         and not slice_over(core)

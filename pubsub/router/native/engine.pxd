@@ -18,5 +18,6 @@ cdef class NativeLink:
     cdef object _transport
     cdef object _options
     cdef object _peer
+    cdef object _mqtt
     cdef object __weakref__
     cdef list subscriptions_at(self, size_t place)

@@ -281,7 +281,8 @@ cdef class NativeLink:
         return write_descriptor(&self.conn)
 
     def write(self, bytes data):
-        if not self.conn.closed:
+        # Hooks answer with -ERR, which an MQTT client cannot read. No packet begins so.
+        if not (self.conn.closed or (self._mqtt is not None and data.startswith(b"-ERR"))):
             queue_bytes(&self.conn, data, len(data))
 
     def flush(self):
@@ -313,6 +314,8 @@ cdef class NativeLink:
         conn.closed = conn.no_deliveries = True
         unsubscribe_all(conn)
         forget_input(conn)
+        if self._mqtt is not None:
+            self._mqtt.link_closed()
         # Predicates usually refer to the handler; the collector does not see these references.
         self.set_permissions(None, None, None)
         assign_object(&conn.fed_while_parsing, None)
@@ -513,6 +516,17 @@ cdef class NativeRouter(NativeGateways):
         self._links.add(link)
         self.link_added(link, conn)
         return link
+
+    def mqtt_link(self, NativeLink link not None, handler, max_packet):
+        from pubsub.router.native.mqtt_parser import NativeMqttLink
+
+        link._mqtt = NativeMqttLink(link, <size_t>&link.conn, handler, max_packet)
+        return link._mqtt
+
+    def mqtt_tickets(self, str account, bytes prefix):
+        from pubsub.router.native.mqtt_tickets import NativeTickets
+
+        return NativeTickets(self, <size_t>self.account_for(account), prefix)
 
     def publish(self, str account, bytes subject, bytes reply, bytes headers, bytes payload):
         cdef Message m

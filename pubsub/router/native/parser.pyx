@@ -435,6 +435,8 @@ cdef inline int read_line(Conn* conn, Input* input) except -1:
 cdef Py_ssize_t parse(Conn* conn, const char* data, size_t size) except -1:
     """Process complete operations; the number of bytes consumed. The caller keeps the rest."""
     cdef Input input
+    if unlikely(conn.mqtt != NULL):
+        return conn.core.parse_mqtt(conn, data, size)
     input.data = data
     input.size = input.begin = size
     input.at = 0

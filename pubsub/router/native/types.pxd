@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""The C structures of the data plane. One place, so that every unit agrees.
+"""The C structures of the data plane. This is one file because they refer to each other.
 
 Ownership, in one paragraph: a ``Core`` belongs to a NativeRouter, a ``Conn`` to a
 NativeLink (it is embedded in the Python object), an ``Account`` to its Core. A ``Sub``
@@ -134,6 +134,7 @@ cdef enum Capability:
     BATCHED = 16
     SERVER = 32
     SUPERCLUSTER = 64
+    MQTT = 128
 
 cdef enum Where:
     IN_NODE = 0
@@ -484,6 +485,8 @@ cdef struct Conn:
     bint waiting
     # its handler has been asked to stop reading (links without a descriptor)
     bint throttled
+    # with the capability MQTT: a NativeMqttLink, which the link owns
+    PyObject* mqtt
 
 cdef struct Core:
     # Steps of a delivery in the units above ``delivery``, which does not depend on them.
@@ -596,3 +599,6 @@ cdef struct Core:
     int64_t spent_at_once
     int (*deliver_long)(Conn*, Account*, Message*, uint64_t, Result*) except -1
     int (*postpone)(Account*, Conn*, Message*) except -1
+    # set by the first MQTT link: no other server loads these units
+    Py_ssize_t (*parse_mqtt)(Conn*, const char*, size_t) except -1
+    int (*send_to_mqtt)(Conn*, Conn*, Sub*, Message*) except -1

@@ -124,10 +124,11 @@ class MqttOutput:
         grant = grant_of(sids)
         qos = min(grant.qos, qos_of(headers))
         origin = 0 if publisher is None else publisher.capabilities
-        # The store has no copy of what is imported, or of what a NATS client has given the header.
-        has_copy = not (sub.primary or message.via or origin & (LIMITED | MQTT) == LIMITED)
-        if qos and grant.stored and has_copy:
-            return True
+        if qos and grant.stored:
+            # The store has no copy of what comes from a service import or from a NATS client.
+            if not (message.via or origin & (LIMITED | MQTT) == LIMITED):
+                return True
+            qos = 0
         settings = link.router.settings
         if origin & LIMITED and link.pending_bytes + self.held_bytes > stall_limit(settings):
             if settings.no_fast_producer_stall:
@@ -172,7 +173,8 @@ class MqttOutput:
         if allows is None or allows(subject, b""):
             outgoing = _Outgoing(subject, b"", headers + payload, len(headers), flags, identifiers)
             result = self._offer(outgoing, token, packet_id)
-        if result < 0 and self._window.pop(packet_id, None):
+        if result < 0 and packet_id in self._window:
+            del self._window[packet_id]
             self._send_held()
         return result
 

@@ -93,12 +93,16 @@ class PythonTickets:
     ) -> None:
         """Publish the copy for a keeper."""
         reply = b"" if answer is None else self.ticket(answer, keeper)
-        if not self._router.publish(self._account, subject, reply, headers, payload) and answer:
+        prefix = self.retained if keeper == _RETAINED else self.sessions
+        is_sent = prefix and self._router.publish(
+            self._account, prefix + subject, reply, headers, payload
+        )
+        if answer is not None and not is_sent:
             self.fail(answer, b"JetStream is not available")
 
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process the answers of keepers. NATS services see tickets, too, and may send others."""
-        owners = {}
+        owners: dict[MqttPublisher, None] = {}
         for _, subject, _, _, payload in messages:
             digits = subject[len(self._prefix) :]
             number, keeper = divmod(int(digits) if digits.isdigit() and len(digits) < 19 else 0, 10)
@@ -223,16 +227,16 @@ class MqttPublisher(MqttOutput):
         if keepers & _RETAINED and not answer.failure:
             own = retained_headers(headers, subject, not payload, self.settings.retained_lines)
             waiting = answer if qos else None
-            tickets.copy(waiting, _RETAINED, tickets.retained + subject, own, payload)
+            tickets.copy(waiting, _RETAINED, subject, own, payload)
         if keepers & _SESSIONS and not answer.failure:
             if session:
                 held = b" %d %d" % (answer.packet_id, self._number) if is_held else b""
                 headers = with_lines(headers, b"Nmqtt-Session:%b%b\r\n" % (session, held))
             if is_held and keepers != _SESSIONS:
-                self._last_copy = (answer, tickets.sessions + subject, headers, payload)
+                self._last_copy = (answer, subject, headers, payload)
             else:
                 answer.is_held = is_held
-                tickets.copy(answer, _SESSIONS, tickets.sessions + subject, headers, payload)
+                tickets.copy(answer, _SESSIONS, subject, headers, payload)
 
     def _release_received(self, packet_id: int) -> None:
         """Process PUBREL, behind the PUBREC, for which a client might not have waited."""

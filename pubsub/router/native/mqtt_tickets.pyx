@@ -1,0 +1,534 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Messages from an MQTT client: their copies, and the answers that wait for commits.
+
+:mod:`pubsub.router.python.mqtt_tickets` has the theory of operation.
+"""
+
+from collections import deque
+from itertools import islice
+
+cimport cython
+from libc.stdint cimport int64_t, uint64_t
+from libc.string cimport memchr, memcmp
+
+from zope.interface import classImplements
+
+from pubsub.errors import PublishPermissionViolation
+from pubsub.interfaces import PeerKind
+from pubsub.router.mqtt_faults import not_committed, wrong_packet
+from pubsub.router.mqtt_interfaces import ITickets
+from pubsub.wire.mqtt.headers import retained_headers, with_message_id
+from pubsub.wire.mqtt.reasons import MqttFault, Reason
+
+from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
+from pubsub.router.native.delivery cimport is_refused, map_subject, match_and_deliver_parsed
+from pubsub.router.native.faults cimport report_fault
+from pubsub.router.native.hashing cimport hash_bytes
+from pubsub.router.native.latency_tracking cimport is_tracked, track_answer
+from pubsub.router.native.message cimport init_message
+from pubsub.router.native.mqtt_codec cimport (
+    PUBACK, PUBCOMP, PUBLISH, PUBREC, QOS_BITS, RETAIN, Buffer, Span, behind, close_buffer,
+    is_header_value, open_buffer, put, put_decimal, put_topic, span, span_of, take,
+)
+from pubsub.router.native.mqtt_delivery cimport acknowledge, report_acknowledged
+from pubsub.router.native.permissions cimport Decisions
+from pubsub.router.native.prefixes cimport find_mapped_reply
+from pubsub.router.native.server_publish cimport publish_as_server
+from pubsub.router.native.text cimport starts_with, write_number
+from pubsub.router.native.turns cimport spend
+from pubsub.router.native.types cimport Account, Conn, Message
+
+cdef enum:
+    # The keepers, as bits. A ticket ends with the number of its answer, and one of these digits.
+    STREAM = 1
+    RETAINED = 2
+    SESSIONS = 4
+    # Failures in one call of ``expire``: each can close a connection.
+    EXPIRED_AT_ONCE = 64
+    # Units of work for a copy.
+    COPYING = 8
+
+# pubsub.wire.mqtt.reasons
+cdef enum:
+    NO_MATCHING_SUBSCRIBERS = 0x10
+    UNSPECIFIED_ERROR = 0x80
+    NOT_AUTHORIZED = 0x87
+
+# A message with the room for its two sizes as text.
+cdef struct Sized:
+    Message m
+    char header_digits[20]
+    char digits[20]
+
+
+@cython.final
+@cython.freelist(8)
+cdef class Answer:
+    """A PUBACK, PUBREC or PUBCOMP in the ring."""
+
+    cdef MqttPublisher owner
+    cdef int kind
+    cdef int packet_id
+    cdef int reason
+    # the keepers that have not answered
+    cdef int keepers
+    cdef int64_t number
+    # why the message was not stored
+    cdef bytes failure
+    # whether the session store may have committed the packet id
+    cdef bint is_held
+
+
+cdef class NativeTickets:
+    """See ``ITickets``. It is the handler of a SINK link."""
+
+    def __cinit__(self, router, size_t account, bytes prefix):
+        self.sessions = self.retained = self.domain = b""
+        self.router = router
+        self.account = <Account*>account
+        self.prefix = prefix + b"."
+        self.open = {}
+        self.link = router.attach(self, PeerKind.SINK, 0, <object>self.account.name)
+        self.link.subscribe(self.prefix + b"*", b"", b"1")
+
+    def set_streams(self, listens):
+        self.streams = None
+        if listens is not None:
+            self.streams = Decisions(listens, False)
+            self.streams.key = self.account.core.hash_key
+
+    def batch_received(self, MessageBatch batch not None):
+        cdef dict owners = {}
+        cdef Entry* entry
+        cdef Span rest
+        cdef Span subject
+        cdef Answer answer
+        while batch.count:
+            entry = <Entry*>(batch.data + batch.start)
+            batch.skip(entry)
+            subject = span(text_of(entry) + entry.sid_len, entry.slen)
+            rest = span(subject.data + entry.slen + entry.rlen + entry.hlen, entry.plen)
+            answer = keeper_answered(self, subject, rest)
+            if answer is not None:
+                owners[answer.owner] = None
+        for owner in owners:
+            advance(owner)
+            report(owner)
+
+    def expire(self):
+        cdef Answer answer
+        oldest = islice(self.open.values(), <int>EXPIRED_AT_ONCE)
+        late = [each for each in oldest if (<Answer>each).number <= self.old]
+        if len(late) < EXPIRED_AT_ONCE:
+            self.old = self.last
+        for answer in late:
+            fail(answer, b"no answer within js_api_timeout")
+        for answer in late:
+            advance(answer.owner)
+            report(answer.owner)
+        return len(late) == EXPIRED_AT_ONCE
+
+    def close(self):
+        self.link.close()
+
+
+classImplements(NativeTickets, ITickets)
+
+
+cdef class MqttPublisher(MqttOutput):
+    """The members of ``IMqttLink`` for publishing."""
+
+    def restore(self, received, number):
+        self.received = dict.fromkeys(received)
+        self.restored = <int>len(self.received)
+        self.number = number
+
+    def complete(self, int packet_id):
+        complete(self, packet_id)
+
+
+# --- tickets ----------------------------------------------------------------------------
+
+cdef int put_bytes(Buffer* out, bytes data) except -1:
+    return put(out, data, len(data))
+
+
+cdef int put_ticket(Buffer* out, Answer answer, int keeper) except -1:
+    cdef NativeTickets tickets = answer.owner.tickets
+    if not answer.number:
+        tickets.last += 1
+        answer.number = tickets.last
+        tickets.open[answer.number] = answer
+    put_bytes(out, tickets.prefix)
+    return put_decimal(out, answer.number * 10 + keeper)
+
+
+cdef bint is_from_domain(Span text, bytes domain) except -1:
+    cdef Span name = behind(text, b',"domain":"')
+    if name.data == NULL:
+        return not domain
+    cdef const char* end = <const char*>memchr(name.data, c'"', name.size)
+    return name.data[:name.size if end == NULL else <size_t>(end - name.data)] == domain
+
+
+cdef Answer keeper_answered(NativeTickets tickets, Span subject, Span text):
+    """Process a message on a ticket. NATS services see tickets, too, and may send anything."""
+    cdef int64_t number = 0
+    cdef size_t i
+    if take(&subject, len(tickets.prefix)).data == NULL or subject.size > 18:
+        return None
+    for i in range(subject.size):
+        if not c'0' <= subject.data[i] <= c'9':
+            return None
+        number = number * 10 + (subject.data[i] - c'0')
+    cdef int keeper = number % 10
+    cdef object key = number // 10
+    cdef Answer answer = tickets.open.get(key)
+    if answer is None or keeper & (keeper - 1) or not answer.keepers & keeper:
+        return None
+    if keeper != STREAM and not is_from_domain(text, tickets.domain):
+        return None
+    if starts_with(text.data, <int>text.size, b'{"error":', 9):
+        fail(answer, text.data[:text.size])
+    elif starts_with(text.data, <int>text.size, b'{"stream":', 10):
+        if keeper == SESSIONS and memcmp(text.data + text.size - 8, b'"seq":0}', 8) != 0:
+            answer.reason = 0
+        answer.keepers &= ~keeper
+        if not answer.keepers:
+            del tickets.open[key]
+    return answer
+
+
+cdef int fail(Answer answer, bytes cause) except -1:
+    """Wait for no more keepers of a message."""
+    answer.owner.tickets.open.pop(answer.number, None)
+    answer.keepers, answer.reason, answer.failure = 0, UNSPECIFIED_ERROR, cause
+    return 0
+
+
+# --- publishing -------------------------------------------------------------------------
+
+cdef inline void set_data(Sized* sized, const char* data, size_t headers, size_t payload) noexcept:
+    cdef Message* m = &sized.m
+    m.payload = data
+    m.hdr = <int>headers
+    m.size = <int>(headers + payload)
+    m.hdb = sized.header_digits
+    m.hdb_len = write_number(sized.header_digits, m.hdr)
+    m.szb = sized.digits
+    m.szb_len = write_number(sized.digits, m.size)
+
+
+cdef inline void fill(Sized* sized, Account* account, Incoming* message) noexcept:
+    cdef Message* m = &sized.m
+    init_message(m, account)
+    m.subject, m.slen = message.subject.data, <int>message.subject.size
+    m.reply, m.rlen = message.reply.data, <int>message.reply.size
+    set_data(sized, message.headers.data, message.headers.size, message.payload.size)
+
+
+cdef int publish_received(MqttPublisher client, Incoming* message) except -1:
+    """Process a valid PUBLISH."""
+    if not message.packet_id:
+        return admit(client, None, message)
+    cdef Answer answer = new_answer(
+        client, PUBACK if message.flags & 2 else PUBREC, message.packet_id
+    )
+    if client.received and message.packet_id in client.received:
+        if answer.kind == PUBACK:
+            raise wrong_packet(<int>PUBLISH, message.packet_id)
+    elif client.version == 5 and len(client.received) - client.restored >= client.receive_maximum:
+        raise MqttFault(Reason.RECEIVE_MAXIMUM_EXCEEDED)
+    elif not admit(client, answer, message):
+        answer.reason = NOT_AUTHORIZED
+    return enqueue(client, answer)
+
+
+cdef bint admit(MqttPublisher client, Answer answer, Incoming* message) except -1:
+    """The steps of ``delivery.publish``, with the keepers in between; False if it is refused."""
+    cdef Conn* conn = client.conn
+    cdef Sized sized
+    cdef Message* m = &sized.m
+    cdef bytes mapped
+    fill(&sized, conn.account, message)
+    if m.subject[0] == c'$' and starts_with(m.subject, m.slen, b"$MQTT.", 6):
+        report_fault(conn, PublishPermissionViolation(m.subject[:m.slen]))
+        return False
+    conn.in_msgs += 1
+    conn.in_bytes += m.size
+    conn.account.in_msgs += 1
+    conn.account.in_bytes += m.size
+    conn.active = True
+    if conn.account.mapper != NULL:
+        mapped = map_subject(conn, m)
+        message.subject = span_of(mapped)
+        fill(&sized, conn.account, message)
+    cdef uint64_t h = hash_bytes(m.subject, m.slen, &conn.core.hash_key)
+    if conn.trace:
+        (<object>conn.handler).traced("in", "MSG_PAYLOAD", <bytes>m.payload[:m.size])
+    if is_refused(conn, m, h):
+        return False
+    if answer is not None:
+        distribute(client, answer, message, &sized, h)
+    else:
+        route(conn, m, h)
+        if message.flags & RETAIN:
+            copy_retained(client, None, message)
+    return True
+
+
+cdef inline int route(Conn* conn, Message* m, uint64_t h) except -1:
+    """The number of deliveries. The message cannot be used afterwards."""
+    cdef bytes whole
+    if conn.closed:
+        return 0
+    if is_tracked(m.subject, m.slen):
+        track_answer(conn, m)
+    if conn.mapped_replies != NULL:
+        whole = find_mapped_reply(conn, conn.account, m)
+        if whole is not None:
+            m.subject = whole
+            m.slen = <int>len(whole)
+            return max(1, conn.core.send_gateway_reply(conn.core, conn, conn.account, m))
+    return match_and_deliver_parsed(conn, conn.account, m, h)
+
+
+cdef int distribute(
+    MqttPublisher client, Answer answer, Incoming* message, Sized* sized, uint64_t h
+) except -1:
+    """Publish a message with QoS 1 or 2 for its subscribers and its keepers."""
+    # an own reference: the test may replace itself
+    cdef Decisions streams = client.tickets.streams
+    cdef int keepers = RETAINED if message.flags & RETAIN else 0
+    if streams is not None and streams.allows(sized.m.subject, sized.m.slen):
+        keepers |= STREAM
+    if client.tickets.sessions:
+        keepers |= SESSIONS
+    answer.keepers = keepers
+    if answer.kind == PUBREC:
+        client.received[answer.packet_id] = None
+        client.number += 1
+    if keepers & STREAM:
+        if not route_with_ticket(client, answer, sized, h):
+            fail(answer, b"JetStream is not available")
+    elif not route(client.conn, &sized.m, h) and answer.kind == PUBACK:
+        answer.reason = NO_MATCHING_SUBSCRIBERS
+    if keepers & RETAINED and answer.failure is None:
+        copy_retained(client, answer, message)
+    if keepers & SESSIONS and answer.failure is None:
+        copy_for_sessions(client, answer, message, keepers == SESSIONS)
+    return 0
+
+
+cdef int route_with_ticket(MqttPublisher client, Answer answer, Sized* sized, uint64_t h) except -1:
+    cdef Message* m = &sized.m
+    cdef Buffer ticket
+    cdef bytes data
+    if answer.kind == PUBREC and client.session:
+        own = with_message_id(m.payload[:m.hdr], client.session, answer.packet_id, client.number)
+        data = own + m.payload[m.hdr:m.size + 2]
+        set_data(sized, data, len(own), m.size - m.hdr)
+    open_buffer(&ticket)
+    try:
+        put_ticket(&ticket, answer, STREAM)
+        m.reply, m.rlen = ticket.data, <int>ticket.size
+        return route(client.conn, m, h)
+    finally:
+        close_buffer(&ticket)
+
+
+cdef int publish_copy(
+    NativeTickets tickets, Answer answer, int keeper, Buffer* out, Span subject, Span payload
+) except -1:
+    """Publish the copy for a keeper; ``out`` has its headers."""
+    cdef Incoming copy
+    cdef Sized sized
+    cdef size_t headers = out.size
+    put(out, payload.data, payload.size)
+    put(out, b"\r\n", 2)
+    cdef size_t subject_at = out.size
+    cdef bytes prefix = tickets.retained if keeper == RETAINED else tickets.sessions
+    put_bytes(out, prefix)
+    put(out, subject.data, subject.size)
+    cdef size_t reply_at = out.size
+    if answer is not None:
+        put_ticket(out, answer, keeper)
+    copy.headers = span(out.data, headers)
+    copy.payload = span(out.data + headers, payload.size)
+    copy.subject = span(out.data + subject_at, reply_at - subject_at)
+    copy.reply = span(out.data + reply_at, out.size - reply_at)
+    fill(&sized, NULL, &copy)
+    spend(tickets.account.core, COPYING)
+    if prefix and publish_as_server(tickets.account.core, tickets.account, &sized.m):
+        return 0
+    return 0 if answer is None else fail(answer, b"JetStream is not available")
+
+
+cdef int put_retained_headers(Buffer* out, Incoming* message, bytes lines) except -1:
+    cdef Span headers = message.headers
+    cdef Span subject = message.subject
+    if behind(headers, b"\r\nNats-Msg-Id:").data != NULL:
+        return put_bytes(out, retained_headers(
+            headers.data[:headers.size], subject.data[:subject.size], not message.payload.size, lines
+        ))
+    put(out, headers.data, headers.size - 2)
+    put_bytes(out, b"Nmqtt-RTopic:")
+    cdef size_t start = out.size
+    if put_topic(out, subject) and is_header_value(span(out.data + start, out.size - start)):
+        put_bytes(out, b"\r\n")
+    else:
+        out.size = headers.size - 2
+    put_bytes(out, b"Nmqtt-RFlags:" if message.payload.size else b"Nmqtt-RFlags:-")
+    put_decimal(out, message.flags & (QOS_BITS | RETAIN))
+    put_bytes(out, b"\r\n")
+    put_bytes(out, lines)
+    return put_bytes(out, b"\r\n")
+
+
+cdef int copy_retained(MqttPublisher client, Answer answer, Incoming* message) except -1:
+    cdef Buffer out
+    open_buffer(&out)
+    try:
+        put_retained_headers(&out, message, client.retained_lines)
+        return publish_copy(
+            client.tickets, answer, RETAINED, &out, message.subject, message.payload
+        )
+    finally:
+        close_buffer(&out)
+
+
+cdef int copy_for_sessions(
+    MqttPublisher client, Answer answer, Incoming* message, bint is_only_keeper
+) except -1:
+    cdef bint is_held = answer.kind == PUBREC and len(client.session) > 0
+    cdef Span subject = message.subject
+    cdef Span payload = message.payload
+    cdef Buffer out
+    open_buffer(&out)
+    try:
+        put(&out, message.headers.data, message.headers.size - 2)
+        if client.session:
+            put_bytes(&out, b"Nmqtt-Session:")
+            put_bytes(&out, client.session)
+            if is_held:
+                put_bytes(&out, b" ")
+                put_decimal(&out, answer.packet_id)
+                put_bytes(&out, b" ")
+                put_decimal(&out, client.number)
+            put_bytes(&out, b"\r\n")
+        put_bytes(&out, b"\r\n")
+        if is_held and not is_only_keeper:
+            client.last_copy = (
+                answer, subject.data[:subject.size], out.data[:out.size], payload.data[:payload.size]
+            )
+            return 0
+        answer.is_held = is_held
+        return publish_copy(client.tickets, answer, SESSIONS, &out, subject, payload)
+    finally:
+        close_buffer(&out)
+
+
+cdef int publish_last_copy(MqttPublisher client) except -1:
+    cdef Answer answer
+    cdef Buffer out
+    answer, subject, headers, payload = client.last_copy
+    if answer.keepers & ~SESSIONS:
+        return 0
+    client.last_copy = None
+    if not answer.keepers or client.conn.closed:
+        return 0
+    answer.is_held = True
+    open_buffer(&out)
+    try:
+        put_bytes(&out, headers)
+        return publish_copy(
+            client.tickets, answer, SESSIONS, &out, span_of(subject), span_of(payload)
+        )
+    finally:
+        close_buffer(&out)
+
+
+# --- the ring ---------------------------------------------------------------------------
+
+cdef inline Answer new_answer(MqttPublisher client, int kind, int packet_id):
+    cdef Answer answer = Answer.__new__(Answer)
+    answer.owner, answer.kind, answer.packet_id = client, kind, packet_id
+    return answer
+
+
+cdef int release_received(MqttPublisher client, int packet_id) except -1:
+    """Process PUBREL, behind the PUBREC, for which a client might not have waited."""
+    return enqueue(client, new_answer(client, PUBCOMP, packet_id))
+
+
+cdef int enqueue(MqttPublisher client, Answer answer) except -1:
+    if client.ring is None:
+        if not answer.keepers:
+            return write_answer(client, answer)
+        client.ring = deque()
+    client.ring.append(answer)
+    return advance(client)
+
+
+cdef int advance(MqttPublisher client) except -1:
+    """Write the answers that are due, and pause or resume the input."""
+    cdef Answer answer
+    if client.last_copy is not None:
+        publish_last_copy(client)
+    while client.ring is not None and not (<Answer>client.ring[0]).keepers:
+        answer = client.ring.popleft()
+        if not client.ring:
+            client.ring = None
+        write_answer(client, answer)
+    cdef int most = client.receive_maximum // 2 if client.is_congested else client.receive_maximum
+    cdef bint congested = client.last_copy is not None or (
+        client.ring is not None and len(client.ring) > most
+    )
+    if congested != client.is_congested and not client.conn.closed:
+        client.is_congested = congested
+        client.handler.congested(congested)
+    return 0
+
+
+cdef int complete(MqttPublisher client, int packet_id) except -1:
+    client.received.pop(packet_id, None)
+    return acknowledge(client, PUBCOMP, packet_id, 0)
+
+
+cdef int write_answer(MqttPublisher client, Answer answer) except -1:
+    cdef int packet_id = answer.packet_id
+    cdef int reason = answer.reason
+    if client.has_failed or client.conn.closed:
+        return 0
+    if answer.kind == PUBCOMP:
+        if not (client.session and packet_id in client.received):
+            return complete(client, packet_id)
+        if client.released is None:
+            client.released = []
+        client.released.append(packet_id)
+        return 0
+    if answer.failure is not None:
+        # After a reason code, the client would use the id again while the store may hold it.
+        fail_client(client, not_committed(answer.failure, client.version < 5 or answer.is_held))
+        if answer.kind == PUBREC:
+            client.received.pop(packet_id, None)
+    elif answer.kind == PUBREC and not reason and packet_id not in client.received:
+        # the repetition of a message that has failed
+        reason = UNSPECIFIED_ERROR
+    return 0 if client.has_failed else acknowledge(client, answer.kind, packet_id, reason)
+
+
+cdef int report(MqttPublisher client) except -1:
+    """Give the handler what was collected for it."""
+    report_acknowledged(client)
+    if client.released is not None:
+        released, client.released = client.released, None
+        client.handler.released(released)
+    return 0
+
+
+cdef int fail_client(MqttPublisher client, object fault) except -1:
+    if fault.closes:
+        client.has_failed = True
+    report(client)
+    return report_fault(client.conn, fault)
