@@ -94,7 +94,6 @@ CALLED_FROM_OUTSIDE = {
     "pytest_addoption": "pytest",
     "pytest_configure": "pytest",
     "monitoring_port": "programs with a server inside",
-    "IMqttRouter": "the MQTT protocol",
     "connack": "the MQTT protocol",
     "connect_version": "the MQTT protocol",
     "parse_auth": "the MQTT protocol",

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import itertools
 import sys
+import weakref
 from dataclasses import replace
 
 import pytest
@@ -328,7 +330,24 @@ def test_a_session_holds_a_packet_id_only_after_the_stream_has_the_message(fleet
     assert device.say() == ack(PUBCOMP, 5)
 
 
-# --- time -------------------------------------------------------------------------------
+# --- time and memory --------------------------------------------------------------------
+
+
+@pytest.mark.skipif(
+    sys.implementation.name != "cpython", reason="needs reference counts: use CPython"
+)
+def test_a_closed_client_is_freed_without_the_collector(fleet: Fleet) -> None:
+    gc.disable()
+    try:
+        device = fleet.device(window=1)
+        device.subscribe(b"a/#", 1)
+        device.say(publish(b"a", flags=QOS1) * 3 + b"\x30\x10")
+        device.link.close()
+        freed = weakref.ref(fleet.peers.pop(device.name))
+        del device.link, device.mqtt, device
+        assert freed() is None
+    finally:
+        gc.enable()
 
 
 def test_a_long_input_takes_several_turns(fleet: Fleet) -> None:

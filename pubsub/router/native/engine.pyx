@@ -316,6 +316,9 @@ cdef class NativeLink:
         forget_input(conn)
         if self._mqtt is not None:
             self._mqtt.link_closed()
+            # It refers to the link: without the cycle, neither waits for the collector.
+            conn.mqtt = NULL
+            self._mqtt = None
         # Predicates usually refer to the handler; the collector does not see these references.
         self.set_permissions(None, None, None)
         assign_object(&conn.fed_while_parsing, None)

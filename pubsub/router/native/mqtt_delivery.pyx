@@ -244,6 +244,8 @@ cdef bint add_overlapping(
 
 cdef int send_to_mqtt(Conn* origin, Conn* dest, Sub* sub, Message* m) except -1:
     """Deliver a message that has matched a subscription; 0 if the client gets none."""
+    if dest.mqtt == NULL:
+        return 0
     cdef MqttOutput client = <MqttOutput>dest.mqtt
     cdef Grant grant
     cdef int first

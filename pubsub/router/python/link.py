@@ -526,6 +526,8 @@ class PythonLink(Link):
         self.router.detach(self)
         if self.mqtt is not None:
             self.mqtt.link_closed()
+            # It refers to the link: without the cycle, neither waits for the collector.
+            self.mqtt = None
         self.backlog.clear()
         self.plans.clear()
         self.routes.clear()
