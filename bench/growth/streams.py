@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import time
+from typing import Any
 
 from bench.clients import wait_for
 from bench.generator import Failure, build, converse
@@ -26,6 +27,7 @@ __all__ = [
     "restart_ids",
     "restart_log",
     "restart_sources",
+    "restore",
     "through_sources",
 ]
 
@@ -112,23 +114,47 @@ def list_subjects(site: Site) -> float:
     return site.cost_of_each(get)
 
 
+def _next_message(site: Site) -> Any:
+    wait_for([site.reader], lambda: bool(site.reader.messages), _PATIENCE, "no chunk or answer")
+    return site.reader.messages.pop(0)
+
+
+def _snapshot(site: Site, chunks: list[bytes]) -> Any:
+    """Add the chunks of a snapshot to a list, and return the answer to its request."""
+    answer = site.api.request("STREAM.SNAPSHOT.S", deliver_subject=DELIVERIES)
+    while not chunks or chunks[-1]:
+        chunk = _next_message(site)
+        chunks.append(chunk.payload)
+        if chunk.reply:
+            site.reader.send(f"PUB {chunk.reply} 0\r\n\r\n".encode())
+    return answer
+
+
 def back_up(site: Site) -> float:
     """Receive a snapshot of the stream that :func:`fill_subjects` has made."""
     chunks: list[bytes] = []
-    messages = site.reader.messages
-
-    def receive() -> None:
-        site.api.request("STREAM.SNAPSHOT.S", deliver_subject=DELIVERIES)
-        while not chunks or chunks[-1]:
-            wait_for([site.reader], lambda: bool(messages), _PATIENCE, "no chunk")
-            chunk = messages.pop(0)
-            chunks.append(chunk.payload)
-            if chunk.reply:
-                site.reader.send(f"PUB {chunk.reply} 0\r\n\r\n".encode())
-
-    cost = site.cost(receive)
+    cost = site.cost(lambda: _snapshot(site, chunks))
     archive = b"".join(S2Reader().feed(b"".join(chunks)))
     expect(b"S.%d" % (site.size - 1) in archive, True, "the last message is in the backup")
+    return cost
+
+
+def restore(site: Site) -> float:
+    """Restore the same stream from the server's own snapshot."""
+    chunks: list[bytes] = []
+    saved = _snapshot(site, chunks)
+    site.api.publish(b"", "$JS.API.STREAM.DELETE.S", b"")
+    site.api.answer()
+
+    def send() -> None:
+        answer = site.api.request("STREAM.RESTORE.S", config=saved["config"], state=saved["state"])
+        for chunk in chunks:
+            line = f"PUB {answer['deliver_subject']} {DELIVERIES} {len(chunk)}\r\n"
+            site.reader.send(line.encode() + chunk + b"\r\n")
+            _next_message(site)
+
+    cost = site.cost(send)
+    _expect_messages(site, site.size)
     return cost
 
 

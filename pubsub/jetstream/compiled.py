@@ -27,6 +27,7 @@ __all__ = [
     "compiled_delivery",
     "compiled_intake",
     "compiled_pages",
+    "is_compiled_store",
 ]
 
 _UNLIMITED = 2**62
@@ -73,6 +74,11 @@ def compiled_pages(stream: StreamContext) -> Any:
     from pubsub.jetstream.native.pages import PageReader
 
     return PageReader(stream.store, stream.config.name.encode(), stream.outlet, link)
+
+
+def is_compiled_store(store: object) -> bool:
+    """Whether compiled code can read and write the store of a stream."""
+    return COMPILED and type(store) in _compiled_classes()[1]
 
 
 def _compiled_link(stream: StreamContext) -> Any:

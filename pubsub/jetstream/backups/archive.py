@@ -10,7 +10,11 @@ from collections.abc import Iterator
 from typing import NamedTuple, cast
 
 from pubsub.jetstream.backups.bounds import Bounds, check_size
-from pubsub.jetstream.backups.contents import InvalidArchive
+from pubsub.jetstream.backups.contents import InvalidArchive, MessageRun
+from pubsub.jetstream.extensions import COMPILED
+
+if COMPILED:
+    from pubsub.jetstream.native.archiving import find_run
 
 __all__ = ["CONSUMERS", "END", "MAGIC", "ArchiveEntry", "ArchiveReader", "pack_entry", "pack_head"]
 
@@ -83,6 +87,10 @@ class ArchiveReader:
 
         :raises InvalidArchive: the data is damaged, or is not an archive.
         """
+        return cast("Iterator[ArchiveEntry]", self.feed_runs(data, joined=False))
+
+    def feed_runs(self, data: bytes, *, joined: bool) -> Iterator[ArchiveEntry | MessageRun]:
+        """The same; with ``joined`` and compiled code, ordinary messages are not decoded."""
         if self.is_complete:
             return
         self._buffer += data
@@ -96,6 +104,10 @@ class ArchiveReader:
         at = 0
         try:
             while not self.is_complete:
+                if joined and COMPILED and (run := find_run(self._buffer, at)):
+                    at += len(run[0])
+                    yield MessageRun(*run)
+                    continue
                 entry, at = self._read(at)
                 if entry == END:
                     self.is_complete = True

@@ -11,6 +11,7 @@ __all__ = [
     "Content",
     "Creation",
     "InvalidArchive",
+    "MessageRun",
     "Removal",
     "SavedConsumer",
     "SavedRecord",
@@ -30,6 +31,16 @@ class SequenceRange(NamedTuple):
     last: int
     #: the time of the last message, which may be deleted; 0 if unknown
     time: int = 0
+
+
+class MessageRun(NamedTuple):
+    """The entries of valid messages in an archive, in their order; their number; and the first and
+    the last of their sequences."""
+
+    entries: bytes
+    messages: int
+    first: int
+    last: int
 
 
 class Removal(NamedTuple):
@@ -69,5 +80,5 @@ class SavedRecord(NamedTuple):
 
 #: Messages are in the order of the stream.
 Content: TypeAlias = (
-    StoredMessage | SequenceRange | Removal | SavedConsumer | Creation | SavedRecord
+    StoredMessage | MessageRun | SequenceRange | Removal | SavedConsumer | Creation | SavedRecord
 )

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import as_json_object, go_json
 from pubsub.jetstream import errors
+from pubsub.jetstream.backups.archive import MAGIC, ArchiveReader
 from pubsub.jetstream.backups.bounds import (
     LARGEST_JSON,
     PER_DELIVERY,
@@ -24,6 +25,7 @@ from pubsub.jetstream.backups.contents import (
     Content,
     Creation,
     InvalidArchive,
+    MessageRun,
     Removal,
     SavedConsumer,
     SavedRecord,
@@ -36,10 +38,12 @@ from pubsub.jetstream.backups.progress import (
     read_redelivered,
     store_progress,
 )
+from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.record import MARKS, ConsumerRecord
 from pubsub.jetstream.consumers.rules import check_consumer
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.fields import parse_moment
 from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.names import MAX_NAME, is_record, is_valid_name
@@ -48,6 +52,9 @@ from pubsub.jetstream.origins.positions import is_origin_record
 from pubsub.router.subjects import is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
 from pubsub.wire.long_json import decode_long, release
+
+if COMPILED:
+    from pubsub.jetstream.native.archiving import store_run
 
 if TYPE_CHECKING:
     from array import array
@@ -97,7 +104,8 @@ class StreamFiller:
     :param config: its configuration, complete and valid.
     :param create: creates the store of the stream, with the configuration :data:`INCOMPLETE`;
         called with the sequence of the first message.
-    :param check_space: called with the bytes before each message is stored; may raise an error.
+    :param check_space: called with the bytes for each message or run, before its commit; may raise
+        an error.
     :param now: returns the time in nanoseconds since 1970.
     :param bounds: those of the backup.
     :param is_restore: the new stream has another time of creation than the saved one.
@@ -139,6 +147,8 @@ class StreamFiller:
         """
         if isinstance(content, StoredMessage):
             self._append(content)
+        elif isinstance(content, MessageRun):
+            self._append_run(content)
         elif isinstance(content, SequenceRange):
             self._set_range(content)
         elif isinstance(content, Removal):
@@ -191,6 +201,17 @@ class StreamFiller:
             store.skip(seq - self._next)
         store.append(_in_range(time), subject, headers, payload)
         self._next = seq + 1
+
+    def _append_run(self, run: MessageRun) -> None:
+        store = self.store
+        assert store is not None, "an archive begins with its sequences"
+        if is_compiled_store(store) and self._next <= run.first and run.last <= self._last:
+            store_run(store, run.entries)
+            self._next = run.last + 1
+            self._check_space(store.size)
+            return
+        for subject, time, seq, headers, payload in ArchiveReader().feed(MAGIC + run.entries):
+            self._append(StoredMessage(seq, time, subject, headers, payload))
 
     def _remove(self, content: Removal) -> Steps[None]:
         store, searches = self.store, 0

@@ -15,6 +15,7 @@ from pubsub.jetstream.backups.contents import (
     Content,
     Creation,
     InvalidArchive,
+    MessageRun,
     SavedConsumer,
     SequenceRange,
 )
@@ -29,7 +30,8 @@ __all__ = ["BackupReader"]
 class _Messages:
     """An archive of messages."""
 
-    def __init__(self, bounds: Bounds) -> None:
+    def __init__(self, bounds: Bounds, joined: bool) -> None:
+        self._joined = joined
         self._archive = ArchiveReader(bounds)
         self._started = False
 
@@ -38,15 +40,18 @@ class _Messages:
         return self._archive.is_complete
 
     def feed(self, data: bytes) -> Iterator[Content]:
-        for name, time, seq, headers, payload in self._archive.feed(data):
+        for entry in self._archive.feed_runs(data, joined=self._joined):
             if not self._started:
-                if name != b"state.json":
+                if isinstance(entry, MessageRun) or entry.name != b"state.json":
                     raise InvalidArchive("expected state.json first")
                 self._started = True
-                yield _sequence_range(payload)
-            elif not seq and name.startswith(CONSUMERS):
-                yield SavedConsumer(name.removeprefix(CONSUMERS), payload)
+                yield _sequence_range(entry.payload)
+            elif isinstance(entry, MessageRun):
+                yield entry
+            elif not entry.seq and entry.name.startswith(CONSUMERS):
+                yield SavedConsumer(entry.name.removeprefix(CONSUMERS), entry.payload)
             else:
+                name, time, seq, headers, payload = entry
                 yield StoredMessage(seq, time, name, headers, payload)
 
 
@@ -85,9 +90,13 @@ class _Files:
 
 
 class BackupReader:
-    """Decodes a backup that arrives in pieces of any size."""
+    """Decodes a backup that arrives in pieces of any size.
 
-    def __init__(self, bounds: Bounds | None = None) -> None:
+    :param joined: whether the contents may be runs of messages.
+    """
+
+    def __init__(self, bounds: Bounds | None = None, *, joined: bool = False) -> None:
+        self._joined = joined
         self._bounds = bounds or Bounds()
         self._records = RecordReader(self._bounds)
         self._frames = S2Reader(known={CHUNK_TYPE: self._records.add})
@@ -120,7 +129,10 @@ class BackupReader:
                 if len(self._start) < len(MAGIC):
                     continue
                 part, self._start = self._start, b""
-                self._format = (_Messages if part.startswith(MAGIC) else _Files)(self._bounds)
+                if part.startswith(MAGIC):
+                    self._format = _Messages(self._bounds, self._joined)
+                else:
+                    self._format = _Files(self._bounds)
             yield from self._format.feed(part)
         if not self._records.is_complete:
             raise InvalidArchive("the records of the backup are not complete")

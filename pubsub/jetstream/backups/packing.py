@@ -7,6 +7,7 @@ work can be interrupted, and Deferreds to wait for.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
@@ -29,7 +30,9 @@ from pubsub.jetstream.backups.progress import (
     progress_to_json,
 )
 from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_record, pack_start
+from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.errors import OutcomeUnknown
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.names import is_record
 from pubsub.jetstream.origins.positions import is_origin_record
 from pubsub.jetstream.store.memory import MemoryConsumer
@@ -38,13 +41,16 @@ from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.json_pieces import go_json_pieces
 
+if COMPILED:
+    from pubsub.jetstream.native.archiving import pack_stored
+
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.host import HostedStream
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IConsumerStore
+    from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
 __all__ = ["FILES", "PACKERS", "EncodedChunk", "Parts"]
 
@@ -60,8 +66,8 @@ class EncodedChunk(NamedTuple):
 
 Parts: TypeAlias = "Iterator[bytes | EncodedChunk | Deferred[Any] | None]"
 
-#: The number of messages to read at once.
-_ENTRIES = 32
+#: The number of messages to read at once: in Python, and in compiled code.
+_ENTRIES, _RUN = 32, 2048
 _SECOND = 1_000_000_000
 
 
@@ -133,22 +139,44 @@ def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
         entry = ArchiveEntry(CONSUMERS + consumer.name.encode(), now)
         yield pack_head(entry, sum(map(len, pieces)))
         yield from pieces
-    messages = each_message(store, None, store.first_seq, fetching=True)
-    for number, message in enumerate(messages, 1):
+    yield from _pack_stored(store, last)
+    yield from records.pack_rest()
+    yield pack_entry(END)
+
+
+def _pack_stored(store: IStreamStore, last: int) -> Parts:
+    """Encode the messages up to a sequence."""
+    seq = max(store.first_seq, 1)
+    while 0 < seq <= last:
+        if is_compiled_store(store):
+            found, following = store.search(None, seq, _RUN)
+            seqs = [*found[: bisect_right(found, last)]]
+            entries, count = pack_stored(store, seqs)
+            seq = seqs[count] if count < len(seqs) else following
+            yield entries
+            yield None
+            if count or not seqs:
+                continue
+        seq = yield from _pack_some(store, seq, last)
+
+
+def _pack_some(store: IStreamStore, seq: int, last: int) -> Steps[int]:
+    """Load and encode the next messages, which may be distant or damaged; return the sequence to
+    continue with, 0 after the last one."""
+    count = 0
+    for message in each_message(store, None, seq, fetching=True):
         if not isinstance(message, StoredMessage):
             yield message
             continue
-        if message.seq > last:
+        seq, time, subject, headers, payload = message
+        if seq > last:
             break
-        yield pack_entry(
-            ArchiveEntry(
-                message.subject, message.time, message.seq, message.headers, message.payload
-            )
-        )
-        if number % _ENTRIES == 0:
+        yield pack_entry(ArchiveEntry(subject, time, seq, headers, payload))
+        count += 1
+        if count == _ENTRIES:
             yield None
-    yield from records.pack_rest()
-    yield pack_entry(END)
+            return seq + 1
+    return 0
 
 
 def _progress_of(consumer: Consumer) -> IConsumerStore:

@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from pubsub.gojson import InvalidJson, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.backups.bounds import Bounds
-from pubsub.jetstream.backups.contents import Content, InvalidArchive, SavedConsumer
+from pubsub.jetstream.backups.contents import Content, InvalidArchive, MessageRun, SavedConsumer
 from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
 from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
@@ -52,17 +52,20 @@ _MOST_RESTORES = 16
 def _size_of(content: Content) -> int:
     if isinstance(content, StoredMessage):
         return len(content.subject) + len(content.headers) + len(content.payload)
+    if isinstance(content, MessageRun):
+        return len(content.entries)
     return len(content.text) if isinstance(content, SavedConsumer) else 0
 
 
 def _next_part(contents: Iterator[Content]) -> list[Content]:
     """Decompress and parse a part of a chunk, which is empty at its end. Runs in a thread, since a
     megabyte takes up to half a second."""
-    part, size = [], 0
+    part, count, size = [], 0, 0
     for content in contents:
         part.append(content)
         size += _size_of(content)
-        if len(part) >= _PART or size >= _PART_BYTES:
+        count += content.messages if isinstance(content, MessageRun) else 1
+        if count >= _PART or size >= _PART_BYTES:
             break
     return part
 
@@ -96,7 +99,7 @@ class Restore:
         self._config = config
         self._finished = finished
         bounds = Bounds(account.free_space(config.storage, config.num_replicas))
-        self._backup = BackupReader(bounds)
+        self._backup = BackupReader(bounds, joined=True)
         self._filler = StreamFiller(
             config,
             partial(account.create_store, config, INCOMPLETE),
@@ -170,7 +173,7 @@ class Restore:
                     return
                 yield from self._filler.add(content)
                 work += _size_of(content) + _STEP_BYTES // _STEP
-                if work >= _STEP_BYTES:
+                if work >= _STEP_BYTES or isinstance(content, MessageRun):
                     work = 0
                     yield
             if self._filler.store is not None and not self._ended:

@@ -39,6 +39,7 @@ COVERS = {
     "reader": "jetstream/native/test_reader.py",
     "stored": "jetstream/native/test_delivery.py",
     "changes": "jetstream/store/test_replica_histories.py",
+    "archiving": "jetstream/native/test_archiving.py",
     "pages": "jetstream/native/test_pages.py",
     "delivery": "jetstream/native/test_delivery.py",
     "runs": "jetstream/store/files/test_runs.py",
