@@ -128,15 +128,22 @@ def counts(
         yield from counts(index, selected, seq)
 
 
-def last_at_once(index: MessageIndex, selected: ISubjectFilter) -> int | None:
-    """The last message that a filter selects, 0 if there is none; ``None`` if that takes long."""
+def last_at_once(
+    index: MessageIndex, selected: ISubjectFilter, *, briefly: bool = False
+) -> int | None:
+    """The last message that a filter selects, 0 if there is none; ``None`` if that takes long.
+
+    :param briefly: give up after microseconds instead of milliseconds.
+    """
     table = index.table
     numbers = table.matching(selected, _SOME)
     if numbers is None:
         selection = SelectedNumbers(table, selected)
-        if last := _previous(index, selection, index.last_seq, selection.reach):
+        if last := _previous(
+            index, selection, index.last_seq, _NEAR if briefly else selection.reach
+        ):
             return last
-        numbers = table.matching(selected, _MANY)
+        numbers = None if briefly else table.matching(selected, _MANY)
     return None if numbers is None else table.span(numbers, 0)[1].last
 
 

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 from random import Random
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.store import queries
+from pubsub.jetstream.streams import last_sequences, search
 from tests.jetstream.world import World
 
 _SEQ = "Nats-Expected-Last-Subject-Sequence"
 _WRONG = 10071
 
 
-@pytest.fixture(params=["at once", "in steps"])
+@pytest.fixture(params=["at once", "in steps", "with an index"])
 def either_way(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also search as for a pattern with which the tree of subjects gives up."""
-    if request.param == "in steps":
-        monkeypatch.setattr(queries, "last_at_once", lambda index, selected: None)
+    if request.param != "at once":
+        monkeypatch.setattr(queries, "last_at_once", lambda index, selected, briefly=False: None)
+    if request.param == "with an index":
+        monkeypatch.setattr(last_sequences, "_SEARCHES", 1)
 
 
 def expect(seq: int, pattern: str) -> tuple[str, str]:
@@ -107,6 +111,25 @@ def test_a_condition_does_not_compare_all_subjects(
         assert answer["seq"] == 501 + cart
 
 
+@pytest.mark.parametrize("conditions", [40, 200])
+def test_a_rare_token_between_wildcards_takes_a_bounded_number_of_searches(
+    world: World, conditions: int
+) -> None:
+    world.stream()
+    for number in range(2000):
+        world.client().publish(b"S.%d.k%d.a" % (number, number), b"")
+    world.advance()
+    with (
+        mock.patch.object(last_sequences, "last_sequence", wraps=search.last_sequence) as searches,
+        mock.patch.object(last_sequences, "each_subject", wraps=search.each_subject) as passes,
+    ):
+        for key in range(conditions):
+            answer = world.publish(f"S.new.k{key}.b", b"", *expect(key + 1, f"S.*.k{key}.*"))
+            assert answer["seq"] == 2001 + key
+    assert (searches.call_count, passes.call_count) == (31, 1)
+
+
+@pytest.mark.usefixtures("either_way")
 @pytest.mark.parametrize("seed", range(5))
 def test_the_condition_follows_all_changes_of_the_stream(world: World, seed: int) -> None:
     random, last = Random(seed), 0
@@ -116,8 +139,8 @@ def test_the_condition_follows_all_changes_of_the_stream(world: World, seed: int
         tokens = ["S", *random.choices("ab", k=random.randint(1, 3))]
         pattern = [random.choice([token, token, "*"]) for token in tokens]
         text = ".".join(random.choice([pattern, [*pattern[:-1], ">"]]))
-        found = store.last_message(SubjectFilter([text]))
-        last = world.publish(".".join(tokens), b"", *expect(found.seq if found else 0, text))["seq"]
+        lasts = [state.last for _, state in store.subjects(SubjectFilter([text]))]
+        last = world.publish(".".join(tokens), b"", *expect(max(lasts, default=0), text))["seq"]
         assert last
         if random.random() < 0.4:
             world.request("STREAM.MSG.DELETE.S", {"seq": max(1, last - random.randrange(4))})

@@ -33,7 +33,7 @@ def _small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
                 yield array("I", filter(index.table.numbered, numbers[at : at + 32]))
 
     monkeypatch.setattr(queries, "subject_parts", small_parts)
-    monkeypatch.setattr(queries, "last_at_once", lambda index, selected: None)
+    monkeypatch.setattr(queries, "last_at_once", lambda index, selected, briefly=False: None)
 
 
 @pytest.fixture
