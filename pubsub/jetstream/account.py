@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -26,6 +28,7 @@ from pubsub.jetstream.origins.stream import StreamOrigins
 from pubsub.jetstream.streams.commit_queue import CommitQueue
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
+from pubsub.jetstream.streams.subject_pages import SubjectPages
 from pubsub.jetstream.unserved import UnservedStreams
 from pubsub.jetstream.usage import (
     UNLIMITED,
@@ -106,6 +109,9 @@ class JetStreamAccount:
         self.faults = faults
         self.usage = AccountUsage(limits)
         self.streams: dict[str, HostedStream] = {}
+        #: their sorted names, and the number of their consumers by whether lists include them
+        self.names: list[str] = []
+        self.consumer_counts: Counter[bool] = Counter()
         #: its streams that do not run; their names are taken
         self.unserved = UnservedStreams(server)
         #: whether the account has lost JetStream; it gets another object if it has it again
@@ -129,6 +135,7 @@ class JetStreamAccount:
             if IReservingStore.providedBy(store)
         }
         self._server = server
+        self.subject_pages = SubjectPages(clock, slices)
         self.commit_queue = CommitQueue(clock)
         self.open_batches = server.open_batches
         self._router = router
@@ -247,7 +254,18 @@ class JetStreamAccount:
         sink = make_sink(stream.context.notices.paced(stream.receive), stream.traces.watch)
         origins = StreamOrigins(stream, self.client, make_sink, self.interest)
         hosted = HostedStream(stream, self.client, sink, self._inbox, self.advisories, origins)
+        assert config.name not in self.streams
+        hosted.counts = self.consumer_counts
         self.streams[config.name] = hosted
+        insort(self.names, config.name)
+        return hosted
+
+    def _remove(self, name: str) -> HostedStream:
+        hosted = self.streams.pop(name)
+        del self.names[bisect_left(self.names, name)]
+        listed = len(hosted.listed_consumers)
+        hosted.counts = Counter({True: listed, False: len(hosted.consumers) - listed})
+        self.consumer_counts.subtract(hosted.counts)
         return hosted
 
     def selecting(self, subject: str) -> set[str]:
@@ -304,7 +322,7 @@ class JetStreamAccount:
         yield from hosted.leave()
         yield from hosted.stream.forget_ids()
         yield from self.subjects.release(name, hosted.stream.config.subjects)
-        del self.streams[name]
+        self._remove(name)
         hosted.destroy()
         release(self.usages, hosted.stream.config)
         # in a cluster, the server that has deleted it does that: it may run nowhere
@@ -377,7 +395,7 @@ class JetStreamAccount:
 
     def _detach(self, name: str, error: ApiError) -> Stream:
         """Unsubscribe a stream and its consumers, and refuse the requests about it."""
-        hosted = self.streams.pop(name)
+        hosted = self._remove(name)
         hosted.stream.context.work.stop(error)
         self.consumers.forget(hosted)
         release(self.usages, hosted.stream.config)
@@ -386,6 +404,7 @@ class JetStreamAccount:
 
     def leave(self) -> None:
         """Stop publishing, after all streams are closed."""
+        self.subject_pages.close()
         self.commit_queue.close()
         self._inbox.close()
         self.client.close()

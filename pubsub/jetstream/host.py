@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -77,6 +78,8 @@ class HostedStream:
         self.listed_consumers: list[str] = []
         #: the number of consumers to which limits apply
         self._limited = 0
+        #: counts the consumers by whether lists include them, with those of the other streams
+        self.counts: Counter[bool] = Counter()
         self._client = client
         self._sink = sink
         self._inbox = inbox
@@ -269,6 +272,7 @@ class HostedStream:
             progress,
         )
         self.consumers[name] = consumer
+        self.counts[not config.direct] += 1
         self._limited += not config.is_for_copies
         if not config.direct:
             insort(self.listed_consumers, name)
@@ -336,6 +340,7 @@ class HostedStream:
         """Delete an existing consumer; see :meth:`Consumer.destroy`."""
         _leave(self._inbox, self._sids.pop(name))
         consumer = self.consumers.pop(name)
+        self.counts[not consumer.config.direct] -= 1
         self._limited -= not consumer.config.is_for_copies
         if not consumer.config.direct:
             del self.listed_consumers[bisect_left(self.listed_consumers, name)]

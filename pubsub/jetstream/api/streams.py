@@ -31,11 +31,9 @@ from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.direct import GetRequest
 from pubsub.jetstream.streams.fetching import fetched
 from pubsub.jetstream.streams.search import (
-    count_subjects,
     deleted,
     last_message,
     next_message,
-    release,
 )
 from pubsub.steps import Collected, awaited, discard
 
@@ -251,32 +249,28 @@ def _detailed_info(
     missing: Collected[int] = Collected()
     if body.deleted_details:
         missing = yield from deleted(store)
-    found: Collected[tuple[bytes, int]] = Collected()
-    subjects: dict[str, int] = {}
+    subjects = b""
 
     def describe() -> None:
-        answer.update(_full_info(request, hosted, NO_PAGE, deleted=missing, subjects=subjects))
+        answer.update(_full_info(request, hosted, NO_PAGE, deleted=missing, subjects={"": 0}))
 
     if body.subjects_filter:
+        # unlike lists, this answer of nats-server repeats an offset after the end
+        offset = max(body.offset, 0)
+        part, pages = range(offset, offset + _MOST_SUBJECTS), request.account.subject_pages
         # the state has to be that of the moment at which the subjects were counted
-        found = yield from count_subjects(store, make_filter([body.subjects_filter]), describe)
-        part = page(found, body.offset, _MOST_SUBJECTS)
-        for number, (subject, messages) in enumerate(part.items, 1):
-            subjects[subject.decode(errors="replace")] = messages
-            if number % 256 == 0:
-                yield
-        if found:
-            # unlike lists, this answer of nats-server repeats an offset after the end
-            answer.update(part.fields, offset=max(body.offset, 0))
+        stream = hosted.stream.context
+        subjects, total = yield from pages.read(stream, body.subjects_filter, part, describe)
+        if total:
+            answer.update(total=total, offset=offset, limit=_MOST_SUBJECTS)
     else:
         describe()
     if not subjects:
         del answer["state"]["subjects"]
     encoded = yield from request.encode(answer)
-    # a page of subjects is freed in a few milliseconds
-    yield from release(found)
     yield from discard(missing)
-    return encoded
+    # no text contains this, since its quotation marks would be escaped
+    return EncodedAnswer(encoded.text.replace(b'{"":0}', b"{%b}" % subjects, 1))
 
 
 def _purge(request: ApiRequest) -> Steps[dict[str, Any]]:

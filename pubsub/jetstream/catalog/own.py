@@ -36,15 +36,12 @@ def account_totals(account: JetStreamAccount) -> dict[str, int]:
     streams are in it a second time, with their tier: ``storage``, ``R3.storage``."""
     totals = Counter(account.usage.figures())
     totals.update(streams=account.stream_count, requests=account.requests, refused=account.refused)
-    totals["consumers"], limits = 0, account.limits
-    if account.homes is None:
-        totals["consumers"] = sum([len(each.consumers) for each in account.streams.values()])
-        return totals
-    for hosted in account.streams.values():
-        # in a cluster, nats-server does not count those that mirrors and sources read with
-        listed, config = hosted.listed_consumers, hosted.stream.config
-        totals["consumers"] += len(listed)
-        for name in listed if limits.tiers and config.num_replicas > 1 else ():
+    counts, limits = account.consumer_counts, account.limits
+    # in a cluster, nats-server does not count those that mirrors and sources read with
+    totals["consumers"] = counts.total() if account.homes is None else counts[True]
+    for hosted in account.streams.values() if limits.tiers and account.homes is not None else ():
+        config = hosted.stream.config
+        for name in hosted.listed_consumers if config.num_replicas > 1 else ():
             tier = consumer_tier(hosted.consumers[name].config, config, limits)
             totals[f"R{tier}.consumers"] += 1
     return totals
@@ -78,12 +75,14 @@ class OwnCatalog:
         yield from ()
 
     def names(self, subject: str) -> Steps[Sequence[str]]:
-        """Return the sorted names of the streams."""
+        """Return the sorted names of the streams, which are valid until the next step."""
         account = self._account
         yield from ()
         if subject:
             return sorted(account.selecting(subject))
-        return sorted([*account.streams, *(stream.name for stream in account.unserved)])
+        if not account.unserved:
+            return account.names
+        return sorted([*account.names, *(stream.name for stream in account.unserved)])
 
     def infos(self, names: Sequence[str]) -> Steps[StreamInfos]:
         """Describe streams."""

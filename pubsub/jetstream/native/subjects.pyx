@@ -8,6 +8,7 @@ from array import array as make_array
 from os import urandom
 
 from cpython.array cimport array, clone
+from cpython.mem cimport PyMem_Free
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t, uint64_t
 from libc.string cimport memcpy
 
@@ -28,8 +29,8 @@ cdef enum:
     SLOW_STEP = 256
     # The number of subjects from which on their data is not in the caches of the processor.
     MANY = 4096
-    # The subjects that ``popitem`` removes.
-    POPPED = 16
+    # The texts that ``popitem`` frees.
+    POPPED = 128
 
 cdef array NUMBERS = make_array("I")
 cdef array SEQUENCES = make_array("Q")
@@ -183,6 +184,20 @@ cdef int name_all(SubjectTable table, bytes numbers, bytes lengths, bytes texts)
     return 0
 
 
+cdef class Texts:
+    """Frees the texts of a tree that nothing else uses, without keeping its lists in order."""
+
+    cdef TokenTree tree
+
+    def __len__(self):
+        return 0 if self.tree is None else self.tree.top
+
+    def popitem(self):
+        for _ in range(min(len(self), POPPED)):
+            PyMem_Free(leaf_at(self.tree, self.tree.top).text)
+            self.tree.top -= 1
+
+
 cdef class SubjectTable:
     """The subjects that have messages, by their texts and their numbers."""
 
@@ -217,15 +232,12 @@ cdef class SubjectTable:
     def remove(self, IndexedSubject known not None):
         self.delete(self.existing(known.number))
 
-    def popitem(self):
-        cdef int left = POPPED
-        if self.remaining == 0:
-            self.remaining = self.tree.top
-        while left and self.remaining and self.tree.used:
-            if state_at(self, self.remaining).number:
-                self.delete(state_at(self, self.remaining))
-                left -= 1
-            self.remaining -= 1
+    def take_all(self):
+        cdef Texts texts = Texts()
+        texts.tree, self.tree = self.tree, TokenTree()
+        free_pages(&self.states)
+        free_chains(&self.by_number)
+        return texts
 
     def subtract(self, array numbers, uint64_t start):
         cdef dict texts = {}

@@ -234,8 +234,10 @@ class MessageIndex:
 
     def _discard(self, state: Mapping[str, Any]) -> None:
         """Free the dictionaries of an earlier state."""
-        for items in filter(None, map(state.get, ("table", "_blocks"))):
-            self.discard(items)
+        if table := state.get("table"):
+            self.discard(table.take_all())
+        if blocks := state.get("_blocks"):
+            self.discard(blocks)
 
     # reverting changes, in the reverse order
 
@@ -522,8 +524,10 @@ class MessageIndex:
         """
         low, high = self.first_seq, self.last_seq + 1
         while low < high:
-            middle = (low + high) // 2
-            live = self._next_live(middle)
+            # the roundest sequence, so that all searches begin with the same few messages
+            bits = (low - 1 ^ high - 1).bit_length() - 1
+            middle = high - 1 >> bits << bits
+            live = middle if middle in self else self._next_live(middle)
             if live >= high or time_of(live) >= time:
                 high = middle
             else:

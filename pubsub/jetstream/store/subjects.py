@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
@@ -108,6 +108,12 @@ class SubjectTable:
         if self._by_text.get(known.text) is known:
             del self._by_text[known.text]
             self._tree.remove(known.text)
+
+    def take_all(self) -> Sized:
+        """Remove all subjects at once. ``popitem`` of the result frees their memory in steps."""
+        taken = SubjectTable(self.numbers)
+        taken.__dict__, self.__dict__ = self.__dict__, taken.__dict__
+        return taken
 
     def popitem(self) -> None:
         """Remove any subjects, so that a table can be freed in steps, like a dictionary."""

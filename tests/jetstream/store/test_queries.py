@@ -230,12 +230,14 @@ def test_numbers_far_apart_are_not_confused() -> None:
 
 
 def test_a_large_table_is_freed_in_steps() -> None:
-    own = _filled(b"k.%d" % key for key in range(5000))
+    own = _filled(b"k.%d" % key for key in range(15_000))
     table, steps = own.table, 0
     stale = table.get(b"k.1")
+    discarded: list[Any] = []
+    own.discard = discarded.append
     own.clear()
-    while table:
-        table.popitem()
+    while discarded[0]:
+        discarded[0].popitem()
         steps += 1
     assert steps > 100
     assert stale is not None

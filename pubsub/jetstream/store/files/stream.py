@@ -66,6 +66,8 @@ RECLAIM_AFTER = 64 * 1024
 _SHORT_SEGMENT = 16 * 1024
 #: How often a write gets space from the reserve: other programs may be faster to take it.
 _ATTEMPTS = 3
+#: The distance of the messages whose times are remembered, and their number: 100 kB.
+_ROUND, _TIMES = 32, 1024
 #: A place after every possible entry.
 _END = 2**63
 
@@ -149,6 +151,8 @@ class FileStream(ReplicatedStream):
     def _adopt(self, contents: Contents) -> None:
         """Replace the state by the one from the log."""
         self._index = contents.index
+        #: the times that are read again and again: by each info, and by each search for a time
+        self._times: dict[int, int] = {}
         for key in self._index.live.keys() - contents.segments.keys():
             # recovery has discarded this segment, and the next one gets its number
             del self._index.live[key]
@@ -665,13 +669,23 @@ class FileStream(ReplicatedStream):
 
     def time_of(self, seq: int) -> int:
         """The time when a message was stored."""
-        with contextlib.suppress(StoreFailed):
-            found = self._index.find(seq)
-            if found is not None and (time := self.log.time_of(found[1], seq)):
-                return time
-            if (message := self.load(seq)) is not None:
-                return message.time
-        return 0
+        found = self._index.find(seq)
+        if found is None:
+            return 0
+        if time := self._times.get(seq):
+            return time
+        try:
+            time = self.log.time_of(found[1], seq)
+            if not time and (message := self.load(seq)) is not None:
+                time = message.time
+        except StoreFailed:
+            return 0
+        # a sequence that is on disk is never used again
+        if found[1] < self.log.synced and (seq % _ROUND == 0 or seq == self.first_seq):
+            if len(self._times) > (_TIMES if seq != self.first_seq else 1):
+                self._times.clear()
+            self._times[seq] = time
+        return time
 
     # consumers
 
