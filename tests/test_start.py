@@ -126,6 +126,15 @@ def test_unconfigured_modules_are_not_imported(start: Start, free_port: Callable
     assert sorted(loaded.intersection(UNUSED)) == []
 
 
+def test_a_single_jetstream_imports_no_replication(
+    start: Start, free_port: Callable[[], int], tmp_path: Path
+) -> None:
+    loaded = loaded_by(start, free_port, "-js", "-sd", str(tmp_path))
+    unused = ("catalog.meta", "catalog.moves", "catalog.operations", "replicas", "shards")
+    assert "pubsub.jetstream.service" in loaded
+    assert not loaded & {*UNUSED, "zoneinfo", *(f"pubsub.jetstream.{each}" for each in unused)}
+
+
 def test_configured_modules_are_imported(start: Start, free_port: Callable[[], int]) -> None:
     """Shows that the test above can fail."""
     loaded = loaded_by(start, free_port, "-m", str(free_port()))

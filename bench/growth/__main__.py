@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import compileall
 import dataclasses
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+import pubsub
 from bench import plots, publishing
 from bench.growth import picture
 from bench.growth.report import render, results
@@ -89,6 +91,8 @@ def _plan(options: argparse.Namespace) -> Plan:
     servers = chosen_servers(options)
     if len(servers) > 2:
         raise ValueError("the verdicts need one peer, not several")
+    # As pip does. With PYTHONDONTWRITEBYTECODE, each restart would compile the edited modules.
+    compileall.compile_dir(Path(pubsub.__file__).parent, quiet=2)
     sites = _Sites(options.scale)
     plan = plan_for(list(rows), servers, lambda name, server: sites.measure(rows[name], server))
     most_rounds = {name: row.rounds for name, row in rows.items() if row.rounds}

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred, gatherResults
 from zope.interface import implementer
 
-from pubsub.gojson import decode_object
+from pubsub.gojson import decode_plain
 from pubsub.jetstream import errors
 from pubsub.jetstream.account_consumers import AccountConsumers
 from pubsub.jetstream.admission import StreamAdmission
@@ -277,7 +277,7 @@ class JetStreamAccount:
 
         :raises ApiError: the configuration of the stream cannot be read.
         """
-        config = StreamConfig.from_json(decode_object(store.config), unknown=lambda name: None)
+        config = StreamConfig.from_json(decode_plain(store.config), unknown=lambda name: None)
         _check_stored(config, store.name)
         hosted = self.host(config, store)
         count_reserved(self.usages, config)

@@ -7,6 +7,9 @@
         name: str = text("name", always=True)
         max_age: int = duration("max_age")
 
+The class of a request, which one function reads, is defined with ``eq=False, repr=False`` instead:
+each generated method is compiled at each start of the server.
+
 nats-server decodes requests into Go structs, and encodes answers from them. So field names are
 compared without regard to case, ``null`` is the same as a missing field, and empty fields are
 omitted from the output, unless they are defined as ``always``.

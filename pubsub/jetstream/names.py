@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 import secrets
-import string
+
+from pubsub.values.digests import short_hash
 
 __all__ = ["HASH_LENGTH", "MAX_NAME", "is_reserved", "is_valid_name", "random_name"]
 
@@ -13,7 +14,6 @@ MAX_NAME = 255
 #: the length of nats-server's hashes of names
 HASH_LENGTH = 8
 _FORBIDDEN = frozenset(" \t\r\n\f.*>\\/")
-_DIGITS = string.digits + string.ascii_uppercase + string.ascii_lowercase
 _NAME_LENGTH = 8
 
 #: Subjects on which the server itself publishes or subscribes.
@@ -35,7 +35,7 @@ def is_record(name: str) -> bool:
 
 def random_name() -> str:
     """Generate a name of 8 letters and digits for a consumer."""
-    return "".join(secrets.choice(_DIGITS) for _ in range(_NAME_LENGTH))
+    return short_hash(secrets.token_hex(16), _NAME_LENGTH).decode()
 
 
 def is_reserved(subject: bytes) -> bool:

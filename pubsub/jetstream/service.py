@@ -18,11 +18,8 @@ from pubsub.jetstream.account import JetStreamAccount
 from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
-from pubsub.jetstream.catalog.members import CatalogMembers
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.owners import StreamOwners
-from pubsub.jetstream.shards.account import ShardedCatalog
-from pubsub.jetstream.shards.catalog import SUBJECT
 from pubsub.jetstream.singles import SingleStreams, problems_of
 from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.unserved import UnservedStream
@@ -37,6 +34,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import ILink, InternalMessage, IServerAccess, IStreamHook
+    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.jetstream.interfaces import LinkFlush
@@ -117,6 +115,9 @@ class JetStream:
         self._shards = shards
         self._members: CatalogMembers | None = None
         if shards is not None:
+            from pubsub.jetstream.catalog.members import CatalogMembers
+            from pubsub.jetstream.shards.catalog import SUBJECT
+
             self._members = CatalogMembers(
                 server.internal_client(server.system_account),
                 server.clock,
@@ -390,6 +391,8 @@ class JetStream:
             self._faults,
         )
         if self._shards is not None and self._members is not None:
+            from pubsub.jetstream.shards.account import ShardedCatalog
+
             account.catalog = ShardedCatalog(account, self._shards, self._members)
         account.unserved = self.singles.of(name)
         self.accounts[name] = account

@@ -170,12 +170,14 @@ class Streams(_JetStreamPart):
 
         :raises ConfigError: the store belongs to a cluster, and cannot be used.
         """
-        from pubsub.parts.replication import Replication, check_alone
+        from pubsub.parts.stores import check_alone
 
         state, peers = self._state, self._peers
         if state is None or peers is None or not self._access.system_account:
             check_alone(service.directory)
             return
+        from pubsub.parts.replication import Replication
+
         self.replication = Replication(service, self._access, state, peers, self._give_way)
         self.replication.start()
 
@@ -265,13 +267,14 @@ class Streams(_JetStreamPart):
 
         :raises ConfigError: the options of the store are invalid.
         """
-        from pubsub.parts.shared_shards import SharedShards
-        from pubsub.parts.shared_streams import SharedStreams
         from pubsub.parts.stores import open_shared_stores
 
         stores = open_shared_stores(options.jetstream, self._access)
         if stores is None:
             return None
+        from pubsub.parts.shared_shards import SharedShards
+        from pubsub.parts.shared_streams import SharedStreams
+
         if len(stores) == 1:
             return SharedStreams(stores[0], self._begin_turn, self._end_turn)
         if not options.cluster.port:

@@ -21,7 +21,7 @@ from pubsub.jetstream.catalog.interfaces import IFoundingServer
 from pubsub.jetstream.catalog.meta import Report
 from pubsub.jetstream.catalog.operations import MetaOperations
 from pubsub.jetstream.catalog.records import ServerRecord
-from pubsub.jetstream.catalog.snapshot import MetaFiles, has_been_member
+from pubsub.jetstream.catalog.snapshot import MetaFiles
 from pubsub.jetstream.catalog.upkeep import CatalogUpkeep
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
@@ -41,26 +41,13 @@ if TYPE_CHECKING:
     from pubsub.server_interfaces import IServerState
     from pubsub.store_interfaces import EncryptionKeys
 
-__all__ = ["Replication", "check_alone"]
+__all__ = ["Replication"]
 
 #: Seconds for which a stopping server waits until others have taken over its leaderships, and
 #: between two looks.
 _HANDOVER, _GLANCE = 2.0, 0.01
 #: The ticks after which a silent leader is replaced, on servers with gateways: twice the usual.
 _DISTANT_ELECTION = 30
-
-
-def check_alone(directory: str) -> None:
-    """Check the store of a server that cannot reach others.
-
-    :raises ConfigError: it belongs to a cluster, whose streams must not get a second history.
-    """
-    if has_been_member(Disk(), directory):
-        raise ConfigError(
-            f"jetstream: {directory} belongs to a cluster, so the server needs a cluster or "
-            "gateway block, and a system account. Without the other servers, its streams can be "
-            "read with pubsub-admin"
-        )
 
 
 @implementer(IFoundingServer)

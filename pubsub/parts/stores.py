@@ -12,6 +12,7 @@ from twisted.logger import Logger
 
 from pubsub.config.feature_flags import effective
 from pubsub.errors import ConfigError
+from pubsub.jetstream.catalog.snapshot import has_been_member
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.other_stores import has_store, other_stores
 from pubsub.jetstream.service import JetStream
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import ISharedStore, IStore
 
 __all__ = [
+    "check_alone",
     "check_other_stores",
     "check_store_directory",
     "create_jetstream",
@@ -87,6 +89,19 @@ def check_store_directory(options: JetStreamOptions) -> None:
         check_directory(directory)
     except OSError as error:
         raise _unusable(directory, error) from error
+
+
+def check_alone(directory: str) -> None:
+    """Check the store of a server that cannot reach others.
+
+    :raises ConfigError: it belongs to a cluster, whose streams must not get a second history.
+    """
+    if has_been_member(Disk(), directory):
+        raise ConfigError(
+            f"jetstream: {directory} belongs to a cluster, so the server needs a cluster or "
+            "gateway block, and a system account. Without the other servers, its streams can be "
+            "read with pubsub-admin"
+        )
 
 
 def check_other_stores(options: JetStreamOptions) -> None:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 __all__ = ["ROWS"]
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _SnapshotRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiStreamSnapshotRequest"
     deliver_subject: str = f.subject("deliver_subject")
@@ -78,7 +78,7 @@ def _advise(request: ApiRequest, kind: str, stream: str, fields: dict[str, Any])
     request.account.advisories.publish(kind, f"STREAM.{kind.upper()}.{stream}", fields)
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _RestoreRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiStreamRestoreRequest"
     config: StreamConfig = f.always_there("config", StreamConfig)

@@ -2,6 +2,8 @@
 
 The leader of the stream answers them. Consumers are replicated by the group of their stream, so a
 consumer has the leader and the servers of its stream, and no others.
+
+A single server only refuses these requests, so it does not import the modules of the catalog.
 """
 
 from __future__ import annotations
@@ -16,9 +18,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.requests import ApiRequest, Body, Row
 from pubsub.jetstream.api.streams import describe_stream
-from pubsub.jetstream.catalog import moves
 from pubsub.jetstream.catalog.info import peer_id
-from pubsub.jetstream.catalog.operations import successors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields
 from pubsub.jetstream.store.interfaces import IReplicatedStream
@@ -40,19 +40,19 @@ _SUCCESS = {"success": True}
 _NO_SUCCESSOR = "no replacement peer connected"
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _StepDownRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiLeaderStepdownRequest"
     placement: Placement | None = f.optional("placement", Placement)
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _PeerRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiStreamRemovePeerRequest"
     peer: str = f.text("peer")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _MoveRequest(JsonFields):
     """``cluster`` and ``domain`` are those of ``server``, not of the place to go to."""
 
@@ -109,6 +109,8 @@ def _successor(meta: MetaGroup, replica: Replica, placement: Placement | None) -
 
     :raises ApiError: no follower fits the placement.
     """
+    from pubsub.jetstream.catalog.operations import successors
+
     if placement is None or replica.group is None:
         return 0
     followers = replica.group.followers()
@@ -170,6 +172,8 @@ def _replace_peer(request: ApiRequest, *, may_wait: bool) -> Steps[dict[str, Any
     :param may_wait: accept that the stream has no quorum. Then the servers that are offline may be
         the only ones with some messages, and nothing changes before they return.
     """
+    from pubsub.jetstream.catalog import moves
+
     peer, meta, account = _peer(request), _homes(request).meta, request.account
     # a follower may be what its quorum lacks
     request.hosted = None
@@ -199,6 +203,8 @@ def _replace_consumer_peer(request: ApiRequest) -> dict[str, Any]:
 
 
 def _move(request: ApiRequest) -> Steps[dict[str, Any]]:
+    from pubsub.jetstream.catalog import moves
+
     homes, account = _homes(request), request.account
     meta, body, hosted = homes.meta, request.read(_MoveRequest), request.stream()
     named = [
@@ -220,6 +226,8 @@ def _move(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 
 def _cancel_move(request: ApiRequest) -> Steps[dict[str, Any]]:
+    from pubsub.jetstream.catalog import moves
+
     meta, hosted = _homes(request).meta, request.stream()
     config = hosted.stream.config
 

@@ -39,7 +39,7 @@ _VERSIONS = ("_nats.ver", "_nats.level")
 _REQUIRED = "_nats.req.level"
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _CreateRequest(JsonFields):
     go_name: ClassVar[str] = "CreateConsumerRequest"
     stream_name: str = f.text("stream_name")
@@ -50,25 +50,25 @@ class _CreateRequest(JsonFields):
     pedantic: bool = f.flag("pedantic")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _PageRequest(JsonFields):
     go_name: ClassVar[str] = "ApiPagedRequest"
     offset: int = f.integer("offset")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _PauseRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiConsumerPauseRequest"
     pause_until: int = f.moment("pause_until")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _UnpinRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiConsumerUnpinRequest"
     group: str = f.text("group")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _ResetRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiConsumerResetRequest"
     seq: int = f.integer("seq", kind="uint64")

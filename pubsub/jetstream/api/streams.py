@@ -55,7 +55,7 @@ _VERSIONS = ("_nats.ver", "_nats.level")
 _REQUIRED = "_nats.req.level"
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False, repr=False)
 class _StreamRequest(StreamConfig):
     """A stream configuration with the ``pedantic`` flag of the request."""
 
@@ -63,14 +63,14 @@ class _StreamRequest(StreamConfig):
     pedantic: bool = f.flag("pedantic")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _ListRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiStreamListRequest"
     offset: int = f.integer("offset")
     subject: str = f.subject("subject")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _InfoRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiStreamInfoRequest"
     offset: int = f.integer("offset")
@@ -78,7 +78,7 @@ class _InfoRequest(JsonFields):
     subjects_filter: str = f.subject("subjects_filter")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _PurgeRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiStreamPurgeRequest"
     seq: int = f.integer("seq", kind="uint64")
@@ -86,7 +86,7 @@ class _PurgeRequest(JsonFields):
     keep: int = f.integer("keep", kind="uint64")
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False, repr=False)
 class _DeleteRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiMsgDeleteRequest"
     seq: int = f.integer("seq", kind="uint64")

@@ -72,7 +72,7 @@ def consumer_id(
 ) -> str:
     """The part of a consumer's name that identifies the stream which requests it.
 
-    :param sources: all sources of that stream; empty for a mirror.
+    :param sources: the sources of that stream, at least those of this name; empty for a mirror.
     """
     same = _hash(" ".join([stream, account, *([domain] if domain else [])]))
     if not sources:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.gojson import InvalidJson, decode_object, go_json
+from pubsub.gojson import InvalidJson, decode_plain, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.consumers.config import (
     ACK_NONE,
@@ -52,6 +52,7 @@ _INACTIVE = 10 * _SECOND
 #: The longest time between heartbeats that a consumer with acknowledgements can have.
 _LONGEST_HEARTBEAT = 60 * _SECOND
 _PREFIX = "$JS.API"
+_DEFAULTS = ConsumerConfig()
 
 
 class OriginStart(NamedTuple):
@@ -105,9 +106,11 @@ class ConsumerAnswer(NamedTuple):
         :raises ApiError: the request was refused, or the answer is not valid.
         """
         try:
-            answer = decode_object(message.payload).fields
+            answer = decode_plain(message.payload)
         except InvalidJson:
-            raise ApiError(errors.INVALID_JSON, "invalid answer of the origin") from None
+            answer = None
+        if not isinstance(answer, Mapping):
+            raise ApiError(errors.INVALID_JSON, "invalid answer of the origin")
         error = answer.get("error")
         if isinstance(error, Mapping):
             raise ApiError(
@@ -239,7 +242,7 @@ class OriginRequests:
         # an older server does not make the name unique
         name = self.consumer if level else f"{self.consumer}_{random_name()}"
         single, several = self._filters()
-        return ConsumerConfig(
+        return _DEFAULTS.changed(
             name=name,
             deliver_subject=self._deliver_subject(),
             ack_policy=ACK_NONE,

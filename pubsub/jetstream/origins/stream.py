@@ -75,8 +75,16 @@ class StreamOrigins:
     def configure(self) -> Steps[None]:
         """Stop reading origins that were removed, and begin to read new ones, in steps."""
         config = self._stream.config
+        if not (config.sources or config.mirror or self._origins):
+            return
         wanted: dict[str, StreamSource] = {}
-        yield from for_each(config.sources, lambda each: wanted.update({index_name(each): each}))
+        namesakes: dict[str, list[StreamSource]] = {}
+
+        def want(source: StreamSource) -> None:
+            wanted[index_name(source)] = source
+            namesakes.setdefault(source.name, []).append(source)
+
+        yield from for_each(config.sources, want)
         if config.mirror is not None:
             wanted[""] = config.mirror
         gone = [index for index in self._origins if index not in wanted]
@@ -104,7 +112,7 @@ class StreamOrigins:
                 known.reader.close()
             position = positions[index] if known is None else known.position
             if index:
-                self._add(index, source, "SRC", config.sources, position)
+                self._add(index, source, "SRC", namesakes[source.name], position)
             else:
                 self._add(index, source, "MIRROR", (), position)
             yield

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from datetime import datetime, timezone, tzinfo
 from typing import TYPE_CHECKING, NamedTuple
-from zoneinfo import ZoneInfo
 
 from pubsub.config.durations import parse_duration
 from pubsub.jetstream import errors
@@ -109,6 +108,8 @@ def next_firing(given: Mapping[bytes, bytes], after: int, now: int) -> Firing | 
 
 
 def _read_zone(name: bytes) -> tzinfo:
+    from zoneinfo import ZoneInfo  # reads files
+
     try:
         return ZoneInfo(name.decode())
     except (KeyError, ValueError, OSError):
