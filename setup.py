@@ -456,6 +456,7 @@ TEST = [
     "hypothesis>=6.100",
     # with WebSocket
     "nats-py[aiohttp]>=2.7",
+    "paho-mqtt>=2.1",
     # a second opinion about our MQTT packets
     "mqtt5>=0.8; python_version >= '3.11' and implementation_name == 'cpython'",
     # clients with keys, and a second opinion about ours

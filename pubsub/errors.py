@@ -211,6 +211,8 @@ class ClosedState(enum.Enum):
     KICKED = "Kicked"
     PROXY_NOT_TRUSTED = "Proxy Not Trusted"
     PROXY_REQUIRED = "Proxy Required"
+    DUPLICATE_CLIENT_ID = "Duplicate Client ID"
+    SESSION_UNAVAILABLE = "Session Unavailable"
 
     # The members are singletons, so identity suffices. Enum's own hash calls Python code.
     __hash__ = object.__hash__

@@ -72,6 +72,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
     from pubsub.logs.server_log import ServerLog
     from pubsub.parts.links import ServerLinks
+    from pubsub.parts.mqtt import Mqtt
     from pubsub.parts.sequence import PreparedParts
     from pubsub.parts.standalone import NoLinks
     from pubsub.parts.systemd import SystemdNotifier
@@ -172,6 +173,7 @@ class PubSubServer:
         self._streams = (Streams if self._is_first else NoStreams)(
             options, security.access, hooks.for_streams, self
         )
+        self.mqtt = self._make_mqtt(hooks)
         self._monitoring = Monitoring(self, reactor, self._tls)
         parts = self._make_parts(options, hooks, authentication, links)
         self._parts = PartSequence(parts, self._clients)
@@ -195,7 +197,7 @@ class PubSubServer:
         self.ocsp = Ocsp(
             self._reactor,
             self.context,
-            lambda: (self._tls.current, self.websockets.tls),
+            lambda: (self._tls.current, self.websockets.tls, self.mqtt.tls if self.mqtt else None),
             lambda: self.leafs.tls,
             lambda: {"Router": self.cluster.tls, "Gateway": self.gateways.tls},
             system.certificate_refused,
@@ -213,13 +215,24 @@ class PubSubServer:
             self._monitoring,
             *([worker.create_gate()] if worker is not None else ()),
             self.websockets,
+            *([self.mqtt] if self.mqtt is not None else ()),
             self._clients,
             links,
+            *([self.mqtt.farewell] if self.mqtt is not None else ()),
             *make_parts(options.parts, security.access),
             ServerFiles(options, self._ports, None if worker is None else worker.pid),
             *([notifier] if notifier is not None else ()),
             *([worker.create_end()] if worker is not None else ()),
         ]
+
+    def _make_mqtt(self, hooks: ServerHooks) -> Mqtt | None:
+        if not self.options.mqtt.port:
+            return None
+        from pubsub.parts.mqtt import Mqtt
+
+        mqtt = Mqtt(self._reactor, self.security, self.context, hooks.for_messages)
+        self.websockets.accept_mqtt = mqtt.accept_websocket
+        return mqtt
 
     def _make_security(self, options: Options) -> Security:
         return Security(
@@ -332,6 +345,7 @@ class PubSubServer:
             self.gateways.addresses(),
             self._monitoring.profile_addresses(),
             self.websockets.addresses(),
+            self.mqtt.addresses() if self.mqtt is not None else (),
         )
 
     # start and end

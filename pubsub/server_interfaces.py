@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 __all__ = [
     "ILameDuckServer",
     "IListenerState",
+    "IMqttState",
     "IServerControl",
     "IServerState",
     "IWorker",
@@ -58,6 +59,13 @@ class IListenerState(Interface):
     )
 
 
+class IMqttState(IListenerState):
+    """The state of the listener for MQTT clients."""
+
+    def unavailable() -> Mapping[str, str]:
+        """By account, why its clients have been without their session store for a while."""
+
+
 class IServerState(Interface):
     """The state of a running server. Times are epoch seconds.
 
@@ -75,6 +83,7 @@ class IServerState(Interface):
     gateways: IGatewayLinks = Attribute("IGatewayLinks: the connections to other clusters")
     leafs: ILeafLinks = Attribute("ILeafLinks: the connections to leaf nodes and hubs")
     websockets: IListenerState = Attribute("IListenerState: the listener for WebSocket")
+    mqtt: IMqttState | None = Attribute("IMqttState | None: the listener for MQTT, if any")
     control: IServerControl = Attribute("IServerControl: the operations of the server")
     jetstream: JetStream | None = Attribute("JetStream | None: the streams, None without them")
     workers: IWorker | None = Attribute("IWorker | None: combines pages, None in a single process")

@@ -46,6 +46,7 @@ __all__ = [
 #: how a destination refers to a wildcard of its source
 _REFERENCE = re.compile(rb"\$([0-9]+)|\{\{\s*[wW]ildcard\s*\(\s*([0-9]+)\s*\)\s*\}\}")
 _ANY, _REST = b"*", b">"
+_FOR_SESSIONS = b"$MQTT.msgs."
 
 
 @dataclass(frozen=True)
@@ -293,6 +294,8 @@ class StreamImports:
         if subject.startswith(b"$NRG."):
             # only servers may publish there
             return ()
+        if subject == _FOR_SESSIONS + _REST:
+            return [_for_sessions(stream.spec) for stream in self._streams]
         found = []
         wild = has_wildcard(subject)
         for stream in self._streams:
@@ -303,6 +306,16 @@ class StreamImports:
                     ShadowSubscription(spec.account, remote, stream.mapper, spec.allow_trace)
                 )
         return found
+
+
+def _for_sessions(spec: StreamSpec) -> ShadowSubscription:
+    """The copies of an import's messages with QoS 1 or 2, which persistent MQTT sessions receive
+    instead of the messages."""
+    if spec.local.startswith(_FOR_SESSIONS):
+        return ShadowSubscription(spec.account, spec.remote, _mapper(spec.remote, spec.outward))
+    remote = _FOR_SESSIONS + spec.remote
+    mapper = _mapper(remote, spec.outward and _FOR_SESSIONS + spec.outward)
+    return ShadowSubscription(spec.account, remote, mapper)
 
 
 def _overlap(subject: bytes, stream: _Stream, wild: bool) -> bytes:

@@ -134,6 +134,7 @@ class Accounts:
         self._timers = Timers(clock, wall)
         self._options: dict[str, AccountOptions] = {}
         self._plans: dict[str, Plan] = {}
+        self._mappers: dict[str, AccountMapper | None] = {}
         self._mappings: dict[str, Sequence[MappingEntry]] = {}
         #: accounts in which the header ``traceparent`` requests traces
         self._traced: set[str] = set()
@@ -189,6 +190,11 @@ class Accounts:
         if plan is None or not plan.services:
             return ()
         return [spec.local for spec in plan.services if spec.account != self.system_account]
+
+    def mapped(self, name: str, subject: bytes) -> bytes:
+        """The subject that the mappings of an account make of one that a client publishes on."""
+        mapper = self._mappers.get(name)
+        return subject if mapper is None else mapper.map(subject)[0]
 
     def settled(self, name: str) -> Deferred[None]:
         """Fires when the server with JetStream has a new account, too, or after a short time."""
@@ -466,6 +472,7 @@ class Accounts:
         if self._mappings.get(name, ()) != mappings:
             self._mappings[name] = mappings
             self._router.set_mapper(name, mapper)
+            self._mappers[name] = mapper
         self._trace(name, self._options[name].trace is not None)
         if plan.streams != (before.streams if before is not None else ()):
             imports = StreamImports(plan.streams) if plan.streams else None
@@ -497,6 +504,7 @@ class Accounts:
         plan = self._plans.pop(name, Plan())
         if self._mappings.pop(name, ()):
             self._router.set_mapper(name, None)
+            del self._mappers[name]
         if plan.streams:
             self._router.set_stream_imports(name, None)
         if plan.services:

@@ -95,6 +95,7 @@ def _client_info(attempt: ConnectionAttempt, known: str) -> dict[str, Any]:
         name=connect.get("name"),
         kind=_KINDS.get(attempt.kind, "Client"),
         type=_TYPES.get(attempt.connection_type, "nats"),
+        mqtt_id=connect.get("client_id"),
         # the nonce is included only if the client signed it
         nonce=attempt.nonce.decode("ascii", "replace") if connect.get("sig") else "",
     )

@@ -31,6 +31,7 @@ _KEPT = 4096
 
 _ANY = b"*"
 _REST = b">"
+_AS_MQTT = b"$MQTT.pub."
 
 
 class Predicates(NamedTuple):
@@ -79,6 +80,11 @@ def _publish(allowed: _Entries | None, denied: _Entries) -> Callable[[bytes], bo
     def may_publish(subject: bytes) -> bool:
         if allowed is not None and not allowed.has(subject):
             return False
+        if subject.startswith(_AS_MQTT):
+            # the server publishes the message again, on the rest of the subject
+            rest = subject[len(_AS_MQTT) :]
+            if rest.startswith(_AS_MQTT) or not may_publish(rest):
+                return False
         return not denied.has(subject)
 
     return may_publish

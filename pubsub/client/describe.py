@@ -45,8 +45,13 @@ __all__ = [
     "user_label",
 ]
 
+_TYPES = {
+    ConnectionType.WEBSOCKET: "websocket",
+    ConnectionType.MQTT: "mqtt",
+    ConnectionType.MQTT_WS: "mqtt",
+}
 #: Looking it up in the class takes longer.
-_WEBSOCKET = ConnectionType.WEBSOCKET
+_STANDARD = ConnectionType.STANDARD
 
 #: common errors, which are logged at debug level only
 _DEBUG = (
@@ -133,7 +138,7 @@ def client_info(
         tls,
         tls_first,
         "Client",
-        "websocket" if connection_type is _WEBSOCKET else "nats",
+        "nats" if connection_type is _STANDARD else _TYPES.get(connection_type, "nats"),
         stop,
         reason,
         subscriptions,
@@ -141,6 +146,7 @@ def client_info(
         issuer_key(identity),
         identity.tags,
         identity.proxy_key,
+        connect.client_id,
     )
 
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, cast
 
 from pubsub.client.context import ClientContext
+from pubsub.client.listeners import ListenerContext, listener_options
 from pubsub.client.protocol import ClientProtocol
 from pubsub.connection.kinds import CLIENT
 from pubsub.values.connection_type import ConnectionType
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.connection.handshake import PreambleSettings
     from pubsub.connection.handshake_settings import TlsDetails
-    from pubsub.connection.tls_refusal import ChainRefusal
-    from pubsub.interfaces import ClientPolicy, IAuthenticator
     from pubsub.wire.connect import ConnectOptions
 
 __all__ = ["WebSocketClient", "WebSocketContext", "websocket_options"]
@@ -27,81 +26,26 @@ _SHORT = 4096
 
 
 def websocket_options(options: Options) -> Options:
-    """Return the options as they apply to clients over WebSocket.
-
-    As in nats-server, credentials in the ``websocket`` block replace the user, the token and the
-    ``no_auth_user`` of other clients, but not the lists of users.
-    """
-    websocket, authorization = options.websocket, options.authorization
-    no_auth_user = options.no_auth_user
-    if websocket.has_credentials:
-        no_auth_user = websocket.no_auth_user
-        authorization = replace(
-            authorization,
-            user=websocket.user,
-            password=websocket.password,
-            token=websocket.token,
-        )
-    if websocket.timeout:
-        authorization = replace(authorization, timeout=websocket.timeout)
+    """Return the options as they apply to clients over WebSocket."""
     return replace(
-        options,
-        authorization=authorization,
-        no_auth_user=no_auth_user,
-        tls=websocket.tls,
+        listener_options(options, options.websocket),
         allow_non_tls=False,
         proxy_protocol=False,
-        ping_interval=websocket.ping_interval or options.ping_interval,
+        ping_interval=options.websocket.ping_interval or options.ping_interval,
     )
 
 
-class WebSocketContext:
-    """The :class:`ClientContext` of clients over WebSocket: that of other clients, except for
-    options, INFO and authenticators.
+class WebSocketContext(ListenerContext):
+    """The context of clients over WebSocket, which also have their own INFO.
 
-    :param shared: the context of other clients.
-    :ivar own_authenticator: authenticates these clients, ``None`` if their credentials are those of
-        other clients.
     :ivar port: the actual port.
     """
 
     def __init__(self, shared: ClientContext) -> None:
-        self._shared = shared
-        self._source: Options | None = None
-        self._options = shared.options
+        super().__init__(shared, websocket_options)
         self._common_info: tuple[InfoRenderer, int] | None = None
         self._info = shared.info
-        self.own_authenticator: IAuthenticator | None = None
-        self.chain_refusal: ChainRefusal = shared.chain_refusal
         self.port = 0
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._shared, name)
-
-    def policy(self) -> ClientPolicy:
-        """The current requirements of the authenticators for every client."""
-        return ClientContext.policy(cast("ClientContext", self))
-
-    @property
-    def required(self) -> bool:
-        """Whether clients must begin with CONNECT."""
-        return bool(self.authenticator.required or self.options.users)
-
-    #: INFO always says whether there are users, even with a ``no_auth_user``, as in nats-server.
-    credentials_optional = False
-
-    @property
-    def options(self) -> Options:
-        """The current options, as they apply to these clients."""
-        if self._source is not self._shared.options:
-            self._source = self._shared.options
-            self._options = websocket_options(self._source)
-        return self._options
-
-    @property
-    def authenticator(self) -> IAuthenticator:
-        """The current authenticator."""
-        return self.own_authenticator or self._shared.authenticator
 
     @property
     def info(self) -> InfoRenderer:

@@ -27,6 +27,7 @@ from pubsub.config.blocks.leafnodes.options import (
     LeafUrl,
     LeafUserOptions,
 )
+from pubsub.config.blocks.mqtt.options import MqttOptions
 from pubsub.config.blocks.operator.options import ResolverOptions
 from pubsub.config.blocks.tls.options import (
     CertificatePair,
@@ -68,6 +69,7 @@ __all__ = [
     "LeafUrl",
     "LeafUserOptions",
     "MappingEntry",
+    "MqttOptions",
     "OcspCacheOptions",
     "OcspOptions",
     "OcspPeerOptions",
@@ -235,8 +237,22 @@ class Options:
     #: where in the file each option is; ignored when a reload compares options
     places: Places = field(default=Places(), repr=False, compare=False)
     #: descriptors of sockets that systemd or the supervisor of workers has opened, by the option
-    #: with their address: ``"port"``, ``"http_port"``, ``"https_port"`` or ``"websocket"``
+    #: with their address: ``"port"``, ``"http_port"``, ``"https_port"``, ``"websocket"`` or
+    #: ``"mqtt"``
     inherited: Mapping[str, int] = field(default_factory=dict, repr=False, compare=False)
+    mqtt: MqttOptions = MqttOptions()
+
+    @property
+    def mqtt_replicas(self) -> int:
+        """The replicas of new streams for MQTT."""
+        by_routes = min(max(len(self.cluster.routes), self.mqtt.default_replicas), 3)
+        return max(self.mqtt.stream_replicas, 0) or by_routes
+
+    @property
+    def has_links(self) -> bool:
+        """Whether the server may be connected to others."""
+        leafs = self.leafnodes
+        return bool(self.cluster.port or self.gateway.port or leafs.port or leafs.remotes)
 
     @property
     def longest_connect(self) -> int:

@@ -52,14 +52,9 @@ _T = TypeVar("_T")
 _OFF = (False, 0, "disabled", "disable")
 
 
-def _no_port(entries: Mapping[str, object]) -> bool:
-    return not entries.get("port") and not entries.get("listen")
-
-
 #: The same for features with a block, by its entries.
 _BLOCKS_OFF: dict[str, Callable[[Mapping[str, object]], bool]] = {
     "feature_flags": lambda entries: not entries,
-    "mqtt": _no_port,
 }
 
 _STORED = {row.stored_as: row for row in TABLE if row.stored_as is not None}

@@ -66,6 +66,7 @@ _ALIKE = {
     "leafnodes.tls": "tls",
     "leafnodes.remotes.tls": "tls",
     "websocket.tls": "tls",
+    "mqtt.tls": "tls",
 }
 
 #: Placeholders for names that the user chooses.

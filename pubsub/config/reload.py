@@ -13,8 +13,9 @@ from typing import Any
 
 from pubsub.config.blocks.jetstream.reload import check_jetstream
 from pubsub.config.blocks.leafnodes.reload import check_leafnodes
+from pubsub.config.blocks.listener_rules import check_listener
+from pubsub.config.blocks.mqtt.rows import RELOADABLE
 from pubsub.config.blocks.operator.reload import check_operators
-from pubsub.config.blocks.websocket.reload import check_websocket
 from pubsub.config.complete import IMPLIED_USER
 from pubsub.config.durations import format_duration
 from pubsub.config.feature_flags import reload_texts
@@ -95,7 +96,8 @@ def diff(old: Options, new: Options) -> list[Change]:
     _check_cluster(old, new)
     check_leafnodes(old.leafnodes, new.leafnodes)
     check_jetstream(old.jetstream, new.jetstream)
-    check_websocket(old.websocket, new.websocket)
+    check_listener("Websocket", old.websocket, new.websocket)
+    check_listener("MQTT", old.mqtt, new.mqtt, RELOADABLE)
     _check_gateway(old, new)
     for row in TABLE:
         path = row.stored_as

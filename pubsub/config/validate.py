@@ -5,6 +5,7 @@ from __future__ import annotations
 from pubsub.config.blocks.authorization.check import validate_security
 from pubsub.config.blocks.gateway.check import validate_gateway
 from pubsub.config.blocks.leafnodes.check import validate_leafnodes
+from pubsub.config.blocks.mqtt.check import validate_mqtt
 from pubsub.config.blocks.tls.check import validate_ocsp
 from pubsub.config.blocks.websocket.check import validate_websocket
 from pubsub.config.durations import format_duration
@@ -32,6 +33,7 @@ def validate(options: Options, source: Places | None = None) -> None:
     validate_gateway(options, source)
     _monitoring(options, source)
     validate_websocket(options, source)
+    validate_mqtt(options, source)
     validate_ocsp(options, source)
 
 

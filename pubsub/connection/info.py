@@ -55,6 +55,8 @@ class ConnectionInfo(NamedTuple):
     tags: tuple[str, ...] = ()
     #: the public key of the trusted proxy that forwarded the connection, ``""`` without one
     proxy_key: str = ""
+    #: the client id of an MQTT client
+    mqtt_client: str = ""
 
     def describe(self) -> ConnectionInfo:
         """Return this object (:class:`ClosedConnection`)."""

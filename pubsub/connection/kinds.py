@@ -5,12 +5,12 @@ The values are nats-server's unless a comment says otherwise.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 
 from pubsub.interfaces import PeerKind
 
-__all__ = ["CLIENT", "GATEWAY", "LEAFNODE", "ROUTE", "ConnectionKind"]
+__all__ = ["CLIENT", "GATEWAY", "LEAFNODE", "MQTT", "MQTT_WS", "ROUTE", "ConnectionKind"]
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,9 @@ CLIENT = ConnectionKind(
     always_pinged=False,
     linger=5.0,
 )
+MQTT = replace(CLIENT, id_tag="mid")
+MQTT_WS = replace(CLIENT, id_tag="mid_ws")
+
 ROUTE = ConnectionKind(
     PeerKind.ROUTE,
     "Router",

@@ -58,6 +58,7 @@ def detailed_info(
         tags=list(identity.tags),
         kind=info.kind,
         client_type=info.type,
+        client_id=info.mqtt_client,
     )
 
 

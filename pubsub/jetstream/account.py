@@ -46,11 +46,19 @@ if TYPE_CHECKING:
 
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.interfaces import IInternalClient, ILinkHandler, IRouter, IStreamHook
-    from pubsub.jetstream.interfaces import IAdvisories, IStreamCatalog, IStreamHomes
+    from pubsub.jetstream.interfaces import (
+        IAdvisories,
+        IStreamCatalog,
+        IStreamHomes,
+        IStreamService,
+    )
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStore, IStreamStore
     from pubsub.values.jetstream import JetStreamLimits
+
+    #: returns the service of a stream, if it has one
+    CreateService = Callable[["JetStreamAccount", HostedStream], IStreamService | None]
 
 __all__ = ["JetStreamAccount"]
 
@@ -126,6 +134,9 @@ class JetStreamAccount:
         #: push consumers by their deliver subject, and the readers of mirrors and sources by the
         #: subject of their requests
         self.interest = InterestObservers(slices)
+        self.create_service: CreateService = lambda account, hosted: None
+        #: the streams that have had a service
+        self.serviced: set[str] = set()
         self.stores = stores
         #: A full disk has to refuse messages before they are stored: they would fail the commit of
         #: the purge or the acknowledgements that make room.
@@ -256,6 +267,9 @@ class JetStreamAccount:
         hosted = HostedStream(stream, self.client, sink, self._inbox, self.advisories, origins)
         assert config.name not in self.streams
         hosted.counts = self.consumer_counts
+        hosted.service = self.create_service(self, hosted)
+        if hosted.service is not None:
+            self.serviced.add(config.name)
         self.streams[config.name] = hosted
         insort(self.names, config.name)
         return hosted

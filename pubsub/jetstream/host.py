@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.cursor import Cursor
     from pubsub.jetstream.consumers.inbox import ConsumerInbox
     from pubsub.jetstream.consumers.progress import Progress
-    from pubsub.jetstream.interfaces import IAdvisories, IStreamReader
+    from pubsub.jetstream.interfaces import IAdvisories, IStreamReader, IStreamService
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.origins.stream import StreamOrigins
     from pubsub.jetstream.streams.config import StreamConfig
@@ -92,6 +92,8 @@ class HostedStream:
         self._mirror_sids: list[bytes] = []
         self._sids: dict[str, list[bytes]] = {}
         self.origins = origins
+        #: set before the stream starts, if it is one of the server's own
+        self.service: IStreamService | None = None
         origins.on_caught_up = self._caught_up
         stream.describe_origins = origins.describe
         stream.on_lost = self._revert
@@ -101,6 +103,8 @@ class HostedStream:
         """Subscribe to the subjects of a new stream, and commit it."""
         yield from self.listen()
         self.stream.context.commits.changed()
+        if self.service is not None:
+            self.service.start()
 
     def resume(self, consumers: Steps[None]) -> Steps[None]:
         """Start a recovered stream in steps. It subscribes last: until then it could not tell which
@@ -117,6 +121,13 @@ class HostedStream:
         yield from self.pullers.notify()
         # a crash may leave messages without the removal of those that they replaced
         yield from stream.retention.apply_limits()
+        if self.service is not None:
+            self.service.start()
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether published messages wait for later turns."""
+        return self._sink.has_backlog
 
     def listen(self) -> Steps[None]:
         """Subscribe to the subjects of the current configuration, in steps."""
@@ -134,6 +145,7 @@ class HostedStream:
     def entrances(self) -> list[tuple[bytes, bytes]]:
         """The subjects and queue groups of its subscriptions for messages and direct gets."""
         found = [(each.subject, each.queue) for each in self._sink.link.subscriptions()]
+        found += [(each, b"") for each in self.service.subjects] if self.service else ()
         if self._direct_sids:
             head = f"$JS.API.DIRECT.GET.{self.stream.name}".encode()
             found += [
@@ -349,6 +361,8 @@ class HostedStream:
     def _revert(self) -> None:
         """Delete consumers that the store failed to keep; their clients got an error answer."""
         self.origins.restart()
+        if self.service is not None:
+            self.service.revert()
         kept = self.stream.store.consumers()
         for consumer in list(self.consumers.values()):
             if consumer.config.is_stored and consumer.name not in kept:
@@ -383,6 +397,8 @@ class HostedStream:
         self._close()
 
     def _close(self) -> None:
+        if self.service is not None:
+            self.service.stop()
         self.origins.close()
         self.pullers.stop()
         self._sink.close()

@@ -31,6 +31,7 @@ __all__ = [
     "IStreamHomes",
     "IStreamObserver",
     "IStreamReader",
+    "IStreamService",
     "InterestObserver",
     "LinkFlush",
 ]
@@ -101,6 +102,22 @@ class IReplication(Interface):
 
     def consumer_added(name: str) -> None:
         """Announce the leader of a new consumer."""
+
+
+class IStreamService(Interface):
+    """A part of the server that keeps its state in a stream, and runs wherever that runs."""
+
+    subjects = Attribute("Sequence[bytes]: its subscriptions for messages that it stores")
+    problem = Attribute("str: why it does not work, for the operator; '' if it does")
+
+    def start() -> None:
+        """Begin: the stream has started."""
+
+    def revert() -> None:
+        """The store has lost changes, and has undone them."""
+
+    def stop() -> None:
+        """End: the stream stops on this server, or is deleted."""
 
 
 class IStreamAccount(Interface):

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import ILink, InternalMessage, IServerAccess, IStreamHook
+    from pubsub.jetstream.account import CreateService
     from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.clustered import ClusteredJetStream
@@ -94,6 +95,7 @@ class JetStream:
         self.directory = ""
         self.is_addressed: Callable[[object], bool] = lambda requester: True
         self.database = ""
+        self.create_service: CreateService = lambda account, hosted: None
         self.flush: LinkFlush | None = None
         self._is_silent = False
         self.api_level = API_LEVEL
@@ -226,6 +228,10 @@ class JetStream:
         """
         problems = [problem for store in self._open_stores() for problem in problems_of(store)]
         problems += self.singles.problems()
+        for account in self.accounts.values():
+            for hosted in filter(None, map(account.streams.get, account.serviced)):
+                if hosted.service is not None and (text := hosted.service.problem):
+                    problems.append(StoreProblem(text, account.name, hosted.stream.name))
         problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():
             if name not in self._owners.ended and self._server.accounts.find(name) is None:
@@ -395,6 +401,7 @@ class JetStream:
 
             account.catalog = ShardedCatalog(account, self._shards, self._members)
         account.unserved = self.singles.of(name)
+        account.create_service = self.create_service
         self.accounts[name] = account
         self._dispatchers[name] = Dispatcher(
             account,

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from pubsub.errors import BadMonitorQuery
+from pubsub.interfaces import GLOBAL_ACCOUNT
 from pubsub.monitor.accountz import accountz
 from pubsub.monitor.combined import combined
 from pubsub.monitor.connz import DEFAULT_LIMIT, ConnzOptions, connz
@@ -17,6 +18,7 @@ from pubsub.monitor.gatewayz import GatewayzOptions, gatewayz
 from pubsub.monitor.healthz import WITHOUT_STREAMS, HealthzOptions, healthz
 from pubsub.monitor.jsz import JszOptions, jsz, jsz_account
 from pubsub.monitor.leafz import LeafzOptions, leafz
+from pubsub.monitor.mqtt import delete_session, mqttz
 from pubsub.monitor.profilez import ProfilezOptions, profilez
 from pubsub.monitor.routez import RoutezOptions, routez
 from pubsub.monitor.subsz import DEFAULT_LIMIT as SUBS_LIMIT
@@ -125,6 +127,11 @@ def _raftz(state: IServerState, request: Mapping[str, Any]) -> Any:
     return raftz(service.cluster, request.get("account", ""), request.get("group", ""))
 
 
+def _mqttz(state: IServerState, request: Mapping[str, Any]) -> Steps[dict[str, Any]]:
+    names = ("account", "client_id", "sessions", "offset", "limit")
+    return mqttz(state, **{name: request[name] for name in names if name in request})
+
+
 def _leafz_options(request: Mapping[str, Any]) -> LeafzOptions:
     return LeafzOptions(request.get("subscriptions", False), request.get("account", ""))
 
@@ -151,4 +158,8 @@ ANSWERS: Mapping[str, Callable[[IServerState, Mapping[str, Any]], Any]] = {
     # The server has no queues between threads.
     "IPQUEUESZ": lambda state, request: {},
     "RAFTZ": _raftz,
+    "MQTTZ": _mqttz,
+    "MQTT_DELETE": lambda state, request: delete_session(
+        state, request.get("account") or GLOBAL_ACCOUNT, request.get("client_id", "")
+    ),
 }

@@ -111,7 +111,7 @@ class ConnzOptions:
     account: str = ""
     #: only connections with a subscription that overlaps this subject
     filter_subject: str = ""
-    #: only the MQTT client with this id; there are none yet
+    #: only the MQTT client with this id
     mqtt_client: str = ""
 
     @classmethod
@@ -239,8 +239,6 @@ def _selected(
 ) -> Steps[tuple[int, Collected[_Ordered]]]:
     """The number of matching connections, and the rows of those up to the end of the page."""
     rows: Collected[_Row] = Collected()
-    if options.mqtt_client:
-        return 0, Collected()
 
     def add(row: _Row) -> None:
         info = row[0]
@@ -248,6 +246,7 @@ def _selected(
             (not options.account or info.account == options.account)
             and (not options.cid or info.cid == options.cid)
             and (not options.user or info.user == options.user)
+            and (not options.mqtt_client or info.mqtt_client == options.mqtt_client)
         ):
             rows.append(row)
 
@@ -340,6 +339,8 @@ def _describe(state: IServerState, row: _Row, now: float, options: ConnzOptions)
             shown["name_tag"] = tag
         if info.tags:
             shown["tags"] = [*info.tags]
+    if info.mqtt_client:
+        shown["mqtt_client"] = info.mqtt_client
     if info.proxy_key:
         shown["proxy"] = {"key": info.proxy_key}
     return shown

@@ -107,6 +107,12 @@ def healthz(state: IServerState, options: HealthzOptions) -> Steps[Health]:
         errors = [_error(each) for each in problems]
     else:
         errors = yield from _cluster_errors(cluster, problems, options)
+    if state.mqtt is not None and not options.meta_only and not options.stream:
+        errors += [
+            {"type": "ACCOUNT", "account": name, "error": f"MQTT sessions are unavailable: {text}"}
+            for name, text in state.mqtt.unavailable().items()
+            if options.account in ("", name)
+        ]
     if errors:
         return _faults(options, SERVICE_UNAVAILABLE, errors)
     if service is None or (cluster is not None and options.meta_only):

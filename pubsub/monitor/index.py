@@ -34,6 +34,7 @@ PAGES: tuple[Entry, ...] = (
         "streams and consumers",
         ("accounts=1", "streams=1", "consumers=1", "config=1"),
     ),
+    ("/mqttz", "MQTT", "sessions, their queues, and retained messages", ("sessions=1",)),
     ("/metrics", "Metrics", "for Prometheus; needs the library prometheus-client", ()),
     ("/healthz", "Health probe", "200 while clients can connect", ("details=1",)),
     ("/debug/vars", "Memory", "command line, garbage collection, statistics of memory", ()),

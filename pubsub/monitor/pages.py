@@ -27,6 +27,7 @@ from pubsub.monitor.index import index, linked_pages
 from pubsub.monitor.jsz import JszOptions, jsz
 from pubsub.monitor.leafz import LeafzOptions, leafz
 from pubsub.monitor.metrics.late import import_late
+from pubsub.monitor.mqtt import mqttz
 from pubsub.monitor.query import Query
 from pubsub.monitor.routez import RoutezOptions, routez
 from pubsub.monitor.subsz import SubszOptions, subsz
@@ -129,6 +130,7 @@ class Pages:
             "/accountz": self._accountz,
             "/accstatz": self._accstatz,
             "/jsz": self._jsz,
+            "/mqttz": self._mqttz,
             "/metrics": self._metrics,
         }
         self._pages = {posixpath.join(self._base, name[1:]): page for name, page in pages.items()}
@@ -251,6 +253,10 @@ class Pages:
         from pubsub.monitor.raftz import raftz
 
         return raftz(service.cluster, query.text("acc"), query.text("group"))
+
+    def _mqttz(self, query: Query) -> Page:
+        chosen = query.text("acc"), query.text("client_id"), query.boolean("sessions")
+        return mqttz(self._state, *chosen, query.integer("offset"), query.integer("limit"))
 
     def _expvarz(self, query: Query) -> Answer:
         return expvars(self._state)

@@ -18,7 +18,8 @@ __all__ = ["page_requests"]
 def page_requests(state: IServerState) -> dict[str, PageRequest]:
     """The pages of a server, by the last token of the subject of their requests."""
     page = partial(_page, state)
-    return {**_server_pages(state, page), **_process_pages(page)}
+    mqtt = _mqtt_pages(page) if state.options.mqtt.port else {}
+    return {**_server_pages(state, page), **_process_pages(page), **mqtt}
 
 
 def _page(
@@ -101,6 +102,15 @@ def _process_pages(page: Callable[..., PageRequest]) -> dict[str, PageRequest]:
             {"all": "bool", "filter": "string"},
         ),
         "RAFTZ": page("RAFTZ", "RaftzEventOptions", {"account": "string", "group": "string"}),
+    }
+
+
+def _mqtt_pages(page: Callable[..., PageRequest]) -> dict[str, PageRequest]:
+    session = {"account": "string", "client_id": "string"}
+    listed = {"sessions": "bool", "offset": "int", "limit": "int"}
+    return {
+        "MQTTZ": page("MQTTZ", "MqttzEventOptions", session | listed),
+        "MQTT_DELETE": page("MQTT_DELETE", "MqttDeleteOptions", session),
     }
 
 

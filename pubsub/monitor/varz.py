@@ -17,6 +17,7 @@ from pubsub.jetstream.figures import jetstream_block
 from pubsub.monitor.gatewayz import gateway_block
 from pubsub.monitor.goformat import number, uptime
 from pubsub.monitor.leafz import leaf_block
+from pubsub.monitor.mqtt import mqtt_block
 from pubsub.monitor.routez import cluster_block
 from pubsub.monitor.websocket import websocket_block
 from pubsub.server_interfaces import IServerState
@@ -39,7 +40,7 @@ def varz(state: IServerState) -> dict[str, Any]:
         "gateway": gateway_block(state),
         "leaf": leaf_block(state),
         # nats-server shows an empty object when it is not configured.
-        "mqtt": {},
+        "mqtt": mqtt_block(state),
         "websocket": websocket_block(state),
         "jetstream": jetstream_block(state.jetstream, state.options.jetstream),
         **_deadlines(state.options),

@@ -33,6 +33,10 @@ class ServerHooks(ServerPart):
         self._chain: HookChain | None = None
         self._use(options, self.prepare(options))
 
+    def for_messages(self) -> HookChain | None:
+        """Return the current hooks."""
+        return self._chain
+
     def for_streams(self) -> IStreamHook | None:
         """Return the current hooks if one of them checks the messages for streams."""
         return self._chain if self._chain is not None and self._chain.checks_streams else None

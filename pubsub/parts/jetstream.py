@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.interfaces import IStreamHook
+    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.interfaces import IStreamService
     from pubsub.jetstream.service import JetStream
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.part_interfaces import Reload
@@ -258,9 +261,20 @@ class Streams(_JetStreamPart):
             options.jetstream, self._access, self._hook, shared, flags, shards
         )
         service.is_addressed = self._is_addressed
+        service.create_service = self._create_service
         service.database = self._database() or ""
         service.keep_silent(self._is_suspended)
         return service
+
+    def _create_service(
+        self, account: JetStreamAccount, hosted: HostedStream
+    ) -> IStreamService | None:
+        if not hosted.stream.name.startswith("$MQTT_"):
+            return None
+        from pubsub.mqtt.store.choose import create_service
+
+        router, accounts = self._access.router, self._access.accounts
+        return create_service(account, hosted, router, accounts, lambda: self._options.max_payload)
 
     def _share(self, options: Options) -> SharedStreams | SharedShards | None:
         """Prepare for streams that other servers have, too; ``None`` if the store has none.

@@ -46,7 +46,7 @@ class Ocsp(ServerPart):
     """``ocsp``, ``ocsp_cache`` and ``tls { ocsp_peer }``.
 
     :param context: of the server's clients.
-    :param clients: returns the TLS of the listeners for clients: TCP and WebSocket.
+    :param clients: returns the TLS of the listeners for clients: TCP, WebSocket and MQTT.
     :param leafs: returns that of the listener for leaf nodes.
     :param links: returns those of the listeners for other servers, by the kind of connection.
     :param report: publishes events about refused certificates.
@@ -60,7 +60,7 @@ class Ocsp(ServerPart):
         self,
         reactor: Any,
         context: ClientContext,
-        clients: Callable[[], tuple[ServerTls | None, ServerTls | None]],
+        clients: Callable[[], tuple[ServerTls | None, ...]],
         leafs: Callable[[], ServerTls | None],
         links: Callable[[], Mapping[str, ServerTls | None]],
         report: Report,
@@ -137,8 +137,8 @@ class Ocsp(ServerPart):
 
         :raises pubsub.errors.PubSubError: one has not; the error has the path of its block.
         """
-        tcp, websocket = self._clients()
-        listeners = [(("tls",), tcp), (("websocket", "tls"), websocket)]
+        paths = [("tls",), ("websocket", "tls"), ("mqtt", "tls")]
+        listeners = [*zip(paths, self._clients(), strict=False)]
         listeners += [((_LINK_BLOCKS[kind], "tls"), tls) for kind, tls in self._links().items()]
         for path, tls in listeners:
             if tls is not None:

@@ -18,6 +18,8 @@ from pubsub.values.addresses import host_port
 from pubsub.values.places import concerning
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pubsub.auth.chain import AuthenticatorChain
     from pubsub.client.context import ClientContext
     from pubsub.client.websocket import WebSocketClient, WebSocketContext
@@ -31,7 +33,7 @@ if TYPE_CHECKING:
     from pubsub.transport.websocket import UpgradeFactory
     from pubsub.wire.upgrade import Upgrade, UpgradeRules
 
-__all__ = ["WebSockets"]
+__all__ = ["Prepared", "WebSockets", "prepare_listener"]
 
 #: Seconds for the request if ``handshake_timeout`` is not configured. nats-server has no
 #: limit then, so that silent connections stay open.
@@ -54,6 +56,27 @@ class Prepared(NamedTuple):
     authenticators: AuthenticatorChain | None
 
 
+def prepare_listener(
+    block: str, options: Options, own: Options, reactor: Any, security: Security
+) -> Prepared:
+    """Load the certificates of a block, and create its authenticators if necessary.
+
+    :param own: the options as they apply to its clients.
+    :raises pubsub.errors.PubSubError: one of them is invalid.
+    """
+    tls = None
+    if own.tls is not None:
+        # imported here, because OpenSSL is slow to import
+        from pubsub.transport.tls import ServerTls
+
+        with concerning(block, "tls"):
+            tls = ServerTls(own.tls, reactor)
+    if not getattr(options, block).has_credentials and _maps(own.tls) == _maps(options.tls):
+        return Prepared(tls, None)
+    with concerning(block):
+        return Prepared(tls, security.authenticators(own))
+
+
 @implementer(IListenerState)
 class WebSockets(ServerPart):
     """The ``websocket`` block. Without a port in it, this part does nothing.
@@ -62,6 +85,7 @@ class WebSockets(ServerPart):
 
     :param clients: the context of the server's clients.
     :param leafs: the leaf nodes, which can connect here, too.
+    :ivar accept_mqtt: creates the protocol of an MQTT client, if the server has those.
     :raises pubsub.errors.PubSubError: TLS or a password is invalid.
     """
 
@@ -80,6 +104,7 @@ class WebSockets(ServerPart):
         self._security = security
         self._clients = clients
         self._leafs = leafs
+        self.accept_mqtt: Callable[[WebSocketContext, TlsDetails | None], Connection] | None = None
         self._listeners: Listeners | None = None
         self._factory: UpgradeFactory | None = None
         self._context: WebSocketContext | None = None
@@ -104,7 +129,7 @@ class WebSockets(ServerPart):
             limit = options.tls.connection_rate_limit
         self._rate = HandshakeRate(limit, self._reactor) if limit else None
         settings = WebSocketSettings(
-            _rules(options, leafnodes=bool(self._clients.options.leafnodes.port)),
+            _rules(options, self._clients.options),
             self._reactor,
             options.handshake_timeout or HANDSHAKE_SECONDS,
             accept=self._accept,
@@ -138,6 +163,8 @@ class WebSockets(ServerPart):
 
             assert self._leafs.table is not None
             accepted = WebSocketLeaf(self._leafs.table, context, details)
+        elif upgrade.mqtt and self.accept_mqtt is not None:
+            accepted = self.accept_mqtt(context, details)
         else:
             accepted = self._make_client(context, upgrade, details)
         accepted.host, accepted.port = getattr(address, "host", ""), getattr(address, "port", 0)
@@ -285,17 +312,8 @@ class WebSockets(ServerPart):
             return Prepared(None, None)
         from pubsub.client.websocket import websocket_options
 
-        tls = None
-        if websocket.tls is not None:
-            # imported here, because OpenSSL is slow to import
-            from pubsub.transport.tls import ServerTls
-
-            with concerning("websocket", "tls"):
-                tls = ServerTls(websocket.tls, self._reactor)
-        if not websocket.has_credentials and _maps(websocket.tls) == _maps(options.tls):
-            return Prepared(tls, None)
-        with concerning("websocket"):
-            return Prepared(tls, self._security.authenticators(websocket_options(options)))
+        own = websocket_options(options)
+        return prepare_listener("websocket", options, own, self._reactor, self._security)
 
     def apply(self, reload: Reload, prepared: Prepared) -> None:
         """Use new certificates for new connections, and new authenticators."""
@@ -323,7 +341,7 @@ def _maps(tls: Any) -> bool:
     return tls is not None and bool(tls.verify_and_map)
 
 
-def _rules(options: WebSocketOptions, *, leafnodes: bool) -> UpgradeRules:
+def _rules(options: WebSocketOptions, shared: Options) -> UpgradeRules:
     from pubsub.values.origins import Origin
     from pubsub.wire.upgrade import UpgradeRules
 
@@ -333,6 +351,7 @@ def _rules(options: WebSocketOptions, *, leafnodes: bool) -> UpgradeRules:
         same_origin=options.same_origin,
         allowed_origins=frozenset(map(Origin.parse, options.allowed_origins)),
         compression=options.compression,
-        leafnodes=leafnodes,
+        leafnodes=bool(shared.leafnodes.port),
+        mqtt=bool(shared.mqtt.port),
         headers="".join(lines).encode("utf-8", "surrogateescape"),
     )

@@ -175,6 +175,7 @@ def server_ports(
     gateways: Iterable[tuple[str, int]] = (),
     profiles: Iterable[tuple[str, str, int]] = (),
     websockets: Iterable[tuple[str, str, int]] = (),
+    mqtt: Iterable[tuple[str, str, int]] = (),
 ) -> ServerPorts:
     """Return the contents of the ports file.
 
@@ -184,6 +185,7 @@ def server_ports(
     :param gateways: host and port for servers of other clusters.
     :param profiles: scheme, host and port of ``prof_port``.
     :param websockets: scheme, host and port for clients over WebSocket.
+    :param mqtt: the same for MQTT clients.
     """
     scheme = "tls" if options.tls is not None else "nats"
     return ServerPorts(
@@ -193,6 +195,7 @@ def server_ports(
         gateway=_link_urls(options.gateway.tls, gateways),
         profile=[url for each in profiles for url in listener_urls(*each)],
         websocket=[url for each in websockets for url in listener_urls(*each)],
+        mqtt=[url for each in mqtt for url in listener_urls(*each)],
     )
 
 

@@ -53,6 +53,8 @@ class ServerPorts:
     gateway: Sequence[str] = ()
     profile: Sequence[str] = ()
     websocket: Sequence[str] = ()
+    #: not in nats-server's file
+    mqtt: Sequence[str] = ()
 
     def to_json(self) -> str:
         """Return one line, ``{"nats":["nats://127.0.0.1:4222"],…}``."""

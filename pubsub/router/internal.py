@@ -311,6 +311,11 @@ class BatchClient(InternalClient, ABC):
         #: those that :meth:`collect` has taken from the router, in batches with their sizes
         self._later: deque[tuple[Batch, int]] = deque()
 
+    @property
+    def has_backlog(self) -> bool:
+        """Whether messages wait for later turns."""
+        return bool(self._rest)
+
     @abstractmethod
     def _process(self, batch: Batch, end: float) -> Steps[None] | None:
         """Process the first messages of a batch, and remove them from it.

@@ -103,6 +103,7 @@ def client_block(
             tags=list(identity.tags),
             kind=info.kind,
             client_type=info.type,
+            client_id=info.mqtt_client,
         ),
     }
 

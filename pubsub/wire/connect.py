@@ -81,7 +81,12 @@ _DEFAULTS: dict[str, Any] = {
     attribute: False if read is as_flag else 0 if read is as_integer else ""
     for attribute, read in _FIELDS.values()
     if attribute
-} | {"echo": True, "verbose": True, "pedantic": True}
+} | {"echo": True, "verbose": True, "pedantic": True, "client_id": ""}
+
+#: attribute by key, with one that only MQTT clients have
+_ATTRIBUTES = {key: attribute for key, (attribute, _) in _FIELDS.items()} | {
+    "client_id": "client_id"
+}
 
 
 class ConnectOptions:
@@ -113,6 +118,7 @@ class ConnectOptions:
     no_responders: bool
     remote_account: str
     proxy_sig: str
+    client_id: str
 
     def __init__(self) -> None:
         for attribute, value in _DEFAULTS.items():
@@ -188,14 +194,14 @@ class _Fields(Mapping[str, Any]):
         self._options = options
 
     def __getitem__(self, key: str) -> Any:
-        attribute = _FIELDS[key][0]
+        attribute = _ATTRIBUTES[key]
         value = getattr(self._options, attribute) if attribute else None
         if value is None or value == _DEFAULTS[attribute]:
             raise KeyError(key)
         return value
 
     def __iter__(self) -> Iterator[str]:
-        return (key for key in _FIELDS if key in self)
+        return (key for key in _ATTRIBUTES if key in self)
 
     def __len__(self) -> int:
         return sum(1 for _ in self)

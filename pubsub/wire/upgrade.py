@@ -117,6 +117,8 @@ class UpgradeRules:
     leafnodes: bool = False
     #: more lines of the answer, each with its line end
     headers: bytes = b""
+    #: MQTT clients may connect
+    mqtt: bool = False
 
 
 class Upgrade(NamedTuple):
@@ -132,6 +134,8 @@ class Upgrade(NamedTuple):
     leafnode: bool = False
     #: the binary logarithm of the window with which the server may compress
     window_bits: int = MAX_WINDOW_BITS
+    #: the connection is that of an MQTT client
+    mqtt: bool = False
 
 
 def read_request(data: bytes) -> tuple[Request, bytes] | None:
@@ -188,7 +192,11 @@ def check_request(request: Request, rules: UpgradeRules, now: float) -> Upgrade:
         if not accepted:
             raise UpgradeRefused(reason, _refusal(request, status, now), final=request.old)
 
-    check(not request.path.endswith("/mqtt"), 404, "mqtt websocket endpoint not enabled")
+    # Many clients use the path ``/`` by default, so the subprotocol counts, too.
+    offered = request.tokens("sec-websocket-protocol") if rules.mqtt else ()
+    by_path = "mqtt" if request.path.endswith("/mqtt") else ""
+    mqtt = next((each for each in offered if each in ("mqtt", "mqttv3.1")), by_path)
+    check(rules.mqtt or not mqtt, 404, "mqtt websocket endpoint not enabled")
     check(request.method == "GET", 405, "request method must be GET")
     check(request.first("host"), 400, "'Host' missing in request")
     check(request.has_token("upgrade", "websocket"), 400, "invalid value for header 'Upgrade'")
@@ -204,12 +212,13 @@ def check_request(request: Request, rules: UpgradeRules, now: float) -> Upgrade:
     offers = request.tokens("sec-websocket-extensions") if rules.compression else ()
     extension, window_bits = next(filter(None, map(_accept_deflate, offers)), ("", MAX_WINDOW_BITS))
     return Upgrade(
-        _acceptance(key, extension, rules),
+        _acceptance(key, extension, mqtt, rules),
         bool(extension),
         _forwarded_for(request),
         request.cookies(),
         leafnode,
         window_bits,
+        bool(mqtt),
     )
 
 
@@ -245,7 +254,7 @@ def _refusal(request: Request, status: int, now: float) -> bytes:
     return "\r\n".join(lines).encode()
 
 
-def _acceptance(key: str, extension: str, rules: UpgradeRules) -> bytes:
+def _acceptance(key: str, extension: str, protocol: str, rules: UpgradeRules) -> bytes:
     digest = hashlib.sha1(key.encode("latin-1") + _GUID, usedforsecurity=False).digest()
     answer = (
         b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
@@ -253,6 +262,8 @@ def _acceptance(key: str, extension: str, rules: UpgradeRules) -> bytes:
     )
     if extension:
         answer += b"Sec-WebSocket-Extensions: " + extension.encode() + b"\r\n"
+    if protocol:
+        answer += b"Sec-WebSocket-Protocol: " + protocol.encode() + b"\r\n"
     return answer + rules.headers + b"\r\n"
 
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["WorkerPorts"]
 
 #: the options whose port all workers share
-_SHARED = ("port", "websocket")
+_SHARED = ("port", "websocket", "mqtt")
 
 
 class WorkerPorts:
@@ -39,6 +39,7 @@ class WorkerPorts:
             "http_port": (http_host, options.http_port),
             "https_port": (http_host, options.https_port),
             "websocket": (websocket.host, 0 if options.leafnodes.port else websocket.port),
+            "mqtt": (options.mqtt.host, options.mqtt.port),
         }
         #: the sockets that systemd has opened: all workers accept connections from the same one
         self._opened = {

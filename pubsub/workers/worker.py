@@ -104,6 +104,8 @@ class Worker:
             https_port=0,
             prof_port=0,
             websocket=options.websocket if websocket else WebSocketOptions(),
+            # it follows from the routes
+            mqtt=replace(options.mqtt, default_replicas=options.mqtt_replicas),
             leafnodes=LeafNodeOptions(),
             cluster=ClusterOptions(name=options.cluster.name),
             gateway=GatewayOptions(name=options.gateway.name),

@@ -187,7 +187,7 @@ def test_reloadable_options_are_those_of_nats_server() -> None:
     attributes = {row.stored_as for row in TABLE if row.reloadable} - {None}
     assert attributes == set(
         """
-        client_advertise cluster leafnodes websocket jetstream hooks mappings max_connections
+        client_advertise cluster leafnodes websocket mqtt jetstream hooks mappings max_connections
         max_payload max_control_line max_connect_line feature_flags max_metric_series http_users
         http_debug log_stalls
         ping_interval ping_max write_deadline no_fast_producer_stall connect_error_reports

@@ -112,19 +112,18 @@ def test_keys_of_blocks_are_those_of_nats_server_and_our_own(path: str) -> None:
     assert set(children(path)) - ours == set(BLOCKS[path].split())
 
 
-#: tls blocks of features that are built; those of others are refused as a whole
 BUILT = (
     *("resolver_tls", "cluster.tls", "gateway.tls", "gateway.gateways.tls"),
-    *("leafnodes.tls", "leafnodes.remotes.tls", "websocket.tls"),
+    *("leafnodes.tls", "leafnodes.remotes.tls", "websocket.tls", "mqtt.tls"),
 )
 
 
 def test_every_tls_block_has_the_same_keys() -> None:
-    for path in (*BUILT, "mqtt.tls"):
+    for path in BUILT:
         assert set(children(path)) == set(children("tls"))
         alike = children("tls")
         for name, row in children(path).items():
-            assert bool(row.unsupported) == (path not in BUILT or bool(alike[name].unsupported))
+            assert bool(row.unsupported) == bool(alike[name].unsupported)
 
 
 def test_paths_and_names_are_unique() -> None:

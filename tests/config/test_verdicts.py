@@ -290,7 +290,6 @@ REFUSED_AT_START = [
 
 #: Options of nats-server whose features are not built.
 UNSUPPORTED = [
-    ("mqtt { listen: 1883 }", "f:1:1: mqtt: MQTT is not supported yet by this server"),
     (
         "prof_block_rate: 1",
         "f:1:1: prof_block_rate: the profile of blocking is not supported yet by this server",

@@ -241,6 +241,19 @@ def replicas(blocks: list[str], start: Start) -> None:
         terminal.run(f"{stop}\nwait")
 
 
+@session("docs/howto/mqtt.rst")
+def mqtt(blocks: list[str], start: Start) -> None:
+    need("mosquitto_pub", "apt-get install mosquitto-clients")
+    server, store, command = blocks
+    with start("mqtt") as terminal:
+        terminal.type(f"{server} &")
+        terminal.see(READY)
+        terminal.run(store)
+        terminal.see("Nmqtt-Pub: 1")
+        terminal.run(command)
+        terminal.see("valves/7/set half open")
+
+
 @session("docs/howto/browser.rst")
 def browser(blocks: list[str], start: Start) -> None:
     """tests/interop/test_browser.py runs the script of the page."""

@@ -169,6 +169,7 @@ class FakeServer:
         self.gateways = NoGateways()
         self.leafs = NoLeafs()
         self.websockets = FakeListener()
+        self.mqtt = None
         self.jetstream: JetStream | None = None
         self.control = FakeControl()
         #: the clients inside the process

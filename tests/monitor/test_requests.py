@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pubsub.config.options import MqttOptions, Options
 from pubsub.monitor.answers import ANSWERS
 from pubsub.monitor.requests import page_requests
 from tests.finished import finished
@@ -9,7 +10,9 @@ from tests.monitor.fakes import FakeServer
 
 
 def test_each_request_declares_its_options() -> None:
-    pages = page_requests(FakeServer())
+    server = FakeServer()
+    server.options = Options(mqtt=MqttOptions(port=1883))
+    pages = page_requests(server)
     assert pages.keys() == ANSWERS.keys()
     kinds = {kind for page in pages.values() for kind in page.fields.values()}
     assert kinds == {"int", "uint64", "bool", "string", "time.Duration"}

@@ -9,13 +9,8 @@ from pubsub.config.row import ValueKind as K
 __all__ = ["listener_rows"]
 
 
-def listener_rows(
-    path: str, feature: str, what: str, *aliases: str, since: str
-) -> tuple[Option, ...]:
-    """The rows of the block at ``path``: its address, credentials and TLS.
-
-    :param feature: the feature that the block belongs to if that is not built yet, or else ``""``.
-    """
+def listener_rows(path: str, what: str, *aliases: str, since: str) -> tuple[Option, ...]:
+    """The rows of the block at ``path``: its address, credentials and TLS."""
 
     def row(name: str, kind: K, description: str, *aliases: str, secret: bool = False) -> Option:
         return Option(
@@ -24,7 +19,6 @@ def listener_rows(
             description,
             aliases,
             secret=secret,
-            unsupported=feature,
             attribute=None,
         )
 
@@ -35,9 +29,8 @@ def listener_rows(
             what,
             aliases,
             since=since,
-            unsupported=feature,
             attribute=path,
-            reloadable=not feature,
+            reloadable=True,
         ),
         row("listen", K.ADDRESS, "Address to listen on"),
         row("host", K.STRING, "Host to listen on", "net"),
@@ -52,5 +45,5 @@ def listener_rows(
         row("authorization.password", K.STRING, "Password", "pass", secret=True),
         row("authorization.token", K.STRING, "Token", secret=True),
         row("authorization.timeout", K.SECONDS, "Time limit for CONNECT"),
-        *tls_rows(f"{path}.tls", "TLS for the clients of this listener", feature),
+        *tls_rows(f"{path}.tls", "TLS for the clients of this listener"),
     )

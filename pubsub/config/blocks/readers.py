@@ -16,6 +16,7 @@ from pubsub.config.blocks.gateway import read as gateway_read
 from pubsub.config.blocks.http_users import read as http_users_read
 from pubsub.config.blocks.jetstream import read as jetstream_read
 from pubsub.config.blocks.leafnodes import read as leafnodes_read
+from pubsub.config.blocks.mqtt import read as mqtt_read
 from pubsub.config.blocks.operator import read as operator_read
 from pubsub.config.blocks.tls import ocsp
 from pubsub.config.blocks.tls import read as tls_read
@@ -189,4 +190,5 @@ _SPECIAL: dict[str, Read] = {
     **tls_read.READERS,
     **ocsp.READERS,
     **websocket_read.READERS,
+    **mqtt_read.READERS,
 }

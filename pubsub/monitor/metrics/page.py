@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from twisted.internet.defer import Deferred
 
 from pubsub.monitor.combined import combined
-from pubsub.monitor.metrics import links, process, replicas, server, streams
+from pubsub.monitor.metrics import links, mqtt, process, replicas, server, streams
 from pubsub.monitor.metrics.late import import_late
 from pubsub.monitor.metrics.pauses import PauseMeter
 from pubsub.monitor.metrics.table import SERVER, Labelled, Scrape
@@ -46,6 +46,7 @@ GROUPS: tuple[MetricGroup, ...] = (
     replicas.REPLICATION,
     replicas.REPLICAS,
     replicas.FOLLOWERS,
+    mqtt.MQTT,
     server.LEFT_OUT,
 )
 

@@ -21,6 +21,7 @@ def validate_ocsp(options: Options, places: Places) -> None:
     listeners = {
         "tls": options.tls,
         "websocket.tls": options.websocket.tls,
+        "mqtt.tls": options.mqtt.tls,
         "leafnodes.tls": options.leafnodes.tls,
     }
     for path, tls in listeners.items():

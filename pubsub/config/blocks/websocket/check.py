@@ -5,6 +5,7 @@ The texts are nats-server's.
 
 from __future__ import annotations
 
+from pubsub.config.blocks.listener_rules import validate_credentials
 from pubsub.config.options import Options
 from pubsub.config.places import Places
 from pubsub.values.origins import Origin
@@ -13,7 +14,6 @@ __all__ = ["validate_websocket"]
 
 #: headers that the answer to a handshake already has, or whose meaning would change it
 _RESERVED = frozenset({"host", "content-length", "connection", "upgrade", "nats-no-masking"})
-_CREDENTIALS = "websocket authentication {} not compatible with presence of users/nkeys"
 
 
 def validate_websocket(options: Options, places: Places) -> None:
@@ -39,24 +39,7 @@ def validate_websocket(options: Options, places: Places) -> None:
 
 def _credentials(options: Options, places: Places) -> None:
     websocket = options.websocket
-    user = websocket.no_auth_user
-    if user:
-        fault = ""
-        if options.operator:
-            fault = "no_auth_user not compatible with Trusted Operator"
-        elif not options.users:
-            fault = f'no_auth_user: "{user}" present, but users/nkeys are not defined'
-        elif not any(user in (listed.user, listed.nkey) for listed in options.users):
-            fault = (
-                f'no_auth_user: "{user}" not present as user or nkey in authorization block or '
-                "account configuration"
-            )
-        if fault:
-            raise places.error(fault, "websocket.no_auth_user")
-    if options.users:
-        for name, value in (("username", websocket.user), ("token", websocket.token)):
-            if value:
-                raise places.error(_CREDENTIALS.format(name), "websocket.authorization")
+    validate_credentials("websocket", websocket, options, places)
     if websocket.jwt_cookie and not (options.operator or options.trusted_keys):
         raise places.error(
             "trusted operators or trusted keys configuration is required for JWT authentication via"

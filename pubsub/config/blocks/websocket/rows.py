@@ -16,7 +16,7 @@ def _row(name: str, kind: K, description: str, *aliases: str, **keywords: Any) -
 
 
 ROWS = (
-    *listener_rows("websocket", "", "Clients over WebSocket", "ws", since="2.2"),
+    *listener_rows("websocket", "Clients over WebSocket", "ws", since="2.2"),
     _row("advertise", K.STRING, "Address that clients should use: host or host:port"),
     _row("no_tls", K.BOOL, "Accept clients without a tls block: ws:// in place of wss://"),
     _row("same_origin", K.BOOL, "Accept only pages from the host and port of this listener"),

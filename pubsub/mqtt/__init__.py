@@ -1,0 +1,1 @@
+"""MQTT clients, their sessions and retained messages."""

@@ -1,0 +1,1 @@
+"""The side of MQTT that runs where clients are connected."""

@@ -1,0 +1,145 @@
+"""What follows from a CONNECT and the options. No I/O."""
+
+from __future__ import annotations
+
+from math import ceil
+from typing import TYPE_CHECKING
+
+from pubsub.mqtt.channel import FOREVER, WillMessage
+from pubsub.router.mqtt_interfaces import MqttSettings
+from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
+from pubsub.wire.mqtt.headers import to_headers
+from pubsub.wire.mqtt.properties import Properties, Property
+from pubsub.wire.mqtt.reasons import MqttFault, Reason
+from pubsub.wire.mqtt.topics import to_subject
+
+if TYPE_CHECKING:
+    from pubsub.config.options import MqttOptions
+    from pubsub.wire.mqtt.packets import Connect
+
+__all__ = [
+    "NKEY",
+    "announced",
+    "check_connect",
+    "connect_options",
+    "keepalive_of",
+    "limited_expiry",
+    "requested_expiry",
+    "settings_of",
+    "will_of",
+    "window_of",
+]
+
+#: The Authentication Method with which a client signs a nonce.
+NKEY = b"nkey"
+
+#: the options of the link, as a NATS client would set them
+_BASE = DEFAULT_CONNECT.updated(b'{"verbose":false,"pedantic":false,"headers":true}')
+
+
+def check_connect(request: Connect, options: MqttOptions) -> None:
+    """Check what needs no identity.
+
+    :raises MqttFault: the client is refused.
+    """
+    if not request.client_id and request.version < 5 and (request.version < 4 or not request.clean):
+        raise MqttFault(Reason.CLIENT_IDENTIFIER_NOT_VALID, "the client id is empty")
+    if request.will is not None and request.will.qos == 2 and options.reject_qos2_publish:
+        raise MqttFault(Reason.QOS_NOT_SUPPORTED, "the will has QoS 2 (reject_qos2_publish)")
+    if request.properties.get(Property.AUTHENTICATION_METHOD, NKEY) != NKEY:
+        raise MqttFault(
+            Reason.BAD_AUTHENTICATION_METHOD, 'the only authentication method is "nkey"'
+        )
+
+
+def connect_options(request: Connect, client_id: bytes) -> ConnectOptions:
+    """The fields for authenticators. As in nats-server, the password is also a token or a JWT."""
+    user = (request.username or b"").decode()
+    password = (request.password or b"").decode("utf-8", "surrogateescape")
+    is_jwt = password.startswith("eyJ") and password.count(".") == 2
+    fields = {"client_id": client_id.decode(), "jwt": password if is_jwt else ""}
+    if Property.AUTHENTICATION_METHOD not in request.properties:
+        fields.update(user=user, password=password, auth_token=password)
+    elif not is_jwt:
+        fields["nkey"] = user
+    return _BASE.completed(fields)
+
+
+def requested_expiry(request: Connect) -> int:
+    """The seconds for which the client wants its session to be kept."""
+    if request.version < 5:
+        return 0 if request.clean else FOREVER
+    return int(request.properties.get(Property.SESSION_EXPIRY_INTERVAL, 0))
+
+
+def limited_expiry(seconds: int, options: MqttOptions) -> int:
+    """The seconds for which it is kept."""
+    return min(
+        seconds, ceil(options.session_expiry or options.consumer_inactive_threshold) or FOREVER
+    )
+
+
+def keepalive_of(request: Connect, options: MqttOptions) -> int:
+    """The keepalive in seconds, 0 for none. Only MQTT 5 can tell a client of a shorter one."""
+    most = ceil(options.max_keepalive) if request.version == 5 else 0
+    return min(request.keepalive or most, most or request.keepalive)
+
+
+def window_of(request: Connect, options: MqttOptions) -> int:
+    """The most unacknowledged messages to the client."""
+    return min(
+        int(request.properties.get(Property.RECEIVE_MAXIMUM, 0xFFFF)), options.max_ack_pending
+    )
+
+
+def will_of(request: Connect) -> WillMessage | None:
+    """The will as a NATS message."""
+    will = request.will
+    if will is None:
+        return None
+    properties = {**will.properties}
+    # the time begins when it is published
+    lifetime = properties.pop(Property.MESSAGE_EXPIRY_INTERVAL, 0)
+    delay = properties.pop(Property.WILL_DELAY_INTERVAL, 0) if requested_expiry(request) else 0
+    headers = to_headers(will.qos, will.retain, properties, 0)
+    return WillMessage(to_subject(will.topic), headers, will.payload, delay, lifetime)
+
+
+def settings_of(
+    request: Connect, options: MqttOptions, session: bytes, inbox: bytes
+) -> MqttSettings:
+    """The settings of the link."""
+    given, aliases = request.properties, options.max_topic_aliases
+    return MqttSettings(
+        version=request.version,
+        window=window_of(request, options),
+        receive_maximum=options.receive_maximum,
+        max_packet_out=given.get(Property.MAXIMUM_PACKET_SIZE, 0),
+        aliases_in=aliases if request.version == 5 else 0,
+        aliases_out=min(given.get(Property.TOPIC_ALIAS_MAXIMUM, 0), aliases),
+        max_qos=1 if options.reject_qos2_publish else 2,
+        session=session,
+        inbox=inbox,
+    )
+
+
+def announced(
+    request: Connect, options: MqttOptions, client_id: bytes, max_packet: int
+) -> Properties:
+    """The properties of CONNACK."""
+    properties: Properties = {}
+    if options.max_topic_aliases:
+        properties[Property.TOPIC_ALIAS_MAXIMUM] = options.max_topic_aliases
+    if (keepalive := keepalive_of(request, options)) != request.keepalive:
+        properties[Property.SERVER_KEEP_ALIVE] = keepalive
+    if not request.client_id:
+        properties[Property.ASSIGNED_CLIENT_IDENTIFIER] = client_id
+    if Property.AUTHENTICATION_METHOD in request.properties:
+        properties[Property.AUTHENTICATION_METHOD] = NKEY
+    if (expiry := limited_expiry(requested_expiry(request), options)) != requested_expiry(request):
+        properties[Property.SESSION_EXPIRY_INTERVAL] = expiry
+    properties[Property.MAXIMUM_PACKET_SIZE] = max_packet
+    properties[Property.RECEIVE_MAXIMUM] = options.receive_maximum
+    if options.reject_qos2_publish:
+        properties[Property.MAXIMUM_QOS] = 1
+    return properties

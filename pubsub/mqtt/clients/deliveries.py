@@ -1,0 +1,144 @@
+"""Writes the messages of the session store to a client, and returns its acknowledgements.
+
+A persistent session gets all messages with QoS 1 or 2 from the store, with the store's packet ids.
+A clean one gets only those of shared subscriptions from it; the link chooses all its ids, and those
+of the store are only tokens.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from pubsub.auth.permissions import predicates
+from pubsub.mqtt.channel import BY_FILTERS
+from pubsub.mqtt.encoding import pack_ids
+from pubsub.wire.mqtt.packets import DUP, PUBREC
+
+if TYPE_CHECKING:
+    from pubsub.connection.deadlines import Deadline
+    from pubsub.mqtt.clients.session import ClientSession
+
+__all__ = ["Deliveries"]
+
+#: QoS in the flags of a PUBLISH
+_QOS, _QOS_2 = 6, 4
+
+
+class Deliveries:
+    """The messages of the store for one connection."""
+
+    __slots__ = ("_ack_wait", "_deadline", "_session", "_unanswered", "_waiting")
+
+    def __init__(self, session: ClientSession) -> None:
+        client = session.client
+        self._session = session
+        #: what the link's window has no room for; the store's own window bounds it
+        self._waiting: deque[Any] | None = None
+        may_repeat = client.version < 5 and session.name
+        self._ack_wait = client.context.options.mqtt.ack_wait if may_repeat else 0.0
+        #: only with ``ack_wait``: by packet id, when a message is due again, and the message
+        self._unanswered: dict[int, tuple[float, Any]] = {}
+        self._deadline: Deadline | None = None
+
+    def add(self, run: Sequence[Any]) -> None:
+        """Send messages, as far as the window allows."""
+        session, mqtt = self._session, self._session.mqtt
+        waiting, done = self._waiting or deque(), []
+        waiting += run
+        is_persistent, has_identifiers = bool(session.name), session.has_identifiers
+        while waiting and mqtt.room > 0:
+            token, flags, identifier, subject, headers, payload = delivery = waiting.popleft()
+            if subject and (
+                (identifier == BY_FILTERS and not flags & DUP) or self._is_allowed(subject)
+            ):
+                identifiers = self._identifiers(subject, identifier) if has_identifiers else ()
+                packet_id = mqtt.reserve(token) if is_persistent and flags & _QOS else 0
+                if mqtt.send(subject, headers, payload, flags, identifiers, token, packet_id) > 0:
+                    if self._ack_wait:
+                        self._await_answer(delivery)
+                    continue
+            if not subject or (flags & DUP and flags & _QOS_2):
+                # the client may hold this id, even if it must not get the message again
+                mqtt.release(mqtt.reserve(token), token)
+            else:
+                done.append(token)
+        self._waiting = waiting or None
+        if waiting:
+            mqtt.wants_room = True
+        if done:
+            session.send("acknowledged", pack_ids(done))
+
+    def _is_allowed(self, subject: bytes) -> bool:
+        """Whether the present user may get a message that no present filter has selected."""
+        allows = predicates(self._session.client.permissions()).subscribe
+        if allows is None or allows(subject, b""):
+            return True
+        return any(
+            each.matches(subject) and allows(subject, each.queue) for each in self._session.filters
+        )
+
+    def _identifiers(self, subject: bytes, identifier: int) -> tuple[int, ...]:
+        if identifier < BY_FILTERS:
+            return (identifier,) if identifier else ()
+        grant = self._session.mqtt.granted(subject)
+        return grant.identifiers if grant is not None else ()
+
+    def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
+        """Process the acknowledgements of one read."""
+        session = self._session
+        done = [token for kind, _, token in events if kind != PUBREC]
+        if done:
+            session.send("acknowledged", pack_ids(done))
+        if len(done) < len(events):
+            received = {token: packet_id for kind, packet_id, token in events if kind == PUBREC}
+            session.send("received", pack_ids(received))
+            session.sync(partial(self._release, received))
+        for _, packet_id, _ in events if self._unanswered else ():
+            self._unanswered.pop(packet_id, None)
+        if self._waiting:
+            self.add(())
+
+    def _release(self, received: dict[int, int]) -> None:
+        for token, packet_id in received.items():
+            self._session.mqtt.release(packet_id, token)
+
+    # ``ack_wait``
+
+    def _await_answer(self, delivery: Any) -> None:
+        deadlines = self._session.client.context.deadlines
+        self._unanswered[delivery[0]] = deadlines.clock.seconds() + self._ack_wait, delivery
+        if self._deadline is None:
+            self._deadline = deadlines.add(self._ack_wait, Deliveries._repeat, self)
+
+    def _repeat(self) -> None:
+        session, unanswered = self._session, self._unanswered
+        link, deadlines = session.client.link, session.client.context.deadlines
+        assert link is not None
+        # a client that has not read the first copy gets no second one
+        now, is_reading = deadlines.clock.seconds(), not link.pending_bytes
+        for due, delivery in [*unanswered.values()]:
+            if due <= now and not session.is_closed:
+                packet_id, flags, _, subject, headers, payload = delivery
+                unanswered[packet_id] = now + self._ack_wait, delivery
+                if (
+                    is_reading
+                    and session.mqtt.send(
+                        subject, headers, payload, flags | DUP, (), packet_id, packet_id
+                    )
+                    < 0
+                ):
+                    # it has expired, and the link has freed its id
+                    del unanswered[packet_id]
+                    self.add([(packet_id, flags | DUP, *delivery[2:])])
+        link.flush()
+        self._deadline = None
+        if unanswered and not session.is_closed:
+            wait = max(min(due for due, _ in unanswered.values()) - now, self._ack_wait / 8)
+            self._deadline = deadlines.add(wait, Deliveries._repeat, self)
+
+    def stop(self) -> None:
+        """The connection has ended."""
+        self._session.client.context.deadlines.cancel(self._deadline)

@@ -1,0 +1,424 @@
+"""The connection of an MQTT client: CONNECT, AUTH, keepalive, and its end.
+
+It is a client like any other, so TLS, authenticators, accounts, limits, hooks, reloads and
+``/connz`` apply as they are. The router handles PUBLISH and its acknowledgements. The states::
+
+    new ─ CONNECT ─▶ (challenged ─ AUTH ─▶) authenticating ─▶ attaching ─ CONNACK ─▶ accepted
+
+Input waits while a client is authenticating or attaching, and during SUBSCRIBE and UNSUBSCRIBE.
+"""
+
+from __future__ import annotations
+
+import base64
+import copy
+import os
+from typing import TYPE_CHECKING, cast
+
+from twisted.internet.protocol import connectionDone
+from twisted.logger import LogLevel
+from zope.interface import implementer
+
+from pubsub.auth.permissions import predicates
+from pubsub.client.authentication import authenticate
+from pubsub.client.protocol import ClientProtocol
+from pubsub.connection.kinds import MQTT, MQTT_WS
+from pubsub.errors import (
+    AuthorizationViolation,
+    ClientFault,
+    ClosedState,
+    StaleConnection,
+    go_quote,
+    quoted,
+)
+from pubsub.mqtt.clients import connect, subscriptions
+from pubsub.mqtt.clients.session import ClientSession
+from pubsub.router.mqtt_interfaces import IMqttHandler
+from pubsub.values.connection_type import ConnectionType
+from pubsub.wire.info import new_nonce
+from pubsub.wire.mqtt import packets
+from pubsub.wire.mqtt.properties import Property
+from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
+
+if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
+    from pubsub.client.context import ClientContext
+    from pubsub.connection.handshake_settings import TlsDetails
+    from pubsub.interfaces import Identity, ILink, SubscriptionInfo
+    from pubsub.mqtt.channel import WillMessage
+    from pubsub.mqtt.clients.context import Broker, MqttContext
+    from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter
+
+__all__ = ["MqttProtocol", "MqttWebSocketProtocol"]
+
+#: The longest string or payload of a will. CONNECT may have two such, besides its credentials; a
+#: PUBLISH of MQTT 3 one besides ``max_payload``.
+_FIELD = 65_537
+#: Seconds for CONNECT if no credentials are needed: devices have slow networks.
+_CONNECT_SECONDS = 10.0
+#: Only the server may publish on these.
+_RESERVED = (b"$MQTT.", b"$NRG.", b"$GR.", b"_GR_.")
+
+#: What a client is told about its end. In the other states, it has left or does not read.
+_REASONS = {
+    ClosedState.AUTHENTICATION_VIOLATION: Reason.NOT_AUTHORIZED,
+    ClosedState.AUTHENTICATION_TIMEOUT: Reason.NOT_AUTHORIZED,
+    ClosedState.AUTHENTICATION_EXPIRED: Reason.NOT_AUTHORIZED,
+    ClosedState.REVOCATION: Reason.NOT_AUTHORIZED,
+    ClosedState.MISSING_ACCOUNT: Reason.NOT_AUTHORIZED,
+    ClosedState.PROXY_REQUIRED: Reason.NOT_AUTHORIZED,
+    ClosedState.PROXY_NOT_TRUSTED: Reason.NOT_AUTHORIZED,
+    ClosedState.TLS_HANDSHAKE_ERROR: Reason.NOT_AUTHORIZED,
+    ClosedState.MAX_CONNECTIONS_EXCEEDED: Reason.QUOTA_EXCEEDED,
+    ClosedState.MAX_ACCOUNT_CONNECTIONS_EXCEEDED: Reason.QUOTA_EXCEEDED,
+    ClosedState.MAX_SUBSCRIPTIONS_EXCEEDED: Reason.QUOTA_EXCEEDED,
+    ClosedState.MAX_PAYLOAD_EXCEEDED: Reason.PACKET_TOO_LARGE,
+    ClosedState.MAX_CONTROL_LINE_EXCEEDED: Reason.PACKET_TOO_LARGE,
+    ClosedState.PROTOCOL_VIOLATION: Reason.PROTOCOL_ERROR,
+    ClosedState.STALE_CONNECTION: Reason.KEEP_ALIVE_TIMEOUT,
+    ClosedState.SERVER_SHUTDOWN: Reason.SERVER_SHUTTING_DOWN,
+    ClosedState.KICKED: Reason.ADMINISTRATIVE_ACTION,
+}
+_ONLY_IN_DISCONNECT = (
+    Reason.SERVER_SHUTTING_DOWN,
+    Reason.SESSION_TAKEN_OVER,
+    Reason.ADMINISTRATIVE_ACTION,
+)
+
+
+@implementer(IMqttHandler)
+class MqttProtocol(ClientProtocol):
+    """An MQTT client.
+
+    :ivar version: the protocol level, 0 before CONNECT.
+    :ivar request: CONNECT, until it is answered.
+    :ivar session: ``None`` until it is authenticated, and when it is closed.
+    """
+
+    __slots__ = (
+        "_challenge",
+        "_keepalive",
+        "is_accepted",
+        "mqtt",
+        "request",
+        "session",
+        "version",
+    )
+
+    kind = MQTT
+
+    #: more reasons for not reading: an answer of the store; the commits of the client's messages
+    WAITING = 64
+    CONGESTED = 128
+    _UNSERVED = ClientProtocol._UNSERVED | WAITING | CONGESTED
+
+    mqtt: IMqttLink
+
+    def __init__(
+        self, context: MqttContext, connection_type: ConnectionType = ConnectionType.MQTT
+    ) -> None:
+        super().__init__(cast("ClientContext", context), connection_type)
+        self.version = self._keepalive = 0
+        self.is_accepted = False
+        self.request: packets.Connect | None = None
+        self.session: ClientSession | None = None
+        #: the nonce that the client has to sign next
+        self._challenge = b""
+
+    @property
+    def broker(self) -> Broker:
+        """The MQTT clients of this process."""
+        return cast("MqttContext", self.context).broker
+
+    # the start
+
+    def send_info(self, tls_required: bool | None, client_ip: bool) -> None:
+        """Send nothing: the client begins."""
+
+    def configure_link(self, link: ILink) -> None:
+        """Let the link speak MQTT."""
+        longest = self.context.options.longest_connect + 2 * _FIELD
+        self.mqtt = cast("IMqttRouter", self.context.router).mqtt_link(link, self, longest)
+
+    def _be_ready(self, required: bool) -> None:
+        if self.closed_state is None and self.link is not None:
+            options = self.context.options
+            self.link.awaiting_connect = True
+            is_set = required or options.mqtt.timeout
+            self.await_step(options.authorization.timeout if is_set else _CONNECT_SECONDS)
+
+    # the events of the link (IMqttHandler)
+
+    def packet_received(self, first_byte: int, body: bytes) -> None:
+        """Process a packet that the router does not."""
+        kind, session = first_byte >> 4, self.session
+        if kind == packets.CONNECT and not self.version:
+            self._connect(body)
+        elif kind == packets.AUTH and self.version == 5:
+            self._auth(body)
+        elif kind == packets.DISCONNECT:
+            self._disconnect(body)
+        elif kind == packets.SUBSCRIBE and session is not None:
+            subscriptions.subscribe(session, packets.parse_subscribe(body, self.version))
+        elif kind == packets.UNSUBSCRIBE and session is not None:
+            subscriptions.unsubscribe(session, packets.parse_unsubscribe(body, self.version))
+        else:
+            raise protocol_error(f"a packet of type {kind} is not allowed now")
+
+    def congested(self, on: bool) -> None:
+        """Read nothing while too many messages of the client wait for their commits."""
+        if on:
+            self.pause_input(self.CONGESTED)
+        else:
+            self.resume_input(self.CONGESTED)
+
+    def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
+        """Pass acknowledgements to the store."""
+        if self.session is not None and self.session.deliveries is not None:
+            self.session.deliveries.acknowledged(events)
+
+    def released(self, packet_ids: list[int]) -> None:
+        """Pass PUBRELs to the store."""
+        if self.session is not None:
+            self.session.released(packet_ids)
+
+    # CONNECT
+
+    def _connect(self, body: bytes) -> None:
+        self.version = packets.connect_version(body)
+        self.request = request = packets.parse_connect(body)
+        self.last_connect = self.context.wall()
+        client_id = request.client_id or os.urandom(11).hex().encode()
+        self.connect = connect.connect_options(request, client_id)
+        connect.check_connect(request, self.context.options.mqtt)
+        if Property.AUTHENTICATION_METHOD in request.properties:
+            self._send_challenge()
+        else:
+            self._authenticate()
+
+    def _authenticate(self) -> None:
+        assert self.link is not None
+        self.step_completed()
+        self.connect_seen, self.link.awaiting_connect = True, False
+        authenticate(self, self._decided)
+
+    def _decided(self, identity: Identity | None, fault: ClientFault | None) -> None:
+        request = self.request
+        assert request is not None
+        if identity is None:
+            self._refuse(fault or AuthorizationViolation())
+            return
+        if not self._register(identity):
+            return
+        will = connect.will_of(request)
+        if will is not None and (reason := self._refusal_of(will)):
+            self.log(LogLevel.error, f"Publish Violation - Will {go_quote(will.subject[:256])}")
+            if self.version == 5:
+                self.close(ClosedState.PROTOCOL_VIOLATION, reason)
+            # MQTT 3 drops a forbidden PUBLISH, too
+            will = None
+        if self.broker.is_closed:
+            self.close(ClosedState.SERVER_SHUTDOWN)
+        if self.closed_state is None:
+            self.pause_input(self.WAITING)
+            self.session = ClientSession(self, self.broker.account(identity.account), request, will)
+            self.session.begin()
+
+    def may_publish(self, subject: bytes) -> bool:
+        """Whether the permissions allow a will."""
+        allows = predicates(self.permissions()).publish
+        return not subject.startswith(_RESERVED) and (allows is None or allows(subject))
+
+    def _refusal_of(self, will: WillMessage) -> Reason:
+        """Check a will now, since the client is gone when it is published."""
+        link, hook = self.link, self.broker.hook()
+        assert link is not None
+        if len(will.subject) > self.context.options.max_control_line:
+            return Reason.TOPIC_NAME_INVALID
+        if 0 <= link.options.max_payload < len(will.headers) + len(will.payload):
+            return Reason.PACKET_TOO_LARGE
+        if not self.may_publish(will.subject):
+            return Reason.NOT_AUTHORIZED
+        subject = self.context.accounts.mapped(link.account, will.subject)
+        if hook is not None and not hook.publishing(link, subject, b"", will.headers, will.payload):
+            return Reason.NOT_AUTHORIZED
+        return Reason.SUCCESS
+
+    def accept(self, session: ClientSession, *, is_present: bool) -> None:
+        """Send CONNACK, and let the router process messages."""
+        request, options, link = self.request, self.context.options.mqtt, self.link
+        assert request is not None
+        assert link is not None
+        self.request, self.is_accepted = None, True
+        properties = None
+        if self.version == 5:
+            session.inbox = session.account.create_inbox(session)
+            largest = max(link.options.max_payload, 1)
+            properties = connect.announced(request, options, session.client_id, largest)
+        link.write(packets.connack(self.version, Reason.SUCCESS, is_present, properties))
+        settings = connect.settings_of(request, options, session.name, session.inbox)
+        self.mqtt.start(settings, session.account.tickets)
+        self._keepalive = connect.keepalive_of(request, options)
+        if self._keepalive:
+            self._watch(self._keepalive * 1.5)
+        self._announce()
+
+    def apply_options(self) -> None:
+        """Apply the limits, also to the size of packets."""
+        if self.named and self.link is not None:
+            super().apply_options()
+            self.mqtt.max_packet = self.link.options.max_payload + _FIELD
+
+    # AUTH
+
+    def _send_challenge(self) -> None:
+        self._challenge = new_nonce().encode()
+        properties = {
+            Property.AUTHENTICATION_METHOD: connect.NKEY,
+            Property.AUTHENTICATION_DATA: self._challenge,
+        }
+        self.send(packets.auth(Reason.CONTINUE_AUTHENTICATION, properties))
+
+    def _auth(self, body: bytes) -> None:
+        reason, properties = packets.parse_auth(body)
+        if properties.get(Property.AUTHENTICATION_METHOD) != connect.NKEY:
+            raise protocol_error("AUTH has another method than CONNECT")
+        if reason == Reason.RE_AUTHENTICATE and self.nonce and not self._challenge:
+            self._send_challenge()
+            return
+        if reason != Reason.CONTINUE_AUTHENTICATION or not self._challenge:
+            raise protocol_error("AUTH is not allowed now")
+        signature = base64.urlsafe_b64encode(properties.get(Property.AUTHENTICATION_DATA, b""))
+        self.nonce, self._challenge = self._challenge, b""
+        self.connect = copy.copy(self.connect)
+        self.connect.sig = signature.rstrip(b"=").decode()
+        if self.is_accepted:
+            authenticate(self, self._decided_again)
+        else:
+            self._authenticate()
+
+    def _decided_again(self, identity: Identity | None, fault: ClientFault | None) -> None:
+        if identity is None or identity.account != self.identity.account:
+            self.fault(fault or AuthorizationViolation())
+        else:
+            self.send(packets.auth(Reason.SUCCESS, {Property.AUTHENTICATION_METHOD: connect.NKEY}))
+            self.reapply_identity(identity)
+
+    # keepalive
+
+    def _watch(self, seconds: float) -> None:
+        self.ping_deadline = self.context.deadlines.add(seconds, MqttProtocol._check_silence, self)
+
+    def _check_silence(self) -> None:
+        assert self.link is not None
+        limit = self._keepalive * 1.5
+        # the packets of a paused client are not read; and the clock may have been set back
+        silence = 0.0 if self.paused else max(self.context.wall() - self.link.last_input, 0.0)
+        if silence < limit:
+            self._watch(limit - silence)
+        else:
+            self.fault(StaleConnection())
+
+    # the end
+
+    def _disconnect(self, body: bytes) -> None:
+        reason, properties = packets.parse_disconnect(body, self.version)
+        if (session := self.session) is not None:
+            expiry = properties.get(Property.SESSION_EXPIRY_INTERVAL, session.expiry)
+            if expiry and not session.expiry:
+                raise protocol_error("DISCONNECT has a session expiry, but CONNECT had none")
+            session.expiry = connect.limited_expiry(expiry, self.context.options.mqtt)
+            if reason == Reason.SUCCESS:
+                session.will = None
+        self.close(ClosedState.CLIENT_CLOSED)
+
+    def _remove_forbidden(self, link: ILink, subscription: SubscriptionInfo) -> None:
+        """Close the connection, since MQTT has no way to end one subscription."""
+        if self.closed_state is None:
+            subject = go_quote(subscription.subject)
+            self.log(LogLevel.info, f"Subscription to {subject} is no longer authorized")
+            self.close(ClosedState.AUTHENTICATION_VIOLATION)
+
+    def send_async_info(self, *, ldm: bool = False) -> bool:
+        """Return False: there is no INFO."""
+        return False
+
+    def fault(self, fault: ClientFault) -> None:
+        """Log an error of the client, and close with its reason code if it requires that."""
+        if self.closed_state is not None:
+            return
+        self.log(*self.describe_fault(fault))
+        self.table.count(fault)
+        reason = fault.reason if isinstance(fault, MqttFault) else None
+        if self.session and (isinstance(fault, NotCommitted) or reason == Reason.UNSPECIFIED_ERROR):
+            self.session.account.channel.relocate_retained()
+        if fault.closed_state is not None:
+            self.close(fault.closed_state, reason)
+        if isinstance(fault, AuthorizationViolation) and fault.wire:
+            self.refused(fault)
+
+    def _refuse(self, fault: ClientFault) -> None:
+        super()._refuse(fault)
+        # also for the error of a hook that would leave a NATS client connected
+        self.close(ClosedState.AUTHENTICATION_VIOLATION)
+
+    def close(self, state: ClosedState, reason: int | None = None) -> None:
+        """Close the connection, after a packet with the reason if its version has one."""
+        reason = reason or _REASONS.get(state)
+        if self.closed_state is None and reason and self.version:
+            if reason == Reason.SERVER_SHUTTING_DOWN and self.broker.is_leaving:
+                reason = Reason.USE_ANOTHER_SERVER
+            if not self.is_accepted:
+                is_known = reason not in _ONLY_IN_DISCONNECT
+                self.send(
+                    packets.connack(self.version, reason if is_known else Reason.SERVER_UNAVAILABLE)
+                )
+            elif self.version == 5:
+                self.send(packets.disconnect(reason))
+        super().close(state)
+
+    def leave(self, state: ClosedState) -> None:
+        """Detach the session, and publish the will."""
+        session, self.session, self.request = self.session, None, None
+        if session is not None:
+            session.close()
+        super().leave(state)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """Let the connection be freed without the garbage collector."""
+        had_link = self.link is not None
+        super().connectionLost(reason)
+        if had_link:
+            del self.mqtt
+
+    def label(self) -> str:
+        """``127.0.0.1:1234 - mid:5 - "$G/user:u" - "id"``, without the parts that are unknown."""
+        text, client_id = super().label(), self.connect.client_id
+        return f"{text} - {quoted(client_id[:256])}" if client_id else text
+
+    def peer_name(self) -> str:
+        """The client id."""
+        return self.connect.client_id
+
+
+class MqttWebSocketProtocol(MqttProtocol):
+    """An MQTT client whose connection has begun with an HTTP request."""
+
+    __slots__ = ()
+
+    kind = MQTT_WS
+
+    def __init__(self, context: MqttContext, tls: TlsDetails | None) -> None:
+        super().__init__(context, ConnectionType.MQTT_WS)
+        if tls is not None:
+            self.tls = tls
+
+    def begin(self) -> None:
+        """Wait for CONNECT, unless the certificate is not one of ``pinned_certs``."""
+        options = self.context.options.tls
+        if options is None or self.tls.is_pinned(options.pinned_certs) or self.check_tls():
+            super().begin()
+
+    def preamble_settings(self) -> None:
+        """Return ``None``: TLS is complete."""

@@ -1,0 +1,235 @@
+"""The session of a connected client, as its own server has it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.logger import LogLevel
+
+from pubsub.errors import ClosedState
+from pubsub.mqtt.channel import Attach
+from pubsub.mqtt.clients import connect, subscriptions
+from pubsub.mqtt.clients.deliveries import Deliveries
+from pubsub.mqtt.encoding import pack_ids, unpack_ids
+from pubsub.wire.mqtt.reasons import Reason
+
+if TYPE_CHECKING:
+    from pubsub.connection.deadlines import Deadline
+    from pubsub.mqtt.channel import WillMessage
+    from pubsub.mqtt.clients.account import MqttAccount
+    from pubsub.mqtt.clients.protocol import MqttProtocol
+    from pubsub.wire.mqtt.packets import Connect
+    from pubsub.wire.mqtt.topics import Filter
+
+__all__ = ["ClientSession"]
+
+#: The bytes that the store sends without an acknowledgement: enough for 300 Mbit/s over a round
+#: trip of 100 ms. A backlog of large messages must not make its client a slow consumer.
+_WINDOW_BYTES = 4 * 1024 * 1024
+
+
+class ClientSession:
+    """Attaches a client to its session in the store.
+
+    :ivar name: that of a persistent session; ``b""`` for a clean one.
+    :ivar filters: the options and the subscription id of each filter; a new tuple for each
+        SUBSCRIBE.
+    :ivar deliveries: ``None`` unless the client receives from the store.
+    """
+
+    __slots__ = (
+        "_channel",
+        "_deadline",
+        "_is_clean",
+        "_syncs",
+        "_window",
+        "account",
+        "cid",
+        "client",
+        "client_id",
+        "deliveries",
+        "expiry",
+        "filter_bytes",
+        "filters",
+        "has_identifiers",
+        "inbox",
+        "is_closed",
+        "mqtt",
+        "name",
+        "will",
+    )
+
+    def __init__(
+        self, client: MqttProtocol, account: MqttAccount, request: Connect, will: WillMessage | None
+    ) -> None:
+        options = client.context.options.mqtt
+        self.client, self.mqtt, self.cid = client, client.mqtt, client.cid
+        self.account = account
+        self.client_id = client.connect.client_id.encode()
+        self.will = will
+        self.expiry = connect.limited_expiry(connect.requested_expiry(request), options)
+        self.name = self.inbox = b""
+        self.filters: dict[Filter, tuple[int, int]] = {}
+        self.filter_bytes = 0
+        self.deliveries: Deliveries | None = None
+        self.is_closed = self.has_identifiers = False
+        self._is_clean = request.clean or not request.client_id
+        self._window = connect.window_of(request, options)
+        #: the number of the channel on which it has sent ``attach``
+        self._channel = 0
+        self._deadline: Deadline | None = None
+        self._syncs: list[Callable[[], object]] = []
+
+    @property
+    def is_attached(self) -> bool:
+        """Whether the store will process its operations."""
+        channel = self.account.channel
+        return channel.is_open and channel.number == self._channel and not self.is_closed
+
+    def send(self, name: str, *arguments: object) -> None:
+        """Send an operation to the store."""
+        if self.is_attached:
+            self.account.channel.send((name, self.cid, *arguments))
+
+    def sync(self, then: Callable[[], object]) -> None:
+        """Call a function when the operations so far are committed. If they may not be, the
+        connection is closed instead."""
+        self._syncs.append(then)
+        self.send("sync")
+
+    def use_store(self) -> None:
+        """Receive from the store from now on."""
+        if self.deliveries is None:
+            self.deliveries = Deliveries(self)
+            self.send("start")
+
+    # attaching
+
+    def begin(self) -> None:
+        """Request the session for an authenticated client."""
+        context, channel = self.client.context, self.account.channel
+        self.account.add(self)
+        can_do_without = self._is_clean and not self.expiry
+        seconds = channel.patience if can_do_without else context.options.mqtt.js_api_timeout
+        self._deadline = context.deadlines.add(seconds, ClientSession._stop_waiting, self)
+        self.attach()
+
+    def attach(self) -> None:
+        """Send ``attach``, once on each channel."""
+        self.check()
+        client, channel = self.client, self.account.channel
+        if self.is_closed or self.is_attached or not channel.is_open:
+            return
+        options, self._channel = client.context.options, channel.number
+        request = Attach(
+            self.client_id,
+            client.identity.user,
+            self._is_clean or client.is_accepted,
+            self.expiry,
+            self._window,
+            min(_WINDOW_BYTES, options.max_pending // 4),
+            options.mqtt.max_queued,
+            options.mqtt.max_sessions,
+            int(client.last_connect * 1e6),
+            client.is_accepted,
+        )
+        self.send("attach", request)
+
+    def check(self) -> None:
+        """Close a client that cannot go on without the channel that it has had."""
+        if self.is_closed or self.is_attached:
+            return
+        if self.name or self.deliveries is not None:
+            self.client.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
+        elif self.account.channel.is_refused and not self.client.is_accepted:
+            self._refuse()
+
+    def _stop_waiting(self) -> None:
+        if self._is_clean and not self.expiry:
+            self.client.accept(self, is_present=False)
+            self.go_on()
+        else:
+            self._refuse()
+
+    def _refuse(self) -> None:
+        problem = self.account.channel.problem or "its store has not answered in time"
+        self.client.log(LogLevel.error, f"The session is unavailable: {problem}")
+        self.client.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_UNAVAILABLE)
+
+    def go_on(self) -> None:
+        """Process the client's next packets."""
+        self.client.resume_input(self.client.WAITING)
+
+    # the operations of the store
+
+    def attached(
+        self, is_present: bool, name: bytes, filters: Sequence[Any], held: bytes, number: int
+    ) -> None:
+        """The client has its session."""
+        client, will = self.client, self.will
+        if will is not None and (will.delay or not self.account.channel.is_nearby):
+            self.send("will", will)
+        if client.is_accepted:
+            return
+        client.context.deadlines.cancel(self._deadline)
+        self._deadline, self.name = None, name
+        client.accept(self, is_present=is_present)
+        if is_present and not self.is_closed:
+            self.mqtt.restore(unpack_ids(held), number)
+            subscriptions.resume(self, filters)
+            return
+        if name:
+            self.use_store()
+        self.go_on()
+
+    def ended(self, reason: int) -> None:
+        """The store has refused the session, or has taken it away."""
+        client, state = self.client, ClosedState.SESSION_UNAVAILABLE
+        if reason == Reason.SESSION_TAKEN_OVER:
+            state = ClosedState.DUPLICATE_CLIENT_ID
+            client.log(LogLevel.warn, "Replaced by a new connection with the same client id")
+        elif reason == Reason.ADMINISTRATIVE_ACTION:
+            state = ClosedState.KICKED
+        else:
+            reason = Reason.QUOTA_EXCEEDED
+            client.log(LogLevel.error, "The session exceeds max_sessions or the space of JetStream")
+        client.close(state, reason)
+
+    def deliver(self, run: Sequence[Any]) -> None:
+        """Send messages of the store."""
+        if self.deliveries is not None:
+            self.deliveries.add(run)
+
+    def synced(self) -> None:
+        """The oldest :meth:`sync` has ended."""
+        if self._syncs:
+            self._syncs.pop(0)()
+
+    # the client
+
+    def released(self, packet_ids: list[int]) -> None:
+        """Answer PUBRELs when they are committed."""
+        self.send("released", pack_ids(packet_ids))
+        self.sync(partial(self._complete, packet_ids))
+
+    def _complete(self, packet_ids: list[int]) -> None:
+        for packet_id in packet_ids:
+            self.mqtt.complete(packet_id)
+
+    def close(self) -> None:
+        """The connection has ended."""
+        client, will = self.client, self.will
+        if will is not None and not (client.is_accepted and client.may_publish(will.subject)):
+            will = None
+        self.send("detach", self.expiry, will is not None)
+        if will is not None and not will.delay:
+            self.account.channel.send(will)
+        self.is_closed = True
+        self.account.remove(self)
+        client.context.deadlines.cancel(self._deadline)
+        if self.deliveries is not None:
+            self.deliveries.stop()
+        self.deliveries = None
+        self._syncs.clear()

@@ -1,0 +1,245 @@
+"""A server's end of the channel to the session store; :mod:`pubsub.mqtt.channel` has the theory."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from math import inf
+from typing import TYPE_CHECKING
+
+from twisted.internet.defer import ensureDeferred
+from twisted.logger import Logger
+
+from pubsub.end_of_turn import EndOfTurnCall
+from pubsub.jetstream import errors
+from pubsub.mqtt import names
+from pubsub.mqtt.channel import FROM_STORE, NEARBY, Operation, WillMessage
+from pubsub.mqtt.clients.streams import StreamUnavailable, locate
+from pubsub.mqtt.encoding import decode, encode
+from pubsub.values.links import TURN
+
+if TYPE_CHECKING:
+    from pubsub.client.context import ClientContext
+    from pubsub.connection.deadlines import Deadline
+    from pubsub.interfaces import InternalMessage
+    from pubsub.mqtt.publisher import Publisher
+
+__all__ = ["StoreChannel"]
+
+#: The operations in one list. The store processes a list at once, in a few milliseconds at most.
+_OPERATIONS = 16
+#: Seconds before the second attempt to open a channel, and the most between two.
+_FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5
+#: Seconds that the first attempt waits for the store, which may not have subscribed yet.
+_FIRST_WAIT = 0.25
+#: The seconds of silence that two ticks and a round trip may take, whatever ``js_api_timeout`` is.
+_LEAST_SILENCE = 3
+
+_SILENT = "their store does not answer"
+
+
+class StoreChannel:
+    """Keeps a channel open for one account.
+
+    :param received: called with each operation of the store.
+    :param lost: called when a channel or an attempt has ended, with whether it was open.
+    :ivar number: counts the channels.
+    :ivar problem: why it is not open.
+    :ivar is_refused: the account has no JetStream, so there is no use in waiting.
+    :ivar retained: the subject for requests of retained messages.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        context: ClientContext,
+        publisher: Publisher,
+        received: Callable[[Operation], None],
+        lost: Callable[[bool], None],
+    ) -> None:
+        self._context = context
+        self._publisher = publisher
+        self._received = received
+        self._lost = lost
+        self.is_open = self.is_nearby = self.is_refused = False
+        self.problem, self.domain = "JetStream has not answered yet", ""
+        self.retained = self._store = self._subject = b""
+        self._closed_since = context.clock.seconds()
+        self._is_reported = self._is_stopped = self._is_locating = False
+        self.number = self._attempts = self._sent = self._expected = self._silence = 0
+        self._deadline: Deadline | None = None
+        #: Wills are among the operations, so that one is published before the next CONNACK.
+        self._outgoing: deque[Operation] = deque()
+        self._incoming: deque[Operation] = deque()
+        self._work = EndOfTurnCall(context.clock, self._do_work)
+        self._rest: Deadline | None = None
+        publisher.subscribe(publisher.prefix + b".c.*", self._message_received)
+
+    @property
+    def patience(self) -> float:
+        """The seconds for which a new client should wait for the store."""
+        waited = 0.0 if self.is_open else self._context.clock.seconds() - self._closed_since
+        return max(self._context.options.mqtt.js_api_timeout - waited, 0.0)
+
+    # opening and closing
+
+    def open(self) -> None:
+        """Begin an attempt, which is repeated until it succeeds."""
+        ensureDeferred(self._open()).addErrback(lambda failure: self._log.failure("MQTT", failure))
+
+    async def _open(self) -> None:
+        publisher, options = self._publisher, self._context.options
+        try:
+            self.retained, _ = await locate(publisher, options, names.RETAINED_STREAM)
+            self._store, self.domain = await locate(publisher, options, names.STATE_STREAM)
+        except StreamUnavailable as error:
+            self.is_refused = error.code == errors.NOT_ENABLED_FOR_ACCOUNT.number
+            self._end(str(error))
+            return
+        self.is_refused = self.is_nearby = False
+        self.number += 1
+        self._subject = b"%b.c.%d" % (publisher.prefix, self.number)
+        self._sent = self._expected = self._silence = 0
+        NEARBY[id(self._context.router), self._subject] = self._passed
+        wait = min(_FIRST_WAIT * (self._attempts + 1), options.mqtt.js_api_timeout)
+        self._deadline = self._context.deadlines.add(wait, self._end, _SILENT)
+        self._publish([("ping", 0)])
+
+    def relocate_retained(self) -> None:
+        """Look for the retained messages again: their stream may have been deleted."""
+
+        async def relocate() -> None:
+            try:
+                found = await locate(self._publisher, self._context.options, names.RETAINED_STREAM)
+                self.retained = found[0]
+            except StreamUnavailable:
+                pass  # the subscribers log that
+            finally:
+                self._is_locating = False
+
+        if self.is_open and not self._is_locating:
+            self._is_locating = True
+            ensureDeferred(relocate())
+
+    def _opened(self) -> None:
+        self._context.deadlines.cancel(self._deadline)
+        if self._is_reported:
+            text = "Account {account}: MQTT sessions are available again"
+            self._log.info(text, account=self._publisher.link.account)
+        self.is_open, self._is_reported, self._attempts, self.problem = True, False, 0, ""
+
+    def _end(self, problem: str) -> None:
+        context, was_open = self._context, self.is_open
+        context.deadlines.cancel(self._deadline)
+        subject, self._subject, self.is_open = self._subject, b"", False
+        if subject:
+            del NEARBY[id(context.router), subject]
+            self._publisher.publish_long(
+                self._store, encode((subject, self._sent + 1, [("bye", 0)]))
+            )
+        self._incoming.clear()
+        self._outgoing = deque(each for each in self._outgoing if isinstance(each, WillMessage))
+        if self._is_stopped:
+            return
+        self.problem = problem
+        if was_open:
+            self._closed_since = context.clock.seconds()
+        if not self._is_reported and (was_open or not self.patience):
+            self._is_reported = True
+            text = "Account {account}: MQTT sessions are unavailable: {problem}"
+            self._log.warn(text, account=self._publisher.link.account, problem=problem)
+        self._attempts += 1
+        pause = min(_FIRST_PAUSE * self._attempts**2, _LONGEST_PAUSE)
+        self._deadline = context.deadlines.add(pause, StoreChannel.open, self)
+        self._lost(was_open)
+
+    def tick(self) -> None:
+        """Exchange a sign of life with a store in another process."""
+        if self.is_open and not self.is_nearby:
+            self._silence += 1
+            if self._silence > max(self._context.options.mqtt.js_api_timeout, _LEAST_SILENCE):
+                self._end(_SILENT)
+            else:
+                self.send(("ping", 0))
+
+    def close(self) -> None:
+        """Send the rest, and end the channel."""
+        self._is_stopped = True
+        self.flush()
+        self._end("")
+        self._work.cancel()
+        self._context.deadlines.cancel(self._rest)
+
+    # operations
+
+    def send(self, operation: Operation) -> None:
+        """Send an operation at the end of this turn if the channel is open, or publish a will."""
+        if self.is_open or isinstance(operation, WillMessage):
+            self._outgoing.append(operation)
+            self._work.plan()
+
+    def flush(self, end: float = inf) -> None:
+        """Send now, until a time of the reactor's clock."""
+        while outgoing := self._outgoing:
+            operations: list[Operation] = []
+            while (
+                outgoing and len(operations) < _OPERATIONS and type(outgoing[0]) is not WillMessage
+            ):
+                operations.append(outgoing.popleft())
+            if operations:
+                self._publish(operations)
+            else:
+                self._publisher.publish_will(WillMessage(*outgoing.popleft()), self._context.wall())
+            if self._context.clock.seconds() >= end:
+                return
+
+    def _publish(self, operations: list[Operation]) -> None:
+        self._sent += 1
+        if not self._publisher.publish_long(
+            self._store, encode((self._subject, self._sent, operations))
+        ):
+            self._end(f"no server of this kind runs the stream {names.STATE_STREAM}")
+
+    def _passed(self, operations: list[Operation]) -> None:
+        self.is_nearby = True
+        self._incoming += operations
+        self._work.plan()
+
+    def _message_received(self, message: InternalMessage) -> None:
+        if message.subject != self._subject:
+            return
+        self._silence = 0
+        if (data := self._publisher.pieces.join(message.payload)) is None:
+            return
+        self._expected += 1
+        try:
+            number, operations = decode(data, FROM_STORE)
+            if number != self._expected:
+                text = "a message of their store was lost" if number else "their store has stopped"
+                operations = [("reset", 0, text)]
+        except ValueError as error:
+            operations = [("reset", 0, f"a message of their store cannot be read: {error}")]
+        self._incoming += operations
+        self._work.plan()
+
+    def _do_work(self) -> None:
+        """Process and send operations. This is never called from within the router or the store."""
+        context, incoming = self._context, self._incoming
+        seconds = context.clock.seconds
+        end = seconds() + TURN
+        try:
+            while incoming and seconds() < end:
+                operation = incoming.popleft()
+                if operation[0] == "reset":
+                    self._end(operation[2])
+                    continue
+                if operation[0] == "welcome":
+                    self._opened()
+                self._received(operation)
+            self.flush(seconds() + TURN / 2)
+        finally:
+            if incoming or self._outgoing:
+                context.deadlines.cancel(self._rest)
+                self._rest = context.deadlines.add(0.0, StoreChannel._do_work, self)
+        context.router.flush()

@@ -1,0 +1,85 @@
+"""Finds the two streams of MQTT in an account, and creates them for its first client."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+from twisted.logger import Logger
+
+from pubsub.jetstream import errors
+from pubsub.mqtt import names
+
+if TYPE_CHECKING:
+    from pubsub.config.options import Options
+    from pubsub.mqtt.publisher import Publisher
+
+__all__ = ["StreamUnavailable", "locate"]
+
+_log = Logger()
+
+_CONFIGS: dict[str, dict[str, Any]] = {
+    names.RETAINED_STREAM: {
+        "description": "Retained MQTT messages",
+        "subjects": [names.RETAINED.decode() + ">"],
+        "max_msgs_per_subject": 1,
+        "allow_direct": True,
+        # a client's Nats-Msg-Id is for its own streams; 100 ms is the least
+        "duplicate_window": 100_000_000,
+    },
+    names.STATE_STREAM: {
+        "description": "MQTT sessions and their messages",
+        "subjects": ["$MQTT.state"],
+        "deny_delete": True,
+        "deny_purge": True,
+    },
+}
+
+
+class StreamUnavailable(Exception):
+    """A stream cannot be used at present.
+
+    :ivar code: JetStream's code for the error; 0 if it has not answered.
+    """
+
+    def __init__(self, text: str, code: int = 0) -> None:
+        super().__init__(text)
+        self.code = code
+
+
+async def locate(publisher: Publisher, options: Options, stream: str) -> tuple[bytes, str]:
+    """Return the subject for requests to the service of a stream, and its domain.
+
+    :raises StreamUnavailable: JetStream does not answer, or cannot create the stream.
+    """
+    domain = options.mqtt.js_domain
+    is_own = not domain or (options.jetstream.enabled and domain == options.jetstream.domain)
+    api = "$JS.API" if is_own else f"$JS.{domain}.API"
+
+    async def request(verb: str, replicas: int = 0) -> dict[str, Any]:
+        config = {"name": stream, "num_replicas": replicas, **_CONFIGS[stream]}
+        subject, body = f"{api}.STREAM.{verb}.{stream}", json.dumps(config) if replicas else ""
+        answer = await publisher.call(subject.encode(), body.encode(), options.mqtt.js_api_timeout)
+        try:
+            info = json.loads(answer)
+            if "error" in info:
+                error = info["error"]
+                raise StreamUnavailable(f"{stream}: {error['description']}", error["err_code"])
+            return {"domain": str(info.get("domain", "")), "created": str(info["created"])}
+        except (AttributeError, LookupError, TypeError, ValueError):
+            raise StreamUnavailable(f"JetStream does not answer on {api}") from None
+
+    try:
+        info = await request("INFO")
+    except StreamUnavailable as missing:
+        if missing.code != errors.STREAM_NOT_FOUND.number:
+            raise
+        try:
+            info = await request("CREATE", options.mqtt_replicas)
+        except StreamUnavailable as error:
+            is_single = error.code == errors.STREAM_REPLICAS_NOT_SUPPORTED.number
+            if not is_single or options.mqtt.stream_replicas > 0:
+                raise
+            info = await request("CREATE", 1)
+            _log.warn("Stream {name} has one replica: JetStream is not clustered", name=stream)
+    return names.address(info["domain"], stream, info["created"]), info["domain"]

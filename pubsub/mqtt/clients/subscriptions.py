@@ -1,0 +1,183 @@
+"""SUBSCRIBE and UNSUBSCRIBE, and the filters of a session that resumes.
+
+Each filter is a subscription of the link. If the store has it, too, the link leaves out the
+messages with QoS 1 and 2. The client's later packets wait until it has its answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.logger import Logger, LogLevel
+
+from pubsub.errors import ClosedState, go_quote
+from pubsub.mqtt.clients.retained import RetainedReader
+from pubsub.wire.mqtt import packets
+from pubsub.wire.mqtt.reasons import MqttFault, Reason
+from pubsub.wire.mqtt.topics import Filter, parse_filter
+
+if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
+    from pubsub.mqtt.clients.session import ClientSession
+    from pubsub.steps import Steps
+
+__all__ = ["resume", "subscribe", "unsubscribe"]
+
+_log = Logger()
+
+#: The filters of one session, and their bytes. All are written with each change, which takes some
+#: milliseconds for so many.
+MAX_FILTERS, _MAX_FILTER_BYTES = 10_000, 1024 * 1024
+#: filters in one step
+_PART = 32
+
+
+def _each_part(
+    session: ClientSession,
+    items: Sequence[Any],
+    act: Callable[[Sequence[Any]], object],
+    then: Callable[[], object],
+) -> None:
+    """Process the filters of a packet, in steps if they are many."""
+    client = session.client
+
+    def steps() -> Steps[None]:
+        for at in range(0, len(items), _PART):
+            if at:
+                yield
+            if not session.is_closed:
+                act(items[at : at + _PART])
+        if not session.is_closed:
+            then()
+
+    def failed(failure: Failure) -> None:
+        if isinstance(failure.value, MqttFault):
+            client.fault(failure.value)
+        else:
+            _log.failure("{peer} - Subscribing has failed", failure, peer=client.label())
+            client.close(ClosedState.SESSION_UNAVAILABLE, Reason.UNSPECIFIED_ERROR)
+
+    client.pause_input(client.WAITING)
+    client.context.slices.begin(steps()).addErrback(failed)
+
+
+def _is_stored(session: ClientSession, wanted: Filter) -> bool:
+    return bool(session.name or wanted.queue)
+
+
+def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) -> int:
+    """Subscribe the link, and return the reason code."""
+    is_stored, is_new = _is_stored(session, wanted), wanted not in session.filters
+    size = session.filter_bytes + is_new * (len(wanted.subject) + len(wanted.queue))
+    if is_stored and (len(session.filters) + is_new > MAX_FILTERS or size > _MAX_FILTER_BYTES):
+        reason = Reason.QUOTA_EXCEEDED
+    elif is_stored and not session.is_attached:
+        reason = Reason.UNSPECIFIED_ERROR
+    else:
+        # the store chooses among all members of a group, also those with QoS 0
+        of_link = options | 1 if wanted.queue and not options & 3 else options
+        reason = session.mqtt.subscribe(wanted, of_link, identifier, is_stored)
+    if reason >= Reason.UNSPECIFIED_ERROR:
+        why = Reason(reason).name.lower().replace("_", " ")
+        text = f"Subscription Violation - Subject {go_quote(wanted.subject[:256])}: {why}"
+        session.client.log(LogLevel.error, text)
+        return reason
+    session.filters[wanted], session.filter_bytes = (options, identifier), size
+    session.has_identifiers |= identifier > 0
+    return options & 3
+
+
+def subscribe(session: ClientSession, request: packets.Subscribe) -> None:
+    """Process SUBSCRIBE."""
+    client, identifier = session.client, request.identifier
+    highest = 1 if client.context.options.mqtt.downgrade_qos2_subscribe else 2
+    reasons: list[int] = []
+    reader = RetainedReader(session)
+
+    def add(part: Sequence[tuple[bytes, int]]) -> None:
+        stored = []
+        for text, requested in part:
+            wanted, handling = parse_filter(text), requested >> 4
+            options, is_new = (
+                requested & 12 | min(requested & 3, highest),
+                wanted not in session.filters,
+            )
+            reasons.append(_add(session, wanted, options, identifier))
+            if reasons[-1] >= Reason.UNSPECIFIED_ERROR:
+                continue
+            if _is_stored(session, wanted):
+                stored.append((*wanted, options, identifier))
+            if not wanted.queue and (handling == 0 or (handling == 1 and is_new)):
+                reader.add(wanted)
+        if stored:
+            session.use_store()
+            session.send("subscribe", stored)
+
+    def answer() -> None:
+        reader.start(packets.suback(client.version, request.packet_id, reasons))
+
+    _each_part(session, request.filters, add, partial(_when_effective, session, answer))
+
+
+def unsubscribe(session: ClientSession, request: packets.Unsubscribe) -> None:
+    """Process UNSUBSCRIBE."""
+    client = session.client
+    reasons: list[int] = []
+
+    def remove(part: Sequence[bytes]) -> None:
+        stored = []
+        for wanted in map(parse_filter, part):
+            if session.filters.pop(wanted, None) is None:
+                reasons.append(Reason.NO_SUBSCRIPTION_EXISTED)
+                continue
+            reasons.append(Reason.SUCCESS)
+            session.mqtt.unsubscribe(wanted)
+            session.filter_bytes -= len(wanted.subject) + len(wanted.queue)
+            if _is_stored(session, wanted):
+                stored.append(wanted)
+        if stored:
+            session.send("unsubscribe", stored)
+
+    def answer() -> None:
+        if not session.is_closed:
+            client.send(packets.unsuback(client.version, request.packet_id, reasons))
+            session.go_on()
+
+    _each_part(session, request.filters, remove, partial(_when_effective, session, answer))
+
+
+def _when_effective(session: ClientSession, then: Callable[[], None]) -> None:
+    """Call a function when the store has committed the filters, and all workers know them."""
+    synchronize = session.client.context.synchronize
+
+    def committed() -> None:
+        if synchronize is None or synchronize(then):
+            then()
+
+    if session.deliveries is None:
+        committed()
+    else:
+        session.sync(committed)
+
+
+def resume(session: ClientSession, filters: Sequence[Any]) -> None:
+    """Subscribe to the filters of a session, and remove those that this user may not have."""
+
+    def add(part: Sequence[Any]) -> None:
+        refused = [
+            (subject, queue)
+            for subject, queue, options, identifier in part
+            if _add(session, Filter(subject, queue), options, identifier)
+            >= Reason.UNSPECIFIED_ERROR
+        ]
+        if refused:
+            session.send("unsubscribe", refused)
+
+    def start() -> None:
+        session.use_store()
+        session.go_on()
+
+    _each_part(session, filters, add, start)

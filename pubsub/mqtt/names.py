@@ -1,0 +1,35 @@
+"""The streams and subjects that MQTT uses in each account."""
+
+from __future__ import annotations
+
+from pubsub.values.digests import short_hash
+
+__all__ = [
+    "MESSAGES",
+    "PUBLISH",
+    "RETAINED",
+    "RETAINED_STREAM",
+    "SERVERS",
+    "STATE_STREAM",
+    "address",
+]
+
+STATE_STREAM = "$MQTT_state"
+RETAINED_STREAM = "$MQTT_rmsgs"
+
+#: The prefixes for the copies of a message, as in nats-server: with QoS 1 or 2, and with RETAIN.
+MESSAGES = b"$MQTT.msgs."
+RETAINED = b"$MQTT.rmsgs."
+#: NATS clients publish here like MQTT clients.
+PUBLISH = b"$MQTT.pub."
+#: Answers to a server. MQTT clients cannot subscribe to them, unlike to ``_INBOX.``.
+SERVERS = b"$MQTT.JSA."
+
+
+def address(domain: str, stream: str, created: str) -> bytes:
+    """The subject for requests to the server that runs one of the streams.
+
+    The arguments are fields of the stream's info. A hub and its leaf node may both have such a
+    stream, even without domains; this way a server reaches the one that its JetStream API shows.
+    """
+    return b"$MQTT.store." + short_hash(f"{domain} {stream} {created}", 12)

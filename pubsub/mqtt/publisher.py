@@ -1,0 +1,194 @@
+"""Publishes in the name of the server what the router publishes for a PUBLISH of a client."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.logger import Logger
+
+from pubsub.errors import MessageNotStored, quoted
+from pubsub.jetstream.patterns import PatternTree
+from pubsub.mqtt import names
+from pubsub.mqtt.pieces import Pieces, cut
+from pubsub.mqtt.sparkplug import with_time_of_death
+from pubsub.router.internal import InternalClient
+from pubsub.wire.mqtt.headers import is_retained, qos_of, retained_headers, with_lines
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+    from twisted.python.failure import Failure
+
+    from pubsub.accounts.registry import Accounts
+    from pubsub.connection.rate_limited_log import RateLimitedLog
+    from pubsub.interfaces import InternalMessage, IRouter
+    from pubsub.mqtt.channel import WillMessage
+
+__all__ = ["Publisher", "StreamSubjects"]
+
+#: Seconds for the acknowledgements of a message: the default of ``js_api_timeout``.
+_TIMEOUT = 5.0
+
+
+class StreamSubjects:
+    """The subjects on which the streams of an account store and acknowledge messages."""
+
+    def __init__(self) -> None:
+        self.by_stream: dict[str, Sequence[str]] = {}
+        self._tree: PatternTree[str] = PatternTree()
+
+    def update(self, stream: str, subjects: Sequence[str]) -> bool:
+        """Replace the subjects of a stream; return whether they differ."""
+        if subjects == self.by_stream.get(stream, ()):
+            return False
+        for subject in self.by_stream.pop(stream, ()):
+            self._tree.remove(subject, stream)
+        for subject in subjects:
+            self._tree.add(subject, stream)
+            self.by_stream[stream] = subjects
+        return True
+
+    def listens(self, subject: bytes) -> bool:
+        """Whether a stream acknowledges the messages on a subject."""
+        return bool(self._tree.matching(subject.decode(errors="replace")))
+
+
+class Publisher(InternalClient):
+    """The server's client for MQTT in one account.
+
+    :param max_payload: returns that of the server.
+    :ivar prefix: begins the subjects on which only this client receives.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        router: IRouter,
+        accounts: Accounts,
+        account: str,
+        clock: IReactorTime,
+        faults: RateLimitedLog,
+        max_payload: Callable[[], int],
+    ) -> None:
+        super().__init__(router, account, clock)
+        self.prefix = names.SERVERS + os.urandom(8).hex().encode()
+        self.streams = StreamSubjects()
+        self._accounts = accounts
+        self._faults = faults
+        self._max_payload = max_payload
+        self.pieces = Pieces()
+        self._requests: dict[bytes, Deferred[bytes]] = {}
+        self._count = 0
+        # one subscription, since each has to be announced to other servers
+        self.subscribe(self.prefix + b".r.*", self._answered)
+
+    def publish_long(self, subject: bytes, data: bytes, reply: bytes = b"") -> bool:
+        """Publish for a receiver that joins :attr:`pieces`; return whether there is one."""
+        account, most = self._accounts.find(self._account), self._max_payload()
+        if account is not None and account.limits.max_payload > 0:
+            most = min(most, account.limits.max_payload)
+        return all(self.publish(subject, piece, reply) for piece in cut(data, most))
+
+    def call(
+        self,
+        subject: bytes,
+        payload: bytes,
+        timeout: float,
+        headers: bytes = b"",
+        *,
+        long: bool = False,
+    ) -> Deferred[bytes]:
+        """Send a request. The result is the answer, ``b""`` if there is none in time."""
+        self._count += 1
+        reply = b"%b.r.%d" % (self.prefix, self._count)
+        answer = self._requests[reply] = Deferred()
+        publish = self.publish_long if long else partial(self.publish, headers=headers)
+        if not publish(subject, payload, reply):
+            self._end(reply, b"")
+        elif not answer.called:
+            timer = self._clock.callLater(timeout, self._end, reply, b"")
+
+            def ended(result: bytes) -> bytes:
+                if timer.active():
+                    timer.cancel()
+                return result
+
+            answer.addCallback(ended)
+        return answer
+
+    def _answered(self, message: InternalMessage) -> None:
+        if (answer := self.pieces.join(message.payload)) is not None:
+            self._end(message.subject, answer)
+
+    def _end(self, reply: bytes, result: bytes) -> None:
+        if reply in self._requests:
+            self._requests.pop(reply).callback(result)
+
+    def mapped(self, subject: bytes) -> bytes:
+        """The subject after the mappings of the account."""
+        return self._accounts.mapped(self._account, subject)
+
+    def distribute(
+        self, subject: bytes, headers: bytes, payload: bytes, *, sessions: bool = True
+    ) -> Deferred[bytes]:
+        """Publish a message with the headers of MQTT, and its copies.
+
+        The Deferred fires when all that keep the message have committed it, with the first of their
+        acknowledgements or ``b""``. It may fail with :class:`~pubsub.errors.MessageNotStored`.
+
+        :param sessions: false if the session store has the message already.
+        """
+        qos, copies = qos_of(headers), []
+        if qos and self.streams.listens(subject):
+            copies.append((subject, headers))
+        else:
+            self.publish(subject, payload, headers=headers)
+        if is_retained(headers):
+            copies.append(
+                (names.RETAINED + subject, retained_headers(headers, subject, not payload))
+            )
+        if qos and sessions:
+            copies.append((names.MESSAGES + subject, headers))
+        calls = [self.call(to, payload, _TIMEOUT, block) for to, block in copies]
+        return gatherResults(calls).addCallback(_first_acknowledgement)
+
+    def publish_will(self, will: WillMessage, now: float) -> None:
+        """Publish a will, and log if it is not stored."""
+        headers = will.headers
+        if will.lifetime:
+            headers = with_lines(headers, b"Nmqtt-Expires:%d\r\n" % (now + will.lifetime))
+        subject, payload = (
+            self.mapped(will.subject),
+            with_time_of_death(will.subject, will.payload, now),
+        )
+        self.distribute(subject, headers, payload).addErrback(self.report, subject)
+
+    def report(self, failure: Failure, subject: bytes) -> None:
+        """Log a failure of :meth:`distribute` that no client receives."""
+        failure.trap(MessageNotStored)
+        if not self.link.closed and self._faults.admits(self.prefix):
+            self._log.error(
+                "Account {account}: an MQTT message on {subject} may not be stored: {error}",
+                account=self._account,
+                subject=quoted(subject.decode(errors="replace")),
+                error=failure.getErrorMessage(),
+            )
+
+    def close(self) -> None:
+        """Stop publishing, and end the requests."""
+        super().close()
+        for reply in [*self._requests]:
+            self._end(reply, b"")
+
+
+def _first_acknowledgement(answers: list[bytes]) -> bytes:
+    for answer in answers:
+        if not answer.startswith(b'{"stream"'):
+            raise MessageNotStored(
+                answer[:256].decode(errors="replace") or "no answer of JetStream"
+            )
+    return answers[0] if answers else b""

@@ -1,0 +1,1 @@
+"""The side of MQTT that runs where its streams are: sessions and retained messages."""

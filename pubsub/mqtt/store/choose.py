@@ -1,0 +1,40 @@
+"""Creates the service for a stream of MQTT. A server runs it even without an MQTT port."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from pubsub.mqtt import names
+from pubsub.mqtt.publisher import Publisher
+from pubsub.mqtt.store.retained import RetainedService
+from pubsub.mqtt.store.service import SessionService
+
+if TYPE_CHECKING:
+    from pubsub.accounts.registry import Accounts
+    from pubsub.interfaces import IRouter
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.interfaces import IStreamService
+
+__all__ = ["create_service"]
+
+
+def create_service(
+    account: JetStreamAccount,
+    hosted: HostedStream,
+    router: IRouter,
+    accounts: Accounts,
+    max_payload: Callable[[], int],
+) -> IStreamService | None:
+    """Return the service of a stream, if it has one."""
+    config = hosted.stream.config
+    # a mirror takes no messages, and must not be changed
+    if config.name not in (names.RETAINED_STREAM, names.STATE_STREAM) or config.mirror:
+        return None
+    publisher = Publisher(
+        router, accounts, account.name, account.clock, account.faults, max_payload
+    )
+    if config.name == names.RETAINED_STREAM:
+        return RetainedService(hosted, publisher)
+    return SessionService(hosted, account, router, publisher)

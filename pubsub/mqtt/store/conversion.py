@@ -1,0 +1,171 @@
+"""Takes over the sessions in the streams of nats-server, after ``pubsub-admin import``.
+
+The record of a session is written after its messages, and the old streams are deleted after the
+commit, the one with the sessions first. So after a crash, the next start does what is missing.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from twisted.logger import Logger
+
+from pubsub.jetstream.streams.fetching import fetched
+from pubsub.mqtt import names
+from pubsub.mqtt.channel import FOREVER
+from pubsub.mqtt.store.records import new_name
+from pubsub.mqtt.store.recovery import parts
+from pubsub.mqtt.store.state import RELEASED, StoredSession
+from pubsub.steps import awaited, sort
+from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.headers import get_header
+from pubsub.wire.mqtt.headers import qos_of, to_headers
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.mqtt.publisher import Publisher
+    from pubsub.mqtt.store.sessions import SessionStore
+    from pubsub.steps import Steps
+    from pubsub.store_interfaces import IConsumerStore, IStreamStore, StoredMessage
+
+__all__ = ["convert"]
+
+_log = Logger()
+
+_SESSIONS, _MESSAGES, _RELEASES, _HELD = _OLD = (
+    "$MQTT_sess",
+    "$MQTT_msgs",
+    "$MQTT_out",
+    "$MQTT_qos2in",
+)
+#: seconds for the deletion of a stream
+_TIMEOUT = 60.0
+
+
+def convert(
+    state: SessionStore, account: JetStreamAccount, publisher: Publisher, streams: Sequence[str]
+) -> Steps[None]:
+    """Convert and delete those of nats-server's streams that are among ``streams``.
+
+    :raises StoreFailed: that is not possible now.
+    """
+    old = [name for name in _OLD if name in streams]
+    if _SESSIONS in old:
+        if missing := [name for name in old if name not in account.streams]:
+            raise StoreFailed(
+                f"{missing[0]} of nats-server can be converted only on the server that runs "
+                f"{names.STATE_STREAM}; move it there, or delete {_SESSIONS} to drop the sessions"
+            )
+        stores = {name: account.streams[name].stream.store for name in old}
+        try:
+            yield from _Conversion(state, stores, publisher).run()
+        except (AttributeError, LookupError, TypeError, ValueError) as error:
+            raise StoreFailed(f"{_SESSIONS} has a record of an unknown form: {error!r}") from None
+        yield from awaited(state.stream.commits.outcome())
+        text = "Account {account}: the MQTT sessions of nats-server were converted; it has {count}"
+        _log.info(text, account=account.name, count=len(state.named))
+    for name in old:
+        request = publisher.call(f"$JS.API.STREAM.DELETE.{name}".encode(), b"", _TIMEOUT)
+        answer = yield from awaited(request)
+        if b'"success":true' not in answer:
+            raise StoreFailed(f"{name} was not deleted: {answer.decode(errors='replace')}")
+
+
+def _load(store: IStreamStore, seq: int) -> Steps[StoredMessage | None]:
+    yield
+    yield from fetched(store, seq)
+    return store.load(seq)
+
+
+def _sequences(store: IStreamStore, *patterns: bytes, seq: int = 1) -> Iterator[int]:
+    return (each for part in parts(store, *patterns, seq=seq) for each in part)
+
+
+class _Conversion:
+    def __init__(
+        self, state: SessionStore, stores: Mapping[str, IStreamStore], publisher: Publisher
+    ) -> None:
+        self._state = state
+        self._stores = stores
+        self._publisher = publisher
+        self._consumers: dict[tuple[str, str], IConsumerStore] = {
+            (stream, name): consumer
+            for stream, store in stores.items()
+            for name, (_, consumer) in store.consumers().items()
+        }
+
+    def run(self) -> Steps[None]:
+        for seq in _sequences(self._stores[_SESSIONS]):
+            message = yield from _load(self._stores[_SESSIONS], seq)
+            record = json.loads(message.payload) if message and message.payload else None
+            if not record or record.get("clean"):
+                continue
+            if record["id"].encode() not in self._state.sessions:
+                yield from self._add_session(record)
+        for seq in _sequences(self._stores[_HELD]) if _HELD in self._stores else ():
+            if message := (yield from _load(self._stores[_HELD], seq)):
+                self._publish_held(message)
+
+    def _unacknowledged(self, stream: str, config: Mapping[str, Any]) -> Iterator[int]:
+        consumer = self._consumers.get((stream, config.get("durable_name", "")))
+        if consumer is not None:
+            progress, subject = consumer.progress(), config["filter_subject"].encode()
+            yield from sorted(progress.pending)
+            yield from _sequences(self._stores[stream], subject, seq=progress.delivered[1] + 1)
+
+    def _add_session(self, record: Mapping[str, Any]) -> Steps[None]:
+        state, since = self._state, self._state.stream.store.last_seq
+        session = StoredSession(new_name(), record["id"].encode(), since)
+        session.expiry = FOREVER
+        filters = record.get("subs") or {}
+        granted: dict[int, int] = {}
+        for sid, config in (record.get("cons") or {}).items():
+            # ``a/#`` has a second consumer, for ``a``
+            qos = filters.get(sid.replace(" fwc", ".>"), 1)
+            for seq in self._unacknowledged(_MESSAGES, config):
+                granted[seq] = max(qos, granted.get(seq, 1))
+                yield
+        for seq in (yield from sort(granted)):
+            if message := (yield from _load(self._stores[_MESSAGES], seq)):
+                qos = min(granted[seq], qos_of(message.headers) or 1)
+                subject = message.subject.removeprefix(names.MESSAGES)
+                headers = to_headers(qos, False, {}, 0)
+                state.queues.put(session, (subject, headers, message.payload, qos << 1, 0))
+                state.records.flush()
+        for seq in self._unacknowledged(_RELEASES, record.get("pubrel") or {}):
+            if message := (yield from _load(self._stores[_RELEASES], seq)):
+                session.flights[int(get_header(message.headers, b"Nmqtt-PubRel") or b"")] = RELEASED
+        state.add(session)
+        for subject, qos in filters.items():
+            session.filters[subject.encode(), b""] = qos & 3, 0, since
+            state.index(session, (subject.encode(), b""))
+        state.records.changed[session] = None
+        self._write(session)
+
+    def _write(self, session: StoredSession) -> None:
+        records = self._state.records
+        records.together()
+        records.moved[session] = records.urgent[session] = None
+        records.flush()
+
+    def _publish_held(self, message: StoredMessage) -> None:
+        """nats-server publishes a message with QoS 2 at PUBREL, this server before PUBREC."""
+        state, (*_, client_id, packet_id) = self._state, message.subject.split(b".")
+        session = state.sessions.get(client_id)
+        if session is None or int(packet_id) in (session.held or ()):
+            return
+        mapped = get_header(message.headers, b"Nmqtt-Mapped")
+        subject = get_header(message.headers, b"Nmqtt-Subject") or mapped or b""
+        flags = int((get_header(message.headers, b"Nmqtt-Pub") or b"")[1:] or b"0", 16)
+        headers = to_headers(2, bool(flags & 1), {}, 0)
+        state.records.together()
+        if found := {queue: None for table in state.queues.index.match(subject) for queue in table}:
+            seq = state.queues.store(state.stream.now(), subject, headers, message.payload)
+            state.queues.counts[seq] = len(found)
+            state.queues.add(seq, found)
+        session.held = {*(session.held or ()), int(packet_id)}
+        self._write(session)
+        published = self._publisher.distribute(subject, headers, message.payload, sessions=False)
+        published.addErrback(self._publisher.report, subject)

@@ -1,0 +1,135 @@
+"""Stores messages with QoS 1 or 2 for the sessions that match, and acknowledges them."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pubsub.gojson import go_json, omit_empty
+from pubsub.jetstream import errors
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.streams.answers import Answers
+from pubsub.mqtt.store.queues import publisher_of
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.mqtt.store.sessions import SessionStore
+    from pubsub.mqtt.store.state import Queue, Subscription
+    from pubsub.steps import Steps
+    from pubsub.store_interfaces import StoreFailed
+
+__all__ = ["SessionIntake", "acknowledgement", "refusal"]
+
+#: The queues that get a message in one step, of a fraction of a millisecond.
+_FAN_OUT = 512
+_QOS_2 = b"NATS/1.0\r\nNmqtt-Pub:2"
+
+
+def _origin(stream: StreamContext) -> dict[str, object]:
+    return {"stream": stream.config.name, **omit_empty(domain=stream.account.domain)}
+
+
+def acknowledgement(stream: StreamContext) -> bytes:
+    """The answer for a message that no session needs."""
+    return go_json({**_origin(stream), "seq": 0})
+
+
+def refusal(stream: StreamContext, error: ApiError) -> bytes:
+    """The answer for a message that is not stored."""
+    return go_json({"error": error.to_json(), **_origin(stream), "seq": 0})
+
+
+class SessionIntake:
+    """Receives the messages on ``$MQTT.msgs.>``, between :meth:`begin` and :meth:`confirm`."""
+
+    def __init__(self, state: SessionStore) -> None:
+        self._state = state
+        self._stream = stream = state.stream
+        self._unneeded = acknowledgement(stream)
+        self._stored = self._unneeded[:-2]
+        self._answers = Answers(stream.outlet)
+        self._now = self._space = 0
+        self._is_in_doubt = False
+
+    def begin(self) -> None:
+        """Read what is the same for all messages of a step."""
+        stream, config = self._stream, self._stream.config
+        self._now, self._is_in_doubt = stream.now(), stream.commits.is_in_doubt
+        self._space = stream.account.free_space(config.storage, config.num_replicas)
+
+    def receive(
+        self, subject: bytes, reply: bytes, headers: bytes, payload: bytes
+    ) -> Steps[None] | None:
+        """Process a message. Return the work that the next one has to wait for, if any."""
+        queues, outlet = self._state.queues, self._stream.outlet
+        tables = queues.index.match(subject)
+        if tables:
+            size = self._stream.store.size_of(subject, headers, payload) + 2
+            if size > self._space:
+                if reply:
+                    error = ApiError(errors.INSUFFICIENT_RESOURCES)
+                    outlet.publish(reply, refusal(self._stream, error))
+                return None
+            self._space -= size
+        is_new = self._hold(headers) if headers.startswith(_QOS_2) else None
+        if not tables or is_new is False:
+            if reply and is_new is None and not self._is_in_doubt:
+                outlet.publish(reply, self._unneeded)
+            elif reply:
+                self._answers.add(reply, self._unneeded)
+            return None
+        seq = queues.store(self._now, subject, headers, payload)
+        if reply:
+            self._answers.add(reply, b"%b%d}" % (self._stored, seq))
+        if sum(map(len, tables)) > _FAN_OUT:
+            return self._fan_out(seq, tables)
+        found = tables[0] if len(tables) == 1 else {q: None for each in tables for q in each}
+        queues.counts[seq] = len(found)
+        queues.add(seq, found)
+        return None
+
+    def _hold(self, headers: bytes) -> bool | None:
+        """Keep the packet id of a message with QoS 2, in one commit with the message. Return
+        whether it is new; ``None`` if it is of no persistent session here."""
+        try:
+            name, *numbers = publisher_of(headers)
+            packet_id, number = map(int, numbers)
+            session, records = self._state.named[name], self._state.records
+        except (KeyError, ValueError):
+            return None
+        if not (0 < packet_id <= 0xFFFF and 0 <= number < 1 << 63):
+            return None
+        session.held = session.held or set()
+        if packet_id in session.held:
+            return False
+        session.held.add(packet_id)
+        session.number = max(session.number, number)
+        records.together()
+        records.moved[session] = records.urgent[session] = None
+        return True
+
+    def _fan_out(self, seq: int, tables: list[dict[Queue, Subscription]]) -> Steps[None]:
+        queues = self._state.queues
+        # the first queues may be done with the message before the last ones have it
+        queues.counts[seq] = 1
+        for table in tables:
+            members = [*table]
+            for at in range(0, len(members), _FAN_OUT):
+                found = [
+                    queue
+                    for queue in members[at : at + _FAN_OUT]
+                    if (queue.waiting[-1] if queue.waiting else queue.cursor) < seq
+                ]
+                queues.counts[seq] += len(found)
+                queues.add(seq, found)
+                yield
+        queues.release(seq)
+
+    def confirm(self) -> None:
+        """Send the answers after the commit. The records are written."""
+        if self._answers:
+            answers, self._answers = self._answers, Answers(self._stream.outlet)
+            self._stream.commits.after(answers.send, partial(self._refuse, answers))
+
+    def _refuse(self, answers: Answers, failure: StoreFailed) -> None:
+        answers.send_all(refusal(self._stream, errors.not_stored(failure)))

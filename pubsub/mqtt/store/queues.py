@@ -1,0 +1,388 @@
+"""Keeps messages for sessions and groups, and sends them within the window of each client."""
+
+from __future__ import annotations
+
+from collections import OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterable
+from heapq import heappop, heappush
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from pubsub.errors import quoted
+from pubsub.jetstream.streams.fetching import fetch, is_unavailable
+from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES, Operation
+from pubsub.mqtt.store.state import RELEASED, FilterIndex, Group, Queue, StoredSession
+from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.mqtt.headers import is_retained, qos_of
+from pubsub.wire.mqtt.packets import DUP, NO_LOCAL, RETAIN, RETAIN_AS_PUBLISHED
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.mqtt.store.records import Records
+    from pubsub.mqtt.store.state import Attachment, ClientServer
+
+__all__ = ["Queues", "publisher_of"]
+
+#: subject, headers, payload, and the flags and the subscription id with which it is sent. For
+#: ``BY_FILTERS``, the flags are those with which it was published.
+_Message = tuple[bytes, bytes, bytes, int, int]
+#: packet id, flags, subscription id, subject, headers, payload; without a subject for PUBREL
+_Delivery = tuple[int, int, int, bytes, bytes, bytes]
+
+#: QoS in the flags of a PUBLISH
+_QOS, _QOS_2 = 6, 4
+#: The messages for one queue before the next has its turn: a fraction of a millisecond.
+_RUN = 128
+#: Bytes of recent messages that need not be loaded, and what each takes besides its own bytes.
+_CACHE, _OVERHEAD = 4 * 1024 * 1024, 300
+_SESSION = b"\r\nNmqtt-Session:"
+
+
+def publisher_of(headers: bytes) -> list[bytes]:
+    """The name of the persistent session that has published a message, if one has; for QoS 2 also
+    the packet id and the running number."""
+    at = headers.rfind(_SESSION)
+    return headers[at + len(_SESSION) :].split() if at >= 0 else []
+
+
+def _flags(headers: bytes) -> int:
+    return qos_of(headers) << 1 | is_retained(headers)
+
+
+class _Unreadable(Exception):
+    """A message exists, but cannot be read at present."""
+
+
+class Queues:
+    """The queues of one account.
+
+    :param wake: called when :meth:`send` has work again.
+    :ivar counts: by sequence, the number of queues and flights that have a message.
+    :ivar ready: the queues that may have something to send.
+    :ivar stalled: the queues whose next message could not be read.
+    :ivar overflowing: the queues that have dropped messages since the last report.
+    :ivar output: the operations that wait for the next commit.
+    """
+
+    _log = Logger()
+
+    def __init__(self, stream: StreamContext, records: Records, wake: Callable[[], object]) -> None:
+        self._stream = stream
+        self._records = records
+        self._wake = wake
+        self.index = FilterIndex()
+        self.counts: dict[int, int] = {}
+        self.ready: OrderedDict[Queue, None] = OrderedDict()
+        self.stalled: dict[Queue, None] = {}
+        self.overflowing: dict[Queue, None] = {}
+        self.output: defaultdict[ClientServer, list[Operation]] = defaultdict(list)
+        self.dropped = 0
+        self._cache: dict[int, _Message] = {}
+        self._cached = 0
+
+    # messages
+
+    def store(self, now: int, subject: bytes, headers: bytes, payload: bytes) -> int:
+        """Store a message, which :meth:`add` has to get next; return its sequence."""
+        seq: int = self._stream.store.append(now, b"m." + subject, headers, payload)
+        self._remember(seq, (subject, headers, payload, _flags(headers), BY_FILTERS))
+        return seq
+
+    def put(self, session: StoredSession, message: _Message) -> None:
+        """Store a message for one session, whatever its filters are."""
+        subject, headers, payload, flags, identifier = message
+        name = b"d.%b.%d.%d.%b" % (session.name, flags, identifier, subject)
+        seq = self._stream.store.append(self._stream.now(), name, headers, payload)
+        self.counts[seq] = 1
+        self.add(seq, (session,))
+
+    def _remember(self, seq: int, message: _Message) -> None:
+        if self._cached > _CACHE:
+            self._cache.clear()
+            self._cached = 0
+        self._cached += len(message[1]) + len(message[2]) + _OVERHEAD
+        self._cache[seq] = message
+
+    def _load(self, seq: int) -> _Message | None:
+        """Return a message, or ``None`` if it has expired or is lost."""
+        store = self._stream.store
+        if (fetching := fetch(store, seq)) is not None:
+            fetching.addCallback(lambda failure: None if failure else self.retry())
+            raise _Unreadable
+        try:
+            stored = store.load(seq)
+        except StoreFailed as error:
+            if self._stream.may_log():
+                self._log.error("A message for MQTT sessions is unreadable: {e}", e=str(error))
+            if is_unavailable(store, seq):
+                raise _Unreadable from None
+            return None
+        if stored is None:
+            return None
+        _, _, subject, headers, payload = stored
+        if subject.startswith(b"d."):
+            _, _, flags, identifier, subject = subject.split(b".", 4)
+            # ``BY_FILTERS`` would make the message depend on them
+            return subject, headers, payload, int(flags), int(identifier) % BY_FILTERS
+        message = subject[2:], headers, payload, _flags(headers), BY_FILTERS
+        if self.counts.get(seq, 0) > 1:
+            self._remember(seq, message)
+        return message
+
+    def retry(self) -> None:
+        """Let the stalled queues try again."""
+        self.ready.update(self.stalled)
+        self.stalled.clear()
+        self._wake()
+
+    def add(self, seq: int, queues: Iterable[Queue]) -> None:
+        """Append a message to queues, which ``counts`` includes."""
+        ready = self.ready
+        for queue in queues:
+            if queue.ended:
+                self.release(seq)
+                continue
+            waiting = queue.waiting
+            if waiting:
+                waiting.append(seq)
+                if 0 < queue.max_queued < len(waiting):
+                    self._overflow(queue, waiting)
+            else:
+                queue.waiting = deque((seq,))
+                ready[queue] = None
+
+    def _overflow(self, queue: Queue, waiting: deque[int]) -> None:
+        most = queue.max_queued
+        # what the windows have room for is about to be sent
+        for session in queue.free if isinstance(queue, Group) else (queue,):
+            if isinstance(session, StoredSession) and session.attachment is not None:
+                most += max(session.attachment.window - len(session.flights), 0)
+        # two at a time reach a lowered limit without a pause
+        for _ in range(min(len(waiting) - most, 2)):
+            queue.cursor = waiting.popleft()
+            self.release(queue.cursor)
+            queue.dropped += 1
+            self.dropped += 1
+            self.overflowing[queue] = None
+
+    def report_overflow(self, queue: Queue) -> None:
+        """Log and announce that a queue has dropped messages."""
+        account = self._stream.account
+        if isinstance(queue, StoredSession):
+            kind, name = "client_id", queue.client_id.decode(errors="replace")
+        else:
+            assert isinstance(queue, Group)
+            kind, name = "group", queue.key[1].decode(errors="replace")
+        self._records.moved[queue] = None
+        fields = {kind: name, "dropped": queue.dropped}
+        account.advisories.publish("mqtt_dropped", "MQTT.DROPPED", fields)
+        if self._stream.may_log():
+            self._log.warn(
+                "Account {account}: MQTT has dropped {count} messages for {name} (max_queued)",
+                account=account.name,
+                count=queue.dropped,
+                name=quoted(name),
+            )
+
+    def release(self, seq: int) -> None:
+        """One queue or flight less has a message."""
+        count = self.counts.pop(seq)
+        if count > 1:
+            self.counts[seq] = count - 1
+        else:
+            self._records.garbage.append(seq)
+
+    # acknowledgements
+
+    def settle(self, attachment: Attachment, packet_ids: Iterable[int], *, final: bool) -> None:
+        """Process PUBACK and PUBCOMP, which are ``final``, or PUBREC."""
+        session, moved = attachment.session, self._records.moved
+        flights = session.flights
+        for packet_id in packet_ids:
+            if packet_id not in flights:
+                continue
+            seq, _, _, size, group = flights[packet_id]
+            if final:
+                del flights[packet_id]
+            else:
+                flights[packet_id] = RELEASED
+            if seq:
+                attachment.room += size
+                self.release(seq)
+            if group is not None:
+                group.unsettled.discard(seq)
+                moved[group] = None
+        moved[session] = None
+        self.ready[session] = None
+
+    def take_back(self, session: StoredSession) -> None:
+        """Return the unacknowledged messages of a client that has left to their groups."""
+        for packet_id, (seq, _, _, _, group) in [*session.flights.items()]:
+            if group is not None:
+                del session.flights[packet_id]
+                if group.ended:
+                    self.release(seq)
+                else:
+                    heappush(group.returned, seq)
+                    self.ready[group] = None
+        # a dictionary does not shrink
+        session.flights = {**session.flights} if session.flights else {}
+
+    # sending
+
+    def send(self, end: float) -> None:
+        """Add deliveries to ``output``, until a time of the reactor's clock."""
+        ready, seconds = self.ready, self._stream.clock.seconds
+        while ready:
+            queue, _ = ready.popitem(last=False)
+            try:
+                if isinstance(queue, Group):
+                    self._share(queue)
+                elif (
+                    isinstance(queue, StoredSession)
+                    and queue.attachment
+                    and queue.attachment.started
+                ):
+                    self._serve(queue.attachment)
+            except _Unreadable:
+                self.stalled[queue] = None
+            if seconds() >= end:
+                return
+
+    def _serve(self, attachment: Attachment) -> None:
+        run: list[_Delivery] = []
+        session = attachment.session
+        try:
+            if attachment.repeats:
+                self._repeat(attachment, run)
+            if attachment.repeats:
+                self.ready[session] = None
+                return
+            if session.waiting:
+                self._take(attachment, session.waiting, run)
+        finally:
+            if run:
+                self.output[attachment.server].append(("deliver", attachment.cid, run))
+        while attachment.groups:
+            group, _ = attachment.groups.popitem()
+            group.free[session] = self.ready[group] = None
+
+    def _repeat(self, attachment: Attachment, run: list[_Delivery]) -> None:
+        """Send again what an earlier connection has not acknowledged."""
+        repeats, flights, size = attachment.repeats, attachment.session.flights, 0
+        while repeats and len(run) < _RUN and size < MOST_BYTES:
+            packet_id = repeats[-1]
+            seq, flags, identifier, _, _ = flights.get(packet_id, RELEASED)
+            message = self._load(seq) if seq else None
+            repeats.pop()
+            if message is not None:
+                run.append((packet_id, flags | DUP, identifier, *message[:3]))
+                size += len(message[2])
+            elif seq and not flags & _QOS_2:
+                self.settle(attachment, (packet_id,), final=True)
+            else:
+                # without PUBREL, the client would take the next message with this id for a repeat
+                run.append((packet_id, 0, 0, b"", b"", b""))
+
+    def _take(self, attachment: Attachment, waiting: deque[int], run: list[_Delivery]) -> None:
+        session, cached = attachment.session, self._cache.get
+        flights, least_room = session.flights, max(attachment.room - MOST_BYTES, 0)
+        count = min(len(waiting), attachment.window - len(flights), _RUN)
+        if count <= 0 or attachment.room <= 0:
+            return
+        self._records.moved[session] = None
+        for _ in range(count):
+            seq = waiting[0]
+            message = cached(seq) or self._load(seq)
+            session.cursor = waiting.popleft()
+            if message is None or not (flags := self._granted(session, message)):
+                self.release(seq)
+                continue
+            run.append(self._launch(attachment, seq, message, flags, message[4], None))
+            if attachment.room <= least_room:
+                break
+        if waiting:
+            self.ready[session] = None
+        else:
+            session.waiting = None
+
+    def _granted(self, session: StoredSession, message: _Message) -> int:
+        """The flags with which a session receives a message; 0 if its filters do not match now."""
+        subject, headers, _, flags, identifier = message
+        if identifier != BY_FILTERS:
+            return flags
+        granted = 0
+        for table in self.index.match(subject):
+            if session in table:
+                options = table[session][0]
+                if not options & NO_LOCAL or publisher_of(headers)[:1] != [session.name]:
+                    granted |= options
+        if not granted:
+            return 0
+        qos = _QOS_2 if granted & 2 and flags & _QOS_2 else 2
+        return qos | flags & RETAIN if granted & RETAIN_AS_PUBLISHED else qos
+
+    def _launch(
+        self,
+        attachment: Attachment,
+        seq: int,
+        message: _Message,
+        flags: int,
+        identifier: int,
+        group: Group | None,
+    ) -> _Delivery:
+        """Give a message a packet id. The window has room, so one is free."""
+        subject, headers, payload, _, _ = message
+        flights, size = attachment.session.flights, len(subject) + len(headers) + len(payload)
+        packet_id = attachment.last_id % 0xFFFF + 1
+        while packet_id in flights:
+            packet_id = packet_id % 0xFFFF + 1
+        attachment.last_id = packet_id
+        attachment.room -= size
+        flights[packet_id] = seq, flags, identifier, size, group
+        if flags & _QOS_2:
+            # after a crash, the client has to get it under the same id
+            self._records.urgent[attachment.session] = None
+        return packet_id, flags, identifier, subject, headers, payload
+
+    def _share(self, group: Group) -> None:
+        """Give the messages of a group to its members in turn."""
+        for _ in range(_RUN):
+            if not group.free or not (source := group.returned or group.waiting):
+                return
+            seq, session = source[0], next(iter(group.free))
+            message = self._cache.get(seq) or self._load(seq)
+            del group.free[session]
+            attachment = session.attachment
+            assert attachment is not None, "a member that leaves is taken out of ``free``"
+            if len(session.flights) >= attachment.window or attachment.room <= 0:
+                attachment.groups[group] = None
+                continue
+            group.free[session] = self._records.moved[group] = None
+            if isinstance(source, list):
+                group.unsettled.discard(heappop(source))
+            else:
+                group.cursor = source.popleft()
+            if message is None:
+                self.release(seq)
+            else:
+                self._hand_over(group, attachment, seq, message)
+        self.ready[group] = None
+
+    def _hand_over(self, group: Group, attachment: Attachment, seq: int, message: _Message) -> None:
+        records, session = self._records, attachment.session
+        options, identifier, _ = session.filters[group.key]
+        flags = min(message[3] & _QOS, (options & 3) << 1)
+        if options & RETAIN_AS_PUBLISHED:
+            flags |= message[3] & RETAIN
+        owner = None
+        if not flags & _QOS_2:
+            owner = group
+            group.unsettled.add(seq)
+        elif group.name:
+            # the message moves from one record to the other
+            records.together()
+            records.urgent[group] = records.moved[session] = None
+        delivery = self._launch(attachment, seq, message, flags, identifier, owner)
+        self.output[attachment.server].append(("deliver", attachment.cid, [delivery]))

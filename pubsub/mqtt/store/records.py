@@ -1,0 +1,192 @@
+"""The messages of the stream ``$MQTT_state``, and when they are written and removed.
+
+=========================== =======================================================================
+subject                     content
+=========================== =======================================================================
+``m.SUBJECT``               a message, once for all sessions, until the last has acknowledged it
+``d.NAME.FLAGS.ID.SUBJECT`` a message for one session, with the flags of its PUBLISH and its
+                            subscription id: a retained one, for example
+``s.NAME``                  a session: client id, user, expiry, limit, filters, delayed will
+``p.NAME``                  its progress: cursor, messages in flight, held packet ids, offline since
+``g.NAME``                  the progress of a shared subscription with a persistent member
+=========================== =======================================================================
+
+``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. The last
+three kinds have the format of :mod:`pubsub.mqtt.encoding`, with its version, and a record replaces
+the earlier ones with its subject.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+import sys
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING
+
+from pubsub.jetstream.streams.context import BY_INTEREST
+from pubsub.mqtt.channel import WillMessage
+from pubsub.mqtt.encoding import decode, encode, pack_ids, unpack_ids
+from pubsub.mqtt.store.state import Group, Queue, StoredSession
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.steps import Steps
+
+__all__ = ["Records", "new_name", "read_group", "read_progress", "read_session"]
+
+_SESSION = (
+    bytes,
+    str,
+    int,
+    int,
+    [(bytes, bytes, int, int, int)],
+    [(bytes, bytes, bytes, int, int)],
+)
+_PROGRESS = (int, bytes, bytes, int, int, int)
+_GROUP = (bytes, bytes, int, [int])
+#: packet id, sequence, flags, subscription id
+_FLIGHT = struct.Struct(">HQBI")
+
+#: Records that are written, and messages that are removed, in a step of about a millisecond.
+_WRITTEN, _REMOVED = 32, 1024
+
+
+def new_name() -> bytes:
+    """Return a name for a persistent session or a group."""
+    return os.urandom(10).hex().encode()
+
+
+def read_session(name: bytes, data: bytes) -> StoredSession:
+    """Read ``s.NAME``. Like the next two functions, this one may raise ValueError."""
+    client_id, user, expiry, max_queued, filters, wills = decode(data, _SESSION)
+    session = StoredSession(name, client_id, 0)
+    session.user, session.expiry, session.max_queued = sys.intern(user), expiry, max_queued
+    session.filters = {(each[0], each[1]): (each[2], each[3], each[4]) for each in filters}
+    session.will = WillMessage(*wills[0]) if wills else None
+    return session
+
+
+def read_progress(session: StoredSession, data: bytes) -> None:
+    """Read ``p.NAME`` into its session."""
+    session.cursor, flights, held, *numbers = decode(data, _PROGRESS)
+    session.number, session.offline_since, session.dropped = numbers
+    if len(flights) % _FLIGHT.size:
+        raise ValueError("it is malformed")
+    for packet_id, seq, flags, identifier in _FLIGHT.iter_unpack(flights):
+        session.flights[packet_id] = seq, flags, identifier, 0, None
+    session.held = set(unpack_ids(held)) if held else None
+
+
+def read_group(name: bytes, data: bytes) -> Group:
+    """Read ``g.NAME``."""
+    subject, queue, cursor, unsettled = decode(data, _GROUP)
+    group = Group(name, (subject, queue), cursor)
+    group.unsettled, group.returned = set(unsettled), sorted(unsettled)
+    return group
+
+
+def _progress(session: StoredSession) -> bytes:
+    flights = [
+        _FLIGHT.pack(packet_id, seq, flags, identifier)
+        for packet_id, (seq, flags, identifier, _, group) in session.flights.items()
+        if group is None
+    ]
+    numbers = session.number, session.offline_since, session.dropped
+    return encode((session.cursor, b"".join(flights), pack_ids(session.held or ()), *numbers))
+
+
+def _session(session: StoredSession) -> bytes:
+    filters = [(*key, *subscription) for key, subscription in session.filters.items()]
+    wills = [session.will] if session.will is not None and session.will.delay else []
+    fields = session.client_id, session.user, session.expiry, session.max_queued
+    return encode((*fields, filters, wills))
+
+
+class Records:
+    """Collects the changes of sessions, and writes them.
+
+    :ivar changed: the sessions whose ``s.`` record is out of date.
+    :ivar moved: the sessions and groups whose progress is.
+    :ivar urgent: those among them that the next :meth:`flush` writes, as a client waits for that.
+    :ivar garbage: the sequences of messages that no queue has any more.
+    """
+
+    def __init__(self, stream: StreamContext) -> None:
+        self._stream = stream
+        self.changed: dict[StoredSession, None] = {}
+        self.moved: dict[Queue, None] = {}
+        self.urgent: dict[Queue, None] = {}
+        self.garbage: list[int] = []
+        self._replaced: list[int] = []
+        self._together: AbstractContextManager[None] | None = None
+        self._last_seq = stream.store.last_seq
+
+    def together(self) -> None:
+        """A crash leaves all or nothing of what is stored from now until :meth:`flush`."""
+        if self._together is None:
+            self._together = self._stream.store.together()
+            self._together.__enter__()
+
+    def forget(self, queue: Queue) -> None:
+        """Remove the records of a session or group that has ended."""
+        self._replaced.append(queue.progress_seq)
+        if isinstance(queue, StoredSession):
+            self._replaced.append(queue.record_seq)
+
+    def flush(self) -> None:
+        """Write the urgent records, and begin a commit. Call it before the end of each step."""
+        stream = self._stream
+        try:
+            while self.urgent:
+                self._write(self.urgent.popitem()[0])
+        finally:
+            together, self._together = self._together, None
+            if together is not None:
+                together.__exit__(None, None, None)
+        if self._replaced:
+            replaced, self._replaced = self._replaced, []
+            self._remove(replaced, awaited=True)
+        if self._last_seq != stream.store.last_seq:
+            self._last_seq = stream.store.last_seq
+            stream.appended()
+            stream.count()
+
+    def _write(self, queue: Queue) -> None:
+        is_kept = bool(queue.name) and not queue.ended
+        if isinstance(queue, StoredSession) and self.changed.pop(queue, True) is None and is_kept:
+            queue.record_seq = self._replace(queue.record_seq, b"s." + queue.name, _session(queue))
+        if self.moved.pop(queue, True) is None and is_kept:
+            if isinstance(queue, StoredSession):
+                kind, data = b"p.", _progress(queue)
+            else:
+                assert isinstance(queue, Group)
+                kind, data = b"g.", encode((*queue.key, queue.cursor, [*queue.unsettled]))
+            queue.progress_seq = self._replace(queue.progress_seq, kind + queue.name, data)
+
+    def _replace(self, seq: int, subject: bytes, data: bytes) -> int:
+        self._replaced.append(seq)
+        return int(self._stream.store.append(self._stream.now(), subject, b"", data))
+
+    def _remove(self, seqs: list[int], *, awaited: bool) -> None:
+        stream = self._stream
+        existing = sorted(filter(stream.store.subject_of, filter(None, seqs)))
+        stream.remove_all(existing, BY_INTEREST, awaited=awaited)
+        stream.count()
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether :meth:`catch_up` has work."""
+        return bool(self.moved or self.changed or self.garbage)
+
+    def catch_up(self) -> Steps[None]:
+        """Write and remove what no client waits for, in steps."""
+        garbage, self.garbage = self.garbage, []
+        queues = [*self.changed, *self.moved]
+        for at in range(0, len(garbage), _REMOVED):
+            self._remove(garbage[at : at + _REMOVED], awaited=False)
+            yield
+        for at in range(0, len(queues), _WRITTEN):
+            self.urgent.update(dict.fromkeys(queues[at : at + _WRITTEN]))
+            self.flush()
+            yield

@@ -1,0 +1,146 @@
+"""Reads retained messages for new subscriptions.
+
+They are in an ordinary stream, in the layout of nats-server. A subscriber requests page after page,
+so the service keeps nothing for it. It gets no message that was stored after its first request:
+the subscription has received that one.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from zope.interface import implementer
+
+from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.interfaces import IStreamService
+from pubsub.jetstream.streams.fetching import fetched, is_unavailable
+from pubsub.mqtt import names
+from pubsub.mqtt.channel import MOST_BYTES, TO_RETAINED
+from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.store.base import StreamService
+from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.headers import get_header
+from pubsub.wire.mqtt.headers import expires_at, to_headers
+from pubsub.wire.mqtt.topics import Filter
+
+if TYPE_CHECKING:
+    from pubsub.interfaces import InternalMessage
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.mqtt.publisher import Publisher
+    from pubsub.steps import Steps
+    from pubsub.store_interfaces import StoredMessage
+
+__all__ = ["RetainedService"]
+
+#: The messages of a page, which take about a millisecond on each side, and the searches for it.
+_PAGE, _SEARCHES = 256, 256
+#: The steps for which a request waits for messages that have arrived before it.
+_PATIENCE = 1024
+
+
+def _contents(message: StoredMessage) -> tuple[bytes, bytes]:
+    """The headers and the payload for subscribers; no payload if the message is a deletion."""
+    headers, payload = message.headers, message.payload
+    if headers.startswith(b"NATS/1.0\r\nNmqtt-Pub:"):
+        return headers, payload
+    try:
+        # nats-server has written it; its early versions wrote JSON
+        if (text := get_header(headers, b"Nmqtt-RFlags")) is not None:
+            flags = int(text, 16)
+        else:
+            fields = json.loads(payload)
+            flags, payload = int(fields["flags"]), base64.b64decode(fields.get("msg", ""))
+    except (LookupError, RecursionError, TypeError, ValueError, OverflowError):
+        return headers, payload
+    return to_headers(min(flags >> 1 & 3, 2), True, {}, 0), payload if flags >= 0 else b""
+
+
+def _expiry(message: StoredMessage) -> float:
+    # a deletion stays for a moment, so that mirrors get it
+    return expires_at(message.headers) if message.payload else message.time / 1e9 + 5
+
+
+@implementer(IStreamService)
+class RetainedService(StreamService):
+    """The service of ``$MQTT_rmsgs``."""
+
+    problem = ""
+    subjects = ()
+
+    def __init__(self, hosted: HostedStream, client: Publisher) -> None:
+        super().__init__(hosted, _expiry)
+        self._hosted = hosted
+        self._client = client
+
+    def start(self) -> None:
+        """Answer requests."""
+        super().start()
+        self._client.subscribe(self.address, self._requested)
+
+    def revert(self) -> None:
+        """Do nothing: all state is in the stream."""
+
+    def stop(self) -> None:
+        """Answer no more requests."""
+        super().stop()
+        self._client.close()
+
+    def _requested(self, request: InternalMessage) -> None:
+        try:
+            if request.reply and (data := self._client.pieces.join(request.payload)) is not None:
+                self.run(self._answer(request.reply, *decode(data, TO_RETAINED)))
+        except ValueError as error:
+            self.report_invalid(error)
+
+    def _answer(self, reply: bytes, filters: Sequence[bytes], seq: int, last: int) -> Steps[None]:
+        stream = self.stream
+        if not last:
+            for _ in range(_PATIENCE):
+                if not self._hosted.has_backlog:
+                    break
+                yield
+            last = stream.store.last_seq
+            if not stream.commits.idle or stream.commits.is_in_doubt:
+                yield stream.commits.outcome().addErrback(lambda _: None)
+        page: list[tuple[int, bytes, bytes, bytes]] = []
+        done = size = 0
+        for _ in range(_SEARCHES):
+            if done == len(filters) or page:
+                break
+            wanted = Filter(filters[done], b"")
+            selected = SubjectFilter([names.RETAINED + each for each in wanted.subjects])
+            found, seq = stream.store.search(selected, max(seq, 1), _PAGE)
+            for each in found:
+                if each > last or size >= MOST_BYTES:
+                    seq = each
+                    break
+                try:
+                    yield from fetched(stream.store, each)
+                    size += self._add(page, done, wanted, each)
+                except StoreFailed as error:
+                    if stream.may_log():
+                        self._log.error("A retained message is unreadable: {e}", e=str(error))
+                    if is_unavailable(stream.store, each):
+                        # the subscriber tries again
+                        return
+            if not 0 < seq <= last:
+                done, seq = done + 1, 0
+            # no step between reading and sending: a later message would arrive before its page
+            if not page and done < len(filters):
+                yield
+        self._client.publish_long(reply, encode((page, done, seq, last)))
+
+    def _add(
+        self, page: list[tuple[int, bytes, bytes, bytes]], position: int, wanted: Filter, seq: int
+    ) -> int:
+        """Add a message to a page if the filter receives it; return its size."""
+        message = self.stream.store.load(seq)
+        if message is None:
+            return 0
+        subject, (headers, payload) = message.subject[len(names.RETAINED) :], _contents(message)
+        if payload and not (subject.startswith(b"$") and wanted.skips_dollar):
+            page.append((position, subject, headers, payload))
+        return len(headers) + len(payload)

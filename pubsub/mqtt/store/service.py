@@ -1,0 +1,362 @@
+"""Runs the session store on its stream, and is its end of the channels.
+
+Messages and operations arrive on one link, so they keep the order in which a server has sent them.
+If a commit fails, all state in memory is dropped and read again, as after a crash.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.interfaces import IStreamService
+from pubsub.mqtt import names
+from pubsub.mqtt.channel import MOST_BYTES, NEARBY, TO_STORE, Attach, Operation
+from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.publisher import Publisher
+from pubsub.mqtt.sparkplug import BIRTHS
+from pubsub.mqtt.store.base import StreamService
+from pubsub.mqtt.store.bridge import publish_for_nats, retain_birth
+from pubsub.mqtt.store.conversion import convert
+from pubsub.mqtt.store.intake import SessionIntake
+from pubsub.mqtt.store.recovery import recover
+from pubsub.mqtt.store.sessions import SessionStore
+from pubsub.mqtt.store.state import ClientServer
+from pubsub.mqtt.store.streams import StreamWatch
+from pubsub.router.internal import MessageSink
+from pubsub.router.subjects import is_publishable
+from pubsub.steps import complete, for_each
+from pubsub.store_interfaces import StoreFailed
+from pubsub.values.links import TURN
+from pubsub.wire.mqtt.headers import expires_at
+from pubsub.wire.mqtt.reasons import Reason
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IDelayedCall
+
+    from pubsub.interfaces import IRouter
+    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.router_interfaces import Batch
+    from pubsub.steps import Steps
+
+__all__ = ["SessionService"]
+
+#: Seconds until progress is written that no client waits for. A crash before causes repeats.
+_LATER = 0.05
+#: Seconds without a sign of life after which a server is taken for dead. It sends one each second.
+SILENCE = 10
+#: Seconds between two looks at all streams, and between two attempts to read an unusable store.
+_REFRESH = 10
+
+
+@implementer(IStreamService)
+class SessionService(StreamService):
+    """The service of ``$MQTT_state``.
+
+    :ivar state: ``None`` until the stream is read.
+    """
+
+    def __init__(
+        self, hosted: HostedStream, account: JetStreamAccount, router: IRouter, publisher: Publisher
+    ) -> None:
+        super().__init__(hosted, lambda message: expires_at(message.headers))
+        self.problem = ""
+        self.subjects: Sequence[bytes] = ()
+        self.state: SessionStore | None = None
+        self._account, self._router, self._publisher = account, router, publisher
+        self._opening: SessionStore | None = None
+        self._servers: dict[bytes, ClientServer] = {}
+        self._seconds = self._next_attempt = 0
+        self._is_in_use = self._is_awake = False
+        self._writing: IDelayedCall | None = None
+        self._sink = MessageSink(router, account.name, account.clock, account.slices, self._receive)
+        self._watch = StreamWatch(account, self._publisher, self.run, self._stream_changed)
+
+    # start and end
+
+    def start(self) -> None:
+        """Read the stream, and then subscribe."""
+        super().start()
+        # a queue group, since the stores of several domains may get the message
+        bridge = partial(publish_for_nats, self.stream, self._publisher)
+        self._publisher.subscribe(names.PUBLISH + b">", bridge, b"_sys_")
+        for subject in BIRTHS:
+            self._publisher.subscribe(subject, partial(retain_birth, self._publisher), b"_sys_")
+        self._open()
+
+    def _open(self) -> None:
+        self._opening = SessionStore(self.stream, self._publisher, self._run_change, self.wake)
+        self.run(self._read(self._opening))
+
+    def _read(self, state: SessionStore) -> Steps[None]:
+        try:
+            streams = yield from self._watch.read_all()
+            yield from recover(state)
+            yield from convert(state, self._account, self._publisher, streams)
+        except (ApiError, StoreFailed) as error:
+            text = f"The MQTT sessions of account {self._account.name} are unavailable: {error}"
+            if text != self.problem:
+                self._log.error("{text}", text=text)
+            self.revert()
+            self.problem = text
+            self._next_attempt += _REFRESH if isinstance(error, StoreFailed) else 0
+            return
+        self.state, self._intake, self.problem = state, SessionIntake(state), ""
+        self._listen((names.MESSAGES + b">", self.address))
+        # only now, since a will that is due needs the store
+        offline = (each for each in [*state.named.values()] if not each.ended)
+        unplanned = (each for each in offline if not (each.attachment or each.deadline))
+        self._run_change(for_each(unplanned, state.go_offline))
+
+    def _listen(self, subjects: Sequence[bytes]) -> None:
+        self.subjects = subjects
+        complete(self._sink.listen(subjects))
+
+    def revert(self) -> None:
+        """Drop the state and the channels. The next :meth:`tick` reads the stream again."""
+        self.epoch += 1
+        if self._opening is not None:
+            self._opening.deadlines.stop()
+        if self._writing is not None and self._writing.active():
+            self._writing.cancel()
+        self.state = self._opening = self._writing = None
+        self._is_awake = self._is_in_use = False
+        self._next_attempt = self._seconds
+        self._listen(())
+        while self._servers:
+            self._reset(self._servers.popitem()[0])
+
+    def failed(self, failure: Failure) -> None:
+        """Begin again after an error of this server, which may have left the state half changed."""
+        super().failed(failure)
+        self.revert()
+
+    def stop(self) -> None:
+        """Write the progress, and end the channels."""
+        if not self.is_stopped and self.stream.replication is None:
+            self._sink.process_all()
+            if self.state is not None:
+                self.state.records.flush()
+                complete(self.state.records.catch_up())
+        super().stop()
+        self.revert()
+        self._sink.close()
+        self._publisher.close()
+
+    def tick(self) -> None:
+        """Find dead servers, and try again what has failed."""
+        self._seconds += 1
+        state = self.state
+        if state is None:
+            if self._opening is None and self._seconds > self._next_attempt:
+                self._open()
+            return
+        super().tick()
+        for server in [*self._servers.values()]:
+            server.silence += 1
+            if server.silence > SILENCE and (id(self._router), server.subject) not in NEARBY:
+                self._drop(state, server, is_dead=True)
+        if self._seconds % _REFRESH == 0:
+            self.run(self._watch.refresh())
+        queues = state.queues
+        if queues.stalled:
+            queues.retry()
+        if queues.overflowing:
+            overflowing, queues.overflowing = queues.overflowing, {}
+            self._run_change(for_each(overflowing, queues.report_overflow))
+
+    # for operators
+
+    def figures(self) -> dict[str, int]:
+        """The numbers for ``/mqttz``; none while the stream is read."""
+        if self.state is None:
+            return {}
+        return {
+            "clients": sum(len(server.attachments) for server in self._servers.values()),
+            "sessions": len(self.state.named),
+            "shared_subscriptions": len(self.state.groups),
+            "messages": len(self.state.queues.counts),
+            "dropped": self.state.queues.dropped,
+        }
+
+    def delete(self, client_id: bytes) -> Deferred[None] | None:
+        """End a session. Return the outcome of the commit, or ``None`` if there is no such one."""
+        state = self.state
+        if state is None or (session := state.sessions.get(client_id)) is None:
+            return None
+        if session.attachment is not None:
+            state.expel(session.attachment, Reason.ADMINISTRATIVE_ACTION)
+        if not session.ended:
+            state.end(session)
+        self._flush(state)
+        return self.stream.commits.outcome()
+
+    # input
+
+    def _receive(self, batch: Batch, end: float) -> Steps[None] | None:
+        state, stream = self.state, self.stream
+        if state is None:
+            while batch:
+                batch.popleft()
+            return None
+        if stream.replication is not None and stream.replication.is_congested:
+            return self.guarded(stream.replication.drained(), self.epoch)
+        work, intake, seconds = None, self._intake, stream.clock.seconds
+        address, start = self.address, len(names.MESSAGES)
+        intake.begin()
+        try:
+            while batch and work is None:
+                _, subject, reply, headers, payload = batch.popleft()
+                if subject == address:
+                    self._operate(state, payload)
+                else:
+                    work = intake.receive(subject[start:], reply, headers, payload)
+                if seconds() >= end:
+                    break
+            self._flush(state)
+        except Exception:  # noqa: BLE001  see :meth:`failed`
+            self.failed(Failure())
+            state.records.flush()
+            return None
+        return work and self.guarded(self._changing(work), self.epoch)
+
+    def _operate(self, state: SessionStore, payload: bytes) -> None:
+        if (data := self._publisher.pieces.join(payload)) is None:
+            return
+        try:
+            subject, number, operations = decode(data, TO_STORE)
+            if not subject.startswith(names.SERVERS) or not is_publishable(subject):
+                raise ValueError("it names no server")
+        except ValueError as error:
+            self.report_invalid(error)
+            return
+        server = self._servers.get(subject) or self._welcome(subject)
+        server.received, server.silence = server.received + 1, 0
+        if server.received != number:
+            operations = [("bye", 0)]
+        for name, cid, *arguments in operations:
+            if name == "bye":
+                self._drop(state, server, is_dead=False)
+                return
+            if name == "ping":
+                server.prompt.append(("pong", 0))
+            elif name == "attach":
+                if cid not in server.attachments:
+                    state.attach(server, cid, Attach(*arguments[0]))
+            elif cid in server.attachments:
+                getattr(state, name)(server.attachments[cid], *arguments)
+
+    def _welcome(self, subject: bytes) -> ClientServer:
+        server = self._servers[subject] = ClientServer(subject)
+        server.prompt += [
+            ("stream", 0, *each) for each in self._publisher.streams.by_stream.items()
+        ]
+        server.prompt += [("in_use", 0)] * self._is_in_use + [("welcome", 0)]
+        return server
+
+    def _drop(self, state: SessionStore, server: ClientServer, *, is_dead: bool) -> None:
+        """End a channel. A server that is alive publishes the wills of its clients itself."""
+        del self._servers[server.subject]
+        self._reset(server.subject)
+
+        def detach(cid: int) -> None:
+            if (attachment := server.attachments.get(cid)) is None:
+                return
+            if is_dead:
+                state.abandon(attachment)
+            else:
+                state.detach(attachment, attachment.session.expiry, True)
+
+        self._run_change(for_each([*server.attachments], detach))
+
+    def _stream_changed(self, name: str, subjects: Sequence[str]) -> None:
+        for server in self._servers.values():
+            server.prompt.append(("stream", 0, name, subjects))
+        self._send_prompt()
+
+    # output
+
+    def _run_change(self, steps: Steps[None]) -> None:
+        self.run(self._changing(steps))
+
+    def _changing(self, steps: Steps[None]) -> Steps[None]:
+        for waiting in steps:
+            self.wake()
+            yield waiting
+        self.wake()
+
+    def wake(self) -> None:
+        """Send and write in the next turn what has changed outside of an operation."""
+        if not self._is_awake and self.state is not None:
+            self._is_awake = True
+            self.run(self._flush_later(self.state))
+
+    def _flush_later(self, state: SessionStore) -> Steps[None]:
+        self._flush(state)
+        while state.queues.ready:
+            yield
+            self._flush(state)
+        self._is_awake = False
+
+    def _flush(self, state: SessionStore) -> None:
+        """End a step: write the records that its results depend on, and send these afterwards."""
+        stream, queues = self.stream, state.queues
+        queues.send(stream.clock.seconds() + TURN / 3)
+        state.records.flush()
+        if not self._is_in_use and (state.named or state.groups):
+            self._is_in_use = True
+            for server in self._servers.values():
+                server.prompt.insert(0, ("in_use", 0))
+        self._send_prompt()
+        self._intake.confirm()
+        if queues.output:
+            send = partial(self._send_all, {**queues.output})
+            queues.output.clear()
+            stream.commits.after(send, confirmed=stream.commits.is_in_doubt)
+        if queues.ready:
+            self.wake()
+        if self._writing is None and state.records.is_behind:
+            self._writing = stream.clock.callLater(_LATER, self._run_change, self._write(state))
+
+    def _write(self, state: SessionStore) -> Steps[None]:
+        yield from state.records.catch_up()
+        self._writing = None
+
+    def _send_prompt(self) -> None:
+        for server in self._servers.values():
+            if server.prompt:
+                operations, server.prompt = server.prompt, []
+                self._send(server, operations)
+
+    def _send_all(self, output: Mapping[ClientServer, list[Operation]]) -> None:
+        for server, operations in output.items():
+            if self._servers.get(server.subject) is server:
+                self._send(server, operations)
+
+    def _send(self, server: ClientServer, operations: list[Operation]) -> None:
+        if (receive := NEARBY.get((id(self._router), server.subject))) is not None:
+            receive(operations)
+            return
+        for part in _short_lists(operations):
+            server.sent += 1
+            self._publisher.publish_long(server.subject, encode((server.sent, part)))
+
+    def _reset(self, subject: bytes) -> None:
+        self._publisher.publish(subject, encode((0, [])))
+
+
+def _short_lists(operations: list[Operation]) -> Iterator[list[Operation]]:
+    first = size = 0
+    for at, operation in enumerate(operations, 1):
+        if operation[0] == "deliver":
+            size += sum([len(each[4]) + len(each[5]) for each in operation[2]])
+        if size >= MOST_BYTES or at == len(operations):
+            yield operations[first:at]
+            first, size = at, 0

@@ -1,0 +1,321 @@
+"""The sessions of one account: what each operation of a channel does to them.
+
+A session passes through these states::
+
+    (none) ── attach ──▶ attached ── start ──▶ receiving
+                ▲            │                     │
+                │            └────── detach ───────┤
+                └───────────── offline ◀───────────┘
+                                  │ expiry, clean start, operator
+                                  ▼
+                                ended
+
+A clean session is here only so that a client id has one connection on all servers, and for its
+shared subscriptions. It has no name and no records, and expires at once.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from itertools import chain
+from typing import TYPE_CHECKING, Any
+
+from pubsub.connection.deadlines import Deadlines
+from pubsub.jetstream.errors import ApiError
+from pubsub.mqtt.channel import BY_FILTERS, FOREVER, Attach, WillMessage
+from pubsub.mqtt.encoding import pack_ids, unpack_ids
+from pubsub.mqtt.store.queues import Queues
+from pubsub.mqtt.store.records import Records, new_name
+from pubsub.mqtt.store.state import Attachment, ClientServer, Group, Queue, StoredSession
+from pubsub.router.subjects import is_publishable, is_valid
+from pubsub.steps import for_each
+from pubsub.wire.mqtt.reasons import Reason
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.mqtt.publisher import Publisher
+    from pubsub.steps import Steps
+
+__all__ = ["SessionStore"]
+
+#: about the bytes of the records of a new session
+_RECORDS = 256
+
+
+class SessionStore:
+    """The state that follows from the stream, and the attached clients.
+
+    :param run: does work in steps for as long as this object is in use.
+    :param wake: called after a change that no operation has caused.
+    :ivar sessions: all sessions by client id.
+    :ivar named: the persistent ones by name.
+    """
+
+    def __init__(
+        self,
+        stream: StreamContext,
+        publisher: Publisher,
+        run: Callable[[Steps[None]], object],
+        wake: Callable[[], object],
+    ) -> None:
+        self.stream = stream
+        self.records = Records(stream)
+        self.queues = Queues(stream, self.records, wake)
+        self.sessions: dict[bytes, StoredSession] = {}
+        self.named: dict[bytes, StoredSession] = {}
+        self.groups: dict[tuple[bytes, bytes], Group] = {}
+        self.deadlines = Deadlines(stream.clock)
+        self._publisher = publisher
+        self._run = run
+        self._wake = wake
+        #: one object for all deadlines
+        self._due = self._pass_deadline
+
+    def _milliseconds(self) -> int:
+        return self.stream.now() // 1_000_000
+
+    def has_space(self, size: int) -> bool:
+        """Whether the limits of the account and the disk allow so many more bytes."""
+        config = self.stream.config
+        try:
+            self.stream.account.check_space(config.storage, size, config.num_replicas)
+        except ApiError:
+            return False
+        return True
+
+    # the life of a session
+
+    def attach(self, server: ClientServer, cid: int, request: Attach) -> None:
+        """Give a connection its session, and take that from any other."""
+        known = self.sessions.get(request.client_id)
+        if refusal := self._refusal(known, request):
+            server.prompt.append(("ended", cid, refusal))
+            return
+        if known is not None and known.attachment is not None:
+            self.expel(known.attachment, Reason.SESSION_TAKEN_OVER)
+        if known is not None and request.clean and not known.ended:
+            self.end(known)
+        if known is None or known.ended:
+            name = new_name() if request.expiry else b""
+            session = StoredSession(name, request.client_id, self.stream.store.last_seq)
+            self.add(session)
+        else:
+            session = known
+        session.attachment = server.attachments[cid] = Attachment(server, cid, session, request)
+        if session.name:
+            self._resume(session, request)
+        session.max_queued = request.max_queued
+        filters = [(*key, *each[:2]) for key, each in session.filters.items()]
+        held = pack_ids(session.held or ())
+        answer = "attached", cid, session is known, session.name, filters, held, session.number
+        is_stored = session.name or (known is not None and known.name)
+        (self.queues.output[server] if is_stored else server.prompt).append(answer)
+
+    def _refusal(self, known: StoredSession | None, request: Attach) -> int:
+        if known is not None and request.again:
+            other = known.attachment
+            if (other.since if other else known.offline_since * 1000) > request.since:
+                return Reason.SESSION_TAKEN_OVER
+        if request.expiry and not (known is not None and known.name):
+            is_full = 0 < request.max_sessions <= len(self.named)
+            if is_full or not self.has_space(_RECORDS + len(request.client_id)):
+                return Reason.QUOTA_EXCEEDED
+        return 0
+
+    def _resume(self, session: StoredSession, request: Attach) -> None:
+        self.deadlines.cancel(session.deadline)
+        stored = session.user, session.expiry, session.max_queued, session.will
+        if stored != (request.user, request.expiry, request.max_queued, None):
+            self.records.changed[session] = self.records.urgent[session] = None
+        if session.offline_since:
+            self.records.moved[session] = None
+        session.user, session.expiry = sys.intern(request.user), request.expiry
+        session.will, session.deadline, session.offline_since = None, None, 0
+
+    def add(self, session: StoredSession) -> None:
+        """Add a new or recovered session, without its filters."""
+        self.sessions[session.client_id] = session
+        if session.name:
+            self.named[session.name] = session
+
+    def expel(self, attachment: Attachment, reason: Reason) -> None:
+        """Detach a session, and let its server close the connection."""
+        attachment.server.prompt.append(("ended", attachment.cid, reason))
+        self.detach(attachment, attachment.session.expiry, True)
+
+    def abandon(self, attachment: Attachment) -> None:
+        """Detach a session whose server is gone, and so cannot publish the will."""
+        session = attachment.session
+        if session.will is not None and not session.will.delay:
+            self._publish_will(session)
+        self.detach(attachment, session.expiry, True)
+
+    def detach(self, attachment: Attachment, expiry: int, with_will: bool) -> None:
+        """The connection has ended. Its server publishes a will without a delay."""
+        session = attachment.session
+        del attachment.server.attachments[attachment.cid]
+        session.attachment = None
+        for key in session.filters:
+            if key[1]:
+                self.groups[key].free.pop(session, None)
+        self.queues.take_back(session)
+        is_delayed = session.will is not None and session.will.delay > 0
+        if not (is_delayed and with_will):
+            session.will = None
+        if not expiry or not session.name:
+            self.end(session)
+            return
+        if expiry != session.expiry or (is_delayed and not with_will):
+            session.expiry = expiry
+            self.records.changed[session] = self.records.urgent[session] = None
+        self.go_offline(session)
+
+    def go_offline(self, session: StoredSession) -> None:
+        """Begin or continue the times until the will and the expiry."""
+        now = self._milliseconds()
+        if not session.offline_since:
+            session.offline_since = now
+            self.records.moved[session] = None
+        seconds = min(session.expiry, FOREVER if session.will is None else session.will.delay)
+        if seconds < FOREVER:
+            delay = seconds - (now - session.offline_since) / 1000
+            session.deadline = self.deadlines.add(max(delay, 0.0), self._due, session)
+
+    def _pass_deadline(self, session: StoredSession) -> None:
+        session.deadline = None
+        if session.will is None:
+            self.end(session)
+        else:
+            self._publish_will(session)
+            self.records.changed[session] = None
+            self.go_offline(session)
+        self._wake()
+
+    def _publish_will(self, session: StoredSession) -> None:
+        will, session.will = session.will, None
+        if will is not None:
+            self._publisher.publish_will(will, self._milliseconds() / 1000)
+
+    def end(self, session: StoredSession) -> None:
+        """Remove a session without a connection."""
+        assert session.attachment is None
+        self.deadlines.cancel(session.deadline)
+        self._publish_will(session)
+        del self.sessions[session.client_id]
+        self.named.pop(session.name, None)
+        self._discard(session, [seq for seq, *_ in session.flights.values() if seq])
+        if session.filters:
+            self._run(for_each(session.filters, lambda key: self._unindex(session, key)))
+
+    def _discard(self, queue: Queue, others: Sequence[int]) -> None:
+        queue.ended = True
+        if queue.name:
+            self.records.forget(queue)
+        waiting, queue.waiting = queue.waiting, None
+        if waiting or others:
+            self._run(for_each(chain(waiting or (), others), self.queues.release))
+
+    # filters
+
+    def index(self, session: StoredSession, key: tuple[bytes, bytes]) -> None:
+        """Let a filter of a session match messages; once for a shared one."""
+        subscription, index = session.filters[key], self.queues.index
+        if not key[1]:
+            if subscription[0] & 3:
+                index.add(key[0], session, subscription)
+            else:
+                index.remove(key[0], session)
+            return
+        group = self.groups.get(key) or Group(b"", key, subscription[2])
+        self.groups[key] = group
+        index.add(key[0], group, (0, 0, 0))
+        group.members += 1
+        group.max_queued = session.max_queued
+        if session.name and not group.name:
+            group.name = new_name()
+            self.records.moved[group] = self.records.urgent[group] = None
+
+    def _unindex(self, session: StoredSession, key: tuple[bytes, bytes]) -> None:
+        if not key[1]:
+            self.queues.index.remove(key[0], session)
+            return
+        group = self.groups[key]
+        group.members -= 1
+        group.free.pop(session, None)
+        if session.attachment is not None:
+            session.attachment.groups.pop(group, None)
+        if not group.members:
+            del self.groups[key]
+            self.queues.index.remove(key[0], group)
+            self._discard(group, group.returned)
+
+    # the other operations of a connection
+
+    def will(self, attachment: Attachment, fields: Sequence[Any]) -> None:
+        """Hold the will: for its delay, or in case the server of the connection fails."""
+        will = WillMessage(*fields)
+        if is_publishable(will.subject):
+            attachment.session.will = will
+            if will.delay:
+                self.records.changed[attachment.session] = None
+
+    def start(self, attachment: Attachment) -> None:
+        """Begin to send: the client has its CONNACK, and forbidden filters are removed."""
+        attachment.started = True
+        session = attachment.session
+        attachment.groups = {self.groups[key]: None for key in session.filters if key[1]}
+        self.queues.ready[session] = None
+
+    def subscribe(self, attachment: Attachment, filters: Sequence[Sequence[Any]]) -> None:
+        """Add or replace filters."""
+        session = attachment.session
+        for subject, queue, options, identifier in filters:
+            if not is_valid(subject):
+                continue
+            key = subject, queue
+            known = session.filters.get(key)
+            since = known[2] if known and known[0] & 3 else self.stream.store.last_seq
+            if known and known[:2] == (options, identifier):
+                continue
+            session.filters[key] = options, identifier % BY_FILTERS, since
+            self.records.changed[session] = None
+            if not (known and queue):
+                self.index(session, key)
+            if queue:
+                attachment.groups[self.groups[key]] = self.queues.ready[session] = None
+
+    def unsubscribe(self, attachment: Attachment, filters: Sequence[Sequence[bytes]]) -> None:
+        """Remove filters. Their messages that were not sent yet are left out."""
+        session = attachment.session
+        for subject, queue in filters:
+            if session.filters.pop((subject, queue), None) is not None:
+                self._unindex(session, (subject, queue))
+                self.records.changed[session] = None
+
+    def put(self, attachment: Attachment, *message: Any) -> None:
+        """Queue a retained message."""
+        if not self.has_space(len(message[1]) + len(message[2])):
+            self.expel(attachment, Reason.QUOTA_EXCEEDED)
+        elif attachment.session.name and is_publishable(message[0]) and message[3] in (3, 5):
+            self.queues.put(attachment.session, message)
+
+    def acknowledged(self, attachment: Attachment, packet_ids: bytes) -> None:
+        """PUBACK or PUBCOMP; also for messages that the client cannot or must not get."""
+        self.queues.settle(attachment, unpack_ids(packet_ids), final=True)
+
+    def received(self, attachment: Attachment, packet_ids: bytes) -> None:
+        """PUBREC."""
+        self.queues.settle(attachment, unpack_ids(packet_ids), final=False)
+
+    def released(self, attachment: Attachment, packet_ids: bytes) -> None:
+        """PUBREL: the client may use these ids for new messages."""
+        session = attachment.session
+        if session.held:
+            session.held = session.held.difference(unpack_ids(packet_ids)) or None
+            self.records.moved[session] = None
+
+    def sync(self, attachment: Attachment) -> None:
+        """Answer when the earlier operations of the connection are committed."""
+        self.records.urgent[attachment.session] = None
+        self.queues.output[attachment.server].append(("synced", attachment.cid))

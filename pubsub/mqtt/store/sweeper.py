@@ -1,0 +1,73 @@
+"""Removes expired messages from a stream. They are never sent, so this only frees their space."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import TYPE_CHECKING
+
+from pubsub.jetstream.streams.fetching import fetched
+from pubsub.mqtt.store.recovery import parts
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.steps import Steps
+    from pubsub.store_interfaces import StoredMessage
+
+__all__ = ["Sweeper"]
+
+#: The least seconds between two looks at all messages, and more for each message. Reading one takes
+#: some microseconds, so this takes less than a hundredth of the time.
+_PAUSE, _PAUSE_EACH = 10.0, 0.001
+
+
+class Sweeper:
+    """Reads each message once, and all of them again when one has expired. That needs no memory
+    for each message.
+
+    :param expiry: returns when a message expires, in epoch seconds; 0 for never.
+    """
+
+    def __init__(self, stream: StreamContext, expiry: Callable[[StoredMessage], float]) -> None:
+        self._stream = stream
+        self._expiry = expiry
+        self._next_seq = 1
+        self._earliest = inf
+        self._rested = stream.now() / 1e9 + _PAUSE
+        self._is_busy = False
+
+    def sweep(self) -> Steps[None]:
+        """Do what is due, in steps. Call this once a second."""
+        stream, store, now = self._stream, self._stream.store, self._stream.now() / 1e9
+        if self._is_busy or now < self._rested:
+            return
+        first, last = self._next_seq, store.last_seq
+        if self._earliest <= now:
+            first, self._earliest = 1, inf
+        self._is_busy, read = True, 0
+        try:
+            for part in parts(store, seq=first):
+                for seq in part:
+                    yield from self._check(seq, now)
+                read += len(part)
+                stream.count()
+                if part and part[-1] >= last:
+                    break
+                yield
+        finally:
+            self._is_busy = False
+        self._next_seq, self._rested = last + 1, now + _PAUSE + read * _PAUSE_EACH
+
+    def _check(self, seq: int, now: float) -> Steps[None]:
+        try:
+            yield from fetched(self._stream.store, seq)
+            message = self._stream.store.load(seq)
+        except StoreFailed:
+            # it is reported when a client needs it
+            return
+        if message is not None and (expires := self._expiry(message)):
+            if expires < now:
+                self._stream.remove(seq)
+            else:
+                self._earliest = min(self._earliest, expires)

@@ -1,0 +1,167 @@
+"""MQTT with real clients, and beside nats-server."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from queue import Queue
+from typing import Any
+
+import pytest
+from paho.mqtt import client as paho
+
+from pubsub.admin.main import main as admin
+from tests.interop.conftest import program
+from tests.mqtt.conftest import Site, Start, start  # noqa: F401  a fixture
+from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, LastWill
+from tests.patience import PATIENCE, wait_for
+
+# ruff: noqa: F811
+
+_WEBSOCKET = "websocket { listen: 127.0.0.1:-1, no_tls: true }"
+
+_SCRIPT = """
+(async () => {
+  for (const [protocolVersion, path] of [[4, "/mqtt"], [5, ""]]) {
+    const client = await require("mqtt").connectAsync(process.argv[1] + path, {protocolVersion});
+    const got = new Promise((done) => client.on("message", (topic, data, packet) => done(packet)));
+    await client.subscribeAsync("js/#", {qos: 2});
+    await client.publishAsync("js/a b", "hi", {qos: 2, properties: {userProperties: {k: "v"}}});
+    const {topic, payload, qos, properties} = await got;
+    console.log(`${topic}|${payload}|${qos}|${properties?.userProperties.k}`);
+    await client.endAsync();
+  }
+})();
+"""
+
+
+def _run(*command: str, **more: Any) -> str:
+    done = subprocess.run(
+        command, capture_output=True, text=True, timeout=PATIENCE, check=False, **more
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def _exchange(port: int, protocol: Any, transport: Any) -> set[tuple[int, int]]:
+    received: Queue[Any] = Queue()
+    client = paho.Client(
+        paho.CallbackAPIVersion.VERSION2, "p", protocol=protocol, transport=transport
+    )
+    client.on_message = lambda client, data, message: received.put(message)
+    client.connect("127.0.0.1", port)
+    client.loop_start()
+    try:
+        wait_for(client.is_connected, "CONNACK")
+        client.subscribe("größe/+", 2)
+        for qos in range(3):
+            client.publish("größe/1", bytes(100_000 * qos), qos).wait_for_publish(PATIENCE)
+        messages = [received.get(timeout=PATIENCE) for _ in range(3)]
+        return {(each.qos, len(each.payload)) for each in messages}
+    finally:
+        client.disconnect()
+        client.loop_stop()
+
+
+def test_paho_works_with_each_version_and_transport(start: Start) -> None:
+    site = start(_WEBSOCKET)
+    ports = {"tcp": site.port, "websockets": site.page("varz")["websocket"]["port"]}
+    for protocol in (paho.MQTTv31, paho.MQTTv311, paho.MQTTv5):
+        for transport, port in ports.items():
+            assert _exchange(port, protocol, transport) == {(0, 0), (1, 100_000), (2, 200_000)}
+
+
+def test_the_clients_of_mosquitto_resume_a_session(start: Start) -> None:
+    pub, sub = program("MOSQUITTO_PUB", "mosquitto_pub"), program("MOSQUITTO_SUB", "mosquitto_sub")
+    site = start()
+    for version in ("31", "311", "5"):
+        common = ["-h", "127.0.0.1", "-p", str(site.port), "-V", version, "-q", "2", "-t", version]
+        _run(sub, *common, "-c", "-i", version, "-E")
+        _run(pub, *common, "-m", "while away")
+        assert _run(sub, *common, "-c", "-i", version, "-C", "1") == "while away\n"
+
+
+def test_mqtt_js_works_over_websocket(start: Start) -> None:
+    node, packages = program("NODE", "node"), Path(os.environ.get("NATS_JS", "missing"))
+    if not (packages / "node_modules" / "mqtt").exists():
+        pytest.skip("NATS_JS names no directory in which npm has installed mqtt")
+    port = start(_WEBSOCKET).page("varz")["websocket"]["port"]
+    output = _run(node, "-e", _SCRIPT, f"ws://127.0.0.1:{port}", cwd=packages)
+    assert output == "js/a b|hi|2|undefined\njs/a b|hi|2|v\n"
+
+
+def _observe(site: Site) -> list[object]:
+    nats, device = site.nats(), site.device("id", will=LastWill("t/will", qos=1))
+    nats.subscribe("t.>")
+    for qos, topic in enumerate(("t/a.b", "t//", "t/./b")):
+        device.publish(topic, qos=qos)
+    (row,) = site.page("connz?mqtt_client=id")["connections"]
+    device.close()
+    varz = {**site.page("varz")["mqtt"], "port": 0}
+    return [varz, row["type"], row["mqtt_client"], *(nats.receive() for _ in range(4))]
+
+
+def test_nats_clients_and_pages_see_the_same_as_on_nats_server(
+    start: Start, followed_server: str
+) -> None:
+    options = "ack_wait: 1m, max_ack_pending: 10, consumer_memory_storage: true"
+    assert _observe(start("", options)) == _observe(start("", options, command=[followed_server]))
+
+
+def test_sessions_on_both_ends_of_a_link_to_nats_server_get_messages(
+    start: Start, followed_server: str, free_port: Callable[[], int]
+) -> None:
+    address = f"127.0.0.1:{free_port()}"
+    hub = start(
+        f"server_name: h, jetstream {{domain: hub}}, leafnodes {{listen: {address}}}",
+        command=[followed_server],
+    )
+    leaf = start(
+        f'jetstream {{domain: edge}}, leafnodes {{remotes: [{{url: "nats://{address}"}}]}}'
+    )
+    devices = [site.session("a") for site in (hub, leaf)]
+    assert [device.subscribe("t") for device in devices] == [[1], [1]]
+    wait_for(lambda: all("$MQTT.msgs.>" in str(each.page("leafz?subs=1")) for each in (hub, leaf)))
+    for number, device in enumerate(devices):
+        device.publish("t", b"%d" % number)
+        assert [each.receive()[1:3] for each in devices] == [(b"%d" % number, 1)] * 2
+    assert devices[1].unread() == 0
+
+
+def test_imported_sessions_and_retained_messages_go_on(
+    start: Start, followed_server: str, tmp_path: Path
+) -> None:
+    theirs = start(name="theirs", command=[followed_server])
+    device, sender = theirs.session("a"), theirs.session("sender")
+    device.subscribe("t/#", options=2)
+    sender.publish("t/1", b"done")
+    device.receive()
+    sender.publish("t/1", b"released", 2)
+    device.answer(PUBREC, device.receive(acknowledge=False).packet_id)
+    release = device.expect(PUBREL)
+    sender.publish("t/1", b"in flight")
+    device.receive(acknowledge=False)
+    device.leave()
+    sender.publish("t", b"queued", 2)
+    for topic, payload in (("r/1", b"kept"), ("r/2", b"x"), ("r/2", b"")):
+        sender.publish(topic, payload, retain=True)
+    sender.offer("t/2", b"held", 4, 9)
+    sender.expect(PUBREC)
+    theirs.server.stop()
+    assert (
+        admin(["import", *(str(tmp_path / each / "jetstream") for each in ("theirs", "ours"))]) == 0
+    )
+    ours = start(name="ours")
+    sender = ours.session("sender")
+    sender.answer(PUBREL, 9)
+    sender.expect(PUBCOMP)
+    ours.crash()
+    device = ours.session("a")
+    assert (device.present, device.expect(PUBREL)) == (True, release)
+    expected = [("t/1", b"in flight", 1), ("t", b"queued", 2), ("t/2", b"held", 2)]
+    assert [device.receive()[:3] for _ in range(3)] == expected
+    device.subscribe("r/+")
+    assert (device.receive()[:4], device.unread()) == (("r/1", b"kept", 1, True), 0)
+    assert ours.nats().request("$JS.API.STREAM.NAMES")["streams"] == ["$MQTT_rmsgs", "$MQTT_state"]

@@ -1,0 +1,188 @@
+"""Connections of MQTT clients, and their messages from and to NATS clients."""
+
+from __future__ import annotations
+
+import os
+import signal
+import struct
+import time
+
+import pytest
+
+from pubsub.monitor.metrics.mqtt import MQTT
+from tests.mqtt.conftest import Site, Start
+from tests.mqtt.device import CONNACK, PUBACK, SUBACK, LastWill, sized, text
+from tests.patience import wait_for
+
+
+@pytest.mark.parametrize("router", ["auto", "python"])
+def test_devices_of_all_versions_and_nats_clients_exchange_messages(
+    start: Start, router: str
+) -> None:
+    site = start(f"router: {router}")
+    nats = site.nats()
+    nats.subscribe("up.>")
+    for version in (3, 4, 5):
+        device = site.device(f"any id.*> {version}", version)
+        assert device.subscribe("down/#", options=2) == [2]
+        nats.publish("down.a", b"plain")
+        assert device.receive()[:3] == ("down/a", b"plain", 0)
+        for qos in range(3):
+            assert device.publish("up/a.b", b"hi", qos) == device.publish("down", b"own", qos) == 0
+            headers = b"NATS/1.0\r\nNmqtt-Pub:%d\r\n\r\n" % qos
+            assert nats.receive() == ("up.a//b", "", headers, b"hi")
+            assert device.receive()[:3] == ("down", b"own", qos)
+        assert device.unsubscribe("down/#", "other") == ([0, 0x11] if version == 5 else [])
+        device.publish("down")
+        assert device.unread() == 0
+    state = nats.request("$JS.API.STREAM.INFO.$MQTT_state")["state"]
+    assert state["last_seq"] == 0, "clean sessions write nothing"
+
+
+def test_packets_that_follow_connect_at_once_are_processed_in_order(site: Site) -> None:
+    connect = b"\x10" + sized(text("MQTT") + b"\x04\x02\x00\x00" + text(""))
+    data = connect + b"\x82\x06\x00\x01\x00\x01t\x01" + b"\x32\x06\x00\x01t\x00\x02x"
+    for size in (len(data), 1):
+        device = site.open()
+        for at in range(0, len(data), size):
+            device.socket.sendall(data[at : at + size])
+        answers = [device.expect(kind) for kind in (CONNACK, SUBACK, PUBACK)]
+        assert answers == [b"\x00\x00", b"\x00\x01\x01", b"\x00\x02"]
+        assert device.payloads(1) == [b"x"]
+    brief = site.open()
+    brief.socket.sendall(connect + b"\x30\x04\x00\x01ty\xe0\x00")
+    brief.close()
+    assert device.payloads(1) == [b"y"]
+
+
+def test_bad_packets_end_only_their_own_connection(site: Site) -> None:
+    bystander = site.device()
+    site.device("x", version=6, code=1)
+    site.device("", clean=False, code=2)
+    site.device("x", 5, properties=b"\x15" + text("SCRAM-SHA-1"), code=0x8C)
+    site.device("x", 5, will=LastWill("$MQTT/msgs/a"), code=0x87)
+    for first, body, reason in (
+        (0x10, text("MQTT") + b"\x05\x02\x00\x00\x00" + text("again"), 0x82),
+        (0x82, b"\x00\x01\x00" + text(b"\xff") + b"\x00", 0x81),
+        (0xE0, b"\x00\x05\x11\x00\x00\x00\x01", 0x82),
+        (0xF0, b"\x19" + sized(b"\x15" + text("nkey")), 0x82),
+    ):
+        device = site.device(version=5)
+        device.send(first, body)
+        assert device.end() == reason
+    assert bystander.subscribe("$MQTT/#", "a") == [0x80, 1]
+
+
+def test_the_will_is_published_at_each_end_without_disconnect(start: Start) -> None:
+    site = start('mappings { "old.*": "will.$1" }')
+    watcher = site.session("watcher")
+    watcher.subscribe("will/+")
+    site.device(will=LastWill("will/never", qos=1)).leave()
+    site.device(will=LastWill("old/closed", qos=1)).close()
+    assert watcher.receive()[:3] == ("will/closed", b"gone", 1)
+    site.device(version=5, will=LastWill("will/wanted")).leave(b"\x04")
+    assert watcher.receive().topic == "will/wanted"
+    first = site.device("twin", 5, will=LastWill("will/replaced"))
+    site.device("twin", will=LastWill("will/stopped", qos=1, retain=True))
+    assert (first.end(), watcher.receive().topic) == (0x8E, "will/replaced")
+    silent = site.device(version=5, keepalive=1, will=LastWill("will/silent"))
+    assert (silent.end(), watcher.receive().topic) == (0x8D, "will/silent")
+    site.server.restart()
+    assert site.session("watcher").receive().topic == "will/stopped"
+    assert site.figures()["retained"] == 1
+
+
+def test_connack_tells_the_limits_of_the_server(start: Start) -> None:
+    limits = "max_keepalive: 60s, session_expiry: 10s, receive_maximum: 7, max_topic_aliases: 3"
+    qos = "reject_qos2_publish: true, downgrade_qos2_subscribe: true"
+    site = start("max_payload: 500", mqtt=f"{limits}, {qos}")
+    device = site.session("a", 5)
+    expected = struct.pack(
+        ">BHBHBIBIBHBB", 0x22, 3, 0x13, 60, 0x11, 10, 0x27, 500, 0x21, 7, 0x24, 1
+    )
+    assert device.properties == expected
+    assert device.subscribe("t", options=2) == [1]
+    device.offer("t", b"", 4)
+    assert device.end() == 0x9B
+    device = site.device(version=5)
+    device.offer("t", bytes(501), 0)
+    assert device.end() == 0x95
+
+
+def test_puback_waits_for_the_stream_on_the_subject(site: Site) -> None:
+    device, nats = site.device(version=5), site.nats()
+    config = {"name": "S", "subjects": ["s.*"], "max_msgs": 1, "discard": "new"}
+    assert "error" not in nats.request("$JS.API.STREAM.CREATE.S", config)
+    assert [device.publish("s/1"), device.publish("s/2"), device.publish("t")] == [0, 0x80, 0]
+    with pytest.raises(ConnectionError):
+        site.device().publish("s/3")
+    assert nats.request("$JS.API.STREAM.DELETE.S")["success"]
+    assert device.publish("s/4") == 0
+
+
+def test_requests_go_in_both_directions(site: Site) -> None:
+    device, nats = site.device(version=5), site.nats()
+    nats.subscribe("time")
+    device.subscribe("answers", "state")
+    device.publish("time", properties=b"\x08" + text("answers") + b"\x09" + text(b"\x00\xff"))
+    nats.publish(nats.receive()[1], b"noon")
+    answer = device.receive()
+    assert (*answer[:2], answer.properties) == ("answers", b"noon", b"\x09" + text(b"\x00\xff"))
+    nats.publish("state", b"?", reply="back.1")
+    assert device.receive().properties == b"\x08" + text("back/1")
+
+
+def test_a_nats_client_publishes_with_qos_and_retain(site: Site) -> None:
+    site.offline("valve", "cmd/#", options=2)
+    nats = site.nats()
+    assert nats.request("$MQTT.pub.cmd.a", 1)["stream"] == "$MQTT_state"
+    assert nats.request("$MQTT.pub.cmd.b", 2, "A: b\r\nNmqtt-Retain: 1\r\nNmqtt-Pub: 2")["seq"]
+    for subject, headers in (("cmd.c", "Nmqtt-Pub: 3"), ("$JS.API.INFO", ""), ("cmd.+", "")):
+        assert "error" in nats.request(f"$MQTT.pub.{subject}", 3, headers)
+    valve = site.session("valve", 5)
+    first, second = valve.receive(), valve.receive()
+    assert (first[:3], second[:3]) == (("cmd/a", b"1", 1), ("cmd/b", b"2", 2))
+    assert second.properties == b"\x26" + text("A") + text("b")
+    assert (valve.unread(), site.figures()["retained"]) == (0, 1)
+
+
+def test_sparkplug_births_are_retained_and_deaths_get_their_time(site: Site) -> None:
+    node = site.device(will=LastWill("spBv1.0/g/NDEATH/n", b"\x08\x01\x18\x07"))
+    node.publish("spBv1.0/g/NBIRTH/n", b"born")
+    host, before = site.device(), time.time()
+    host.subscribe("$sparkplug/#", "spBv1.0/#")
+    assert host.receive()[:4] == ("$sparkplug/certificates/spBv1.0/g/NBIRTH/n", b"born", 1, True)
+    node.close()
+    key, *digits, other, value = host.receive().payload
+    assert (key, other, value) == (8, 0x18, 7)
+    assert sum((digit & 127) << 7 * at for at, digit in enumerate(digits)) >= int(before * 1000)
+
+
+def test_lame_duck_mode_sends_clients_to_another_server(start: Start) -> None:
+    site = start("lame_duck_grace_period: 10ms, lame_duck_duration: 30s")
+    device = site.device(version=5)
+    os.kill(site.server.pid, signal.SIGUSR2)
+    assert device.end() == 0x9C
+    wait_for(lambda: not site.server.running, "the end of the server")
+    site.server.kill()
+
+
+def test_operators_see_and_delete_sessions(start: Start) -> None:
+    site = start("accounts { $SYS { users: [{user: sys, password: secret}] } }")
+    site.offline("<b>", "a/#")
+    device = site.session("other", 5)
+    device.publish("a", retain=True)
+    assert site.page("varz")["mqtt"]["port"] == site.port
+    (row,) = site.page("connz?mqtt_client=other")["connections"]
+    assert (row["type"], row["mqtt_client"]) == ("mqtt", "other")
+    figures = site.figures("sessions=1&limit=1")
+    assert [figures[name] for name in ("clients", "sessions", "messages")] == [1, 2, 1]
+    (session,) = figures["session_list"]
+    assert (session["client_id"], session["queued"], session["connected"]) == ("<b>", 1, False)
+    assert session["filters"] == [{"subject": "a.>", "qos": 1}]
+    assert site.page("metrics").count("\npubsub_mqtt_") == len(MQTT.metrics)
+    system = site.nats("sys")
+    for client_id, field in (("<b>", "data"), ("other", "data"), ("other", "error")):
+        assert system.request("$SYS.REQ.SERVER.PING.MQTT_DELETE", {"client_id": client_id})[field]
+    assert device.end() == 0x98
+    assert system.request("$SYS.REQ.SERVER.PING.MQTTZ")["data"]["accounts"][0]["sessions"] == 0

@@ -1,0 +1,97 @@
+"""Busy sessions through power cuts, a full disk, and the death of a cluster's servers."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from tests.crash.lab import ROOT
+from tests.mqtt.conftest import Site, Start
+from tests.mqtt.fleet import Fleet
+from tests.patience import wait_for
+
+_FILTERS = {
+    "once": ("t", 2),
+    "often": ("#", 1),
+    "odd": ("$share/g/t", 2),
+    "even": ("$share/g/t", 2),
+}
+
+
+def _forgetful(start: Start, directory: Path, fault: str = "-") -> Site:
+    """A server whose disk loses what was not synced when it is killed."""
+    code = (
+        f"import os, sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
+        f" os.environ['PUBSUB_DISK'] = {str(directory)!r};"
+        " from tests.crash.server import main; sys.exit(main())"
+    )
+    return start(command=[sys.executable, "-c", code, fault])
+
+
+def _broken(sites: list[Site], faults: Iterable[Callable[[Fleet], object]]) -> list[str]:
+    """Let faults happen to a busy fleet; return the receivers that lack what is promised."""
+    stream = {"name": "S", "subjects": ["t"], "num_replicas": len(sites)}
+    for name, (wanted, qos) in _FILTERS.items():
+        sites[0].offline(name, wanted, options=qos)
+    assert "error" not in sites[0].nats().request("$JS.API.STREAM.CREATE.S", stream)
+    chance = Random(1)
+    with closing(Fleet([site.port for site in sites], [*_FILTERS])) as fleet:
+        for fault in faults:
+            fleet.advance(chance.randrange(100, 300))
+            fault(fleet)
+        fleet.advance(50)
+        fleet.finish()
+        wait_for(lambda: any(each.figures().get("messages") == 0 for each in sites), "deliveries")
+    got, info = fleet.received, sites[0].nats().request("$JS.API.STREAM.INFO.S")
+    found = {
+        "QoS 2": got["once"],
+        "QoS 1": [*dict.fromkeys(got["often"])],
+        "group": sorted(got["odd"] + got["even"]),
+        "stream": [*range(info.get("state", {}).get("messages", 0))],
+    }
+    return [name for name, numbers in found.items() if numbers != [*range(fleet.published)]]
+
+
+@pytest.mark.parametrize("cuts", [3, pytest.param(30, marks=pytest.mark.slow)])
+def test_power_cuts_neither_lose_nor_repeat(start: Start, tmp_path: Path, cuts: int) -> None:
+    site = _forgetful(start, tmp_path)
+    assert _broken([site], [lambda fleet: site.crash()] * cuts) == []
+
+
+@pytest.mark.slow
+def test_that_is_detected_if_a_server_acknowledges_early(start: Start, tmp_path: Path) -> None:
+    site = _forgetful(start, tmp_path, "acknowledges early")
+    assert "QoS 2" in _broken([site], [lambda fleet: site.crash()] * 5)
+
+
+def test_a_failed_commit_is_not_acknowledged(start: Start, tmp_path: Path) -> None:
+    site = _forgetful(start, tmp_path)
+    kept, sender = site.session("a", 5), site.device(version=5)
+    kept.subscribe("t")
+    sender.publish("t", b"before")
+    (tmp_path / "full").touch()
+    assert sender.publish("t", b"refused") == 0x80
+    (tmp_path / "full").unlink()
+    wait_for(lambda: sender.publish("t", b"after") == 0, "space")
+    kept = site.session("a")
+    assert (kept.payloads(2), kept.unread()) == ([b"before", b"after"], 0)
+
+
+@pytest.mark.parametrize("deaths", [1, pytest.param(5, marks=pytest.mark.slow)])
+def test_devices_resume_on_other_servers_when_the_leader_dies(
+    cluster: list[Site], deaths: int
+) -> None:
+    def kill_leader(fleet: Fleet) -> None:
+        wait_for(lambda: any("sessions" in site.figures() for site in cluster), "a leader")
+        leader = max(cluster, key=lambda site: "sessions" in site.figures())
+        leader.server.kill()
+        fleet.advance(100)
+        leader.server.start()
+        wait_for(leader.is_healthy, "the return of the server")
+
+    assert _broken(cluster, [kill_leader] * deaths) == []

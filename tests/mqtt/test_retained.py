@@ -1,0 +1,54 @@
+"""Retained messages."""
+
+from __future__ import annotations
+
+import base64
+
+from tests.mqtt.conftest import Site, Start
+
+
+def test_a_new_subscription_gets_the_last_message_of_each_topic(site: Site) -> None:
+    sender = site.device()
+    for topic, payload, qos in (
+        ("a", b"old", 1),
+        ("a", b"new", 0),
+        ("a/gone", b"x", 1),
+        ("a/gone", b"", 1),
+        ("$a", b"hidden", 1),
+        ("a/b c", b"two", 2),
+    ):
+        sender.publish(topic, payload, qos, retain=True)
+    site.crash()
+    for device, wanted in ((site.device(), "#"), (site.session("kept"), "a/#")):
+        device.subscribe("none", wanted)
+        assert device.receive()[:4] == ("a", b"new", 0, True)
+        assert device.receive(acknowledge=False)[:4] == ("a/b c", b"two", 1, True)
+        assert device.unread() == 0
+    assert site.session("kept").receive()[:5] == ("a/b c", b"two", 1, True, True)
+    last = {"last_by_subj": "$MQTT.rmsgs.a"}
+    answer = site.nats().request("$JS.API.STREAM.MSG.GET.$MQTT_rmsgs", last)
+    assert base64.b64decode(answer["message"]["data"]) == b"new"
+
+
+def test_retain_handling_decides_whether_they_are_sent(site: Site) -> None:
+    device = site.device(version=5)
+    device.offer("t", b"x", 1)
+    counts = []
+    for wanted, handling in (("t", 1), ("t", 1), ("t", 0), ("+", 2), ("$share/g/t", 0)):
+        device.subscribe(wanted, options=handling << 4)
+        counts.append(device.unread())
+    assert counts == [1, 1, 2, 2, 2]
+
+
+def test_more_than_max_pending_arrive_at_the_pace_of_the_client(start: Start) -> None:
+    site = start("max_pending: 1MB", mqtt="max_ack_pending: 10")
+    sender, device = site.device(), site.device()
+    for number in range(1, 1000):
+        sender.offer(f"t/{number}", bytes(4000), 3, number)
+    for _ in range(1, 1000):
+        sender.read()
+    device.subscribe("t/+")
+    sender.publish("t/999", b"replaced", retain=True)
+    received = [device.receive() for _ in range(999)]
+    assert [each.topic for each in received if each.retain] == [f"t/{n}" for n in range(1, 999)]
+    assert device.unread() == 0

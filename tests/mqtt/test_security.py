@@ -1,0 +1,137 @@
+"""Credentials, permissions, accounts and TLS of MQTT clients."""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+
+import pytest
+
+from tests.certs import Authority
+from tests.mqtt.conftest import Start
+from tests.mqtt.device import AUTH, CONNACK, Device, LastWill, sized, text
+from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, user_token
+
+_NKEY = b"\x15" + text("nkey")
+
+
+def _login(user: str) -> dict[str, str]:
+    return {"user": user, "password": "secret"}
+
+
+def _users(allowed: str) -> str:
+    return f"""authorization {{ users: [
+        {{user: all, password: secret}}
+        {{user: web, password: secret, allowed_connection_types: [MQTT_WS]}}
+        {{user: few, password: secret, permissions: {{
+            publish: ["open.>", "$MQTT.pub.>"]
+            subscribe: {{allow: [{allowed}, "_INBOX.>"], deny: open.secret}} }} }}
+    ] }}"""
+
+
+def test_credentials_of_the_block_replace_those_of_other_clients(start: Start) -> None:
+    site = start("authorization { token: nats }", mqtt="authorization { token: secret }")
+    site.device(**_login("any"))
+    site.device(user="any", password="nats", code=5)
+    site.device(version=5, code=0x87)
+    assert "secret" not in site.server.log + str(site.page("connz?auth=1&state=all"))
+
+
+def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) -> None:
+    site = start(_users('"open.>"'), mqtt="no_auth_user: all")
+    site.device(code=5, **_login("web"))
+    site.device(version=5, will=LastWill("closed"), code=0x87, **_login("few"))
+    sender, before = site.device(), site.session("a")
+    before.subscribe("open/+", "closed")
+    site.device(will=LastWill("closed"), **_login("few")).close()
+    sender.publish("closed", b"in flight")
+    assert before.receive(acknowledge=False).payload == b"in flight"
+    before.leave()
+    for topic in ("closed", "open/secret", "open/a"):
+        sender.publish(topic, retain=True)
+    few = site.session("a", 5, **_login("few"))
+    assert few.subscribe("closed", "open/+") == [0x87, 1]
+    assert [few.receive()[::3][:2] for _ in range(2)] == [("open/a", False), ("open/a", True)]
+    assert (few.publish("closed"), few.unread()) == (0x87, 0)
+    nats = site.nats("few")
+    assert "error" not in nats.request("$MQTT.pub.open.b.c")
+    nats.publish("$MQTT.pub.closed", b"")
+    assert nats.line().startswith(b"-ERR 'Permissions Violation")
+    site.server.reload(site.config(_users("other"), "no_auth_user: all, max_queued: 5"))
+    assert (few.end(), sender.publish("t")) == (0x87, 0)
+
+
+def test_accounts_have_their_own_sessions_and_imports_reach_them(start: Start) -> None:
+    site = start("""accounts {
+        A { jetstream: on, users: [{user: a, password: secret}], exports: [{stream: "t.*"}] }
+        B { jetstream: on, users: [{user: b, password: secret}]
+            imports: [{stream: {account: A, subject: "t.*"}, prefix: a}] }
+        C { users: [{user: c, password: secret}] }
+    }""")
+    site.device(code=3, **_login("c"))
+    assert "JetStream not enabled for account" in site.server.log
+    site.offline("same", "#", **_login("b"))
+    sender = site.device("same", **_login("a"))
+    sender.publish("private")
+    sender.publish("t/1")
+    importer = site.session("same", **_login("b"))
+    sender.publish("t/2")
+    assert [importer.receive()[:3:2] for _ in range(2)] == [("a/t/1", 1), ("a/t/2", 1)]
+    assert importer.unread() == 0
+
+
+def _sign(device: Device, key: Key) -> None:
+    nonce = device.expect(AUTH).partition(_NKEY)[2][3:]
+    device.send(0xF0, b"\x18" + sized(_NKEY + b"\x16" + text(key.sign(nonce))))
+
+
+@pytest.mark.parametrize("with_operator", [False, True])
+def test_a_client_proves_its_key_with_auth(start: Start, with_operator: bool) -> None:
+    operator, account, user = Operator(), Key("A"), Key("U")
+    if with_operator:
+        limits = {**ACCOUNT_LIMITS, "disk_storage": -1, "streams": -1}
+        site = start(operator.config(operator.account(account, limits=limits)))
+        login = {"user": "any", "password": user_token(user, account)}
+        site.session("bearer", user="any", password=user_token(user, account, bearer_token=True))
+    else:
+        site = start(f"authorization {{ users: [{{nkey: {user.public}}}] }}")
+        login = {"user": user.public}
+    site.device(code=5, **login)
+    for key, code in ((Key("U"), 0x87), (user, 0)):
+        device = site.open(5)
+        device.request(properties=_NKEY, **login)
+        _sign(device, key)
+        assert device.expect(CONNACK)[1] == code
+    device.send(0xF0, b"\x19" + sized(_NKEY))
+    _sign(device, user)
+    assert (device.expect(AUTH)[0], device.publish("t", retain=True)) == (0, 0)
+    device.send(0xF0, b"\x19" + sized(_NKEY))
+    _sign(device, Key("U"))
+    assert device.end() == 0x87
+
+
+def test_a_certificate_names_the_user_also_after_a_reload(start: Start, tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    own, shown = authority.issue("server"), authority.issue("ann", names=["ann.test"], both=True)
+    tls = f"""tls {{ cert_file: "{own.cert_file}", key_file: "{own.key_file}"
+        ca_file: "{authority.cert_file}", verify_and_map: true, timeout: 60 }}"""
+    site = start("authorization { users: [{user: ann.test}] }", mqtt=tls)
+    context = ssl.create_default_context(cafile=authority.cert_file)
+    for refused in (None, context):
+        with pytest.raises((ConnectionError, ssl.SSLError)):
+            site.open(tls=refused).connect()
+    context.load_cert_chain(shown.cert_file, shown.key_file)
+    device = site.open(tls=context).connect("a", clean=False)
+    device.subscribe("t")
+    site.server.reload(site.config("authorization { users: [{user: ann.test}, {user: b}] }", tls))
+    assert (device.publish("t"), device.receive().topic) == (0, "t")
+    assert site.page("connz?auth=1")["connections"][0]["authorized_user"] == "ann.test"
+
+
+def test_the_proxy_header_and_the_time_for_connect_apply(start: Start) -> None:
+    site = start("proxy_protocol: true", mqtt="authorization { timeout: 1 }")
+    silent, device = site.open(), site.open()
+    for each in (silent, device):
+        each.socket.sendall(b"PROXY TCP4 192.0.2.7 192.0.2.1 1234 1883\r\n")
+    assert (device.connect("a").code, silent.end()) == (0, None)
+    assert [each["ip"] for each in site.page("connz")["connections"]] == ["192.0.2.7"]

@@ -1,0 +1,92 @@
+"""MQTT with workers, clusters and leaf nodes."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+
+import pytest
+
+from tests.mqtt.conftest import Site, Start
+from tests.mqtt.device import LastWill
+from tests.patience import wait_for
+
+
+def _check_one_broker(sites: list[Site]) -> None:
+    """A session, retained messages, and streams are the same at each of the servers."""
+    config = {"name": "S", "subjects": ["full"], "max_msg_size": 1}
+    assert "error" not in sites[0].nats().request("$JS.API.STREAM.CREATE.S", config)
+    device = sites[-1].session("roamer", 5)
+    device.subscribe("t", options=2)
+    for number, site in enumerate(sites):
+        sender, payload = site.device(version=5), b"%d" % number * 100_000
+        wait_for(lambda: sender.publish("full") == 0x80, "the stream's refusal")  # noqa: B023
+        assert sender.publish("t", payload, 2, retain=True) == 0
+        message = device.receive(acknowledge=False)
+        earlier, device = device, site.session("roamer", 5)
+        assert (earlier.end(), device.present) == (0x8E, True)
+        assert (device.receive(), device.unread()) == (message._replace(dup=True), 0)
+        sender.subscribe("t")
+        assert sender.payloads(1) == [payload] == [message.payload]
+        sender.leave()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")
+def test_workers_are_one_broker(start: Start) -> None:
+    _check_one_broker([start("workers: 2")] * 10)
+
+
+@pytest.mark.slow
+def test_a_cluster_is_one_broker_and_outlives_its_servers(cluster: list[Site]) -> None:
+    _check_one_broker(cluster)
+    first, second, leader = sorted(cluster, key=lambda site: "sessions" in site.figures())
+    first.device(will=LastWill("will")).subscribe("$share/g/sync")
+    watcher = second.device()
+    watcher.subscribe("will", "live")
+    first.server.kill()
+    assert watcher.receive().topic == "will"
+    leader.server.kill()
+    second.session("roamer", code=3)
+    sender = second.device(version=5)
+    assert (sender.publish("t"), sender.publish("live", qos=0)) == (0x80, 0)
+    assert watcher.receive().topic == "live"
+    assert "$G" in second.page("mqttz")["unavailable"]
+
+
+def _hub(start: Start, port: int, **more: object) -> Site:
+    return start(f"jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{port} }}", **more)
+
+
+def _remote(port: int) -> str:
+    return f'leafnodes {{ remotes: [{{url: "nats://127.0.0.1:{port}"}}] }}'
+
+
+def test_a_leaf_node_without_jetstream_uses_the_hub(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    hub = _hub(start, port := free_port(), mqtt=None)
+    leaf = start(_remote(port), "js_domain: hub", jetstream=False)
+    leaf.offline("a", "t")
+    payload = bytes(1024 * 1024 - 200)
+    leaf.device().publish("t", bytes(1000))
+    assert leaf.device().publish("t", payload, retain=True) == 0
+    assert hub.figures()["messages"] == 2
+    device = leaf.session("a")
+    device.subscribe("t")
+    assert device.payloads(3) == [bytes(1000), payload, payload], "together above max_payload"
+
+
+def test_a_leaf_node_with_a_domain_works_without_its_hub(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    hub = _hub(start, port := free_port())
+    hub.offline("same", "up")
+    leaf = start(f"jetstream {{ domain: edge }}, {_remote(port)}")
+    leaf.offline("same", "up")
+    wait_for(lambda: "$MQTT.msgs.>" in str(leaf.page("leafz?subs=1")), "the hub's interest")
+    sender = leaf.device()
+    sender.publish("up", b"both")
+    assert hub.session("same").payloads(1) == [b"both"]
+    hub.server.kill()
+    sender.publish("up", b"alone")
+    assert leaf.session("same").payloads(2) == [b"both", b"alone"]
