@@ -9,6 +9,14 @@ from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Realloc
 from libc.stdint cimport uint32_t
 from libc.string cimport memset
 
+from pubsub.router.native.hashing cimport prefetch_memory
+
+cdef enum:
+    # From this number of buckets on, a table does not stay in the processor's nearest caches.
+    LARGE = 16384
+    # The number of links of a bucket that are loaded before it is divided; few have more.
+    LOADED = 4
+
 
 cdef int reserve(Pages* pages, uint32_t at, size_t size) except -1:
     """Make room for the items up to ``at``, each of ``size`` bytes."""
@@ -69,6 +77,15 @@ cdef void link(Chains* chains, uint32_t id, uint32_t h) noexcept:
     head[0] = id
 
 
+cdef inline Link* link_in(Chains* chains, uint32_t bucket, int depth) noexcept:
+    """A link of a bucket; after its last one that of the id 0, which is all zero."""
+    cdef Link* each = link_of(chains, (<uint32_t*>item_at(&chains.heads, bucket, 4))[0])
+    cdef int _
+    for _ in range(depth):
+        each = link_of(chains, each.next)
+    return each
+
+
 cdef void add_bucket(Chains* chains) noexcept:
     """Add a bucket, which takes over about half of the ids of another one."""
     cdef uint32_t added = chains.size
@@ -81,7 +98,13 @@ cdef void add_bucket(Chains* chains) noexcept:
         return
     if added > chains.mask:
         chains.mask = 2 * chains.mask + 1
-    place = <uint32_t*>item_at(&chains.heads, added & (chains.mask >> 1), 4)
+    cdef uint32_t divided = added & (chains.mask >> 1)
+    cdef int depth
+    if added >= LARGE:
+        # one more link for each of the buckets that are divided next
+        for depth in range(LOADED):
+            prefetch_memory(link_in(chains, divided + 2 * (LOADED - depth), depth))
+    place = <uint32_t*>item_at(&chains.heads, divided, 4)
     while place[0]:
         id = place[0]
         each = link_of(chains, id)

@@ -14,10 +14,10 @@ from libc.stdint cimport UINT32_MAX, uint32_t
 from libc.string cimport memcmp, memcpy, memset
 
 from pubsub.jetstream.native.chains cimport (
-    PAGE, first_with, free_chains, free_pages, link, link_of, next_with, reserve, reserve_link,
-    unlink,
+    PAGE, first_with, free_chains, free_pages, head_of, link, link_of, next_with, reserve,
+    reserve_link, unlink,
 )
-from pubsub.router.native.hashing cimport HashKey, hash_bytes, secret_key
+from pubsub.router.native.hashing cimport HashKey, hash_bytes, prefetch_memory, secret_key
 
 cdef enum:
     # as in ``subject_tree.py``
@@ -198,9 +198,8 @@ cdef void remove_from_node(TokenTree tree, uint32_t slot) noexcept:
         node = node_at(tree, id)
 
 
-cdef void add_to_alike(TokenTree tree, uint32_t slot) noexcept:
+cdef void add_to_alike(TokenTree tree, uint32_t slot, uint32_t h) noexcept:
     cdef Leaf* leaf = leaf_at(tree, slot)
-    cdef uint32_t h = hash_of_last(leaf.text, leaf.length)
     cdef uint32_t first = first_with(&tree.by_last, h)
     if first == 0:
         link(&tree.by_last, slot, h)
@@ -428,6 +427,10 @@ cdef class TokenTree:
         """Give a reserved slot its subject, whose hash is ``h``. A failure changes nothing."""
         cdef Leaf* leaf = leaf_at(self, slot)
         cdef uint32_t node = max(self.top_node, <uint32_t>ROOT) + 1
+        cdef uint32_t last = hash_of_last(text, length)
+        # With a million subjects, each of the two loads takes as long as the work that follows it.
+        if self.by_last.count:
+            prefetch_memory(head_of(&self.by_last, last))
         if length > UINT32_MAX or node > UINT32_MAX >> 1:
             raise MemoryError("no memory for subjects")
         if node >= self.nodes.room:
@@ -441,8 +444,10 @@ cdef class TokenTree:
         memcpy(leaf.text, text, length)
         leaf.length = <uint32_t>length
         link(&self.by_text, slot, h)
+        if self.by_last.count:
+            prefetch_memory(link_of(&self.by_last, head_of(&self.by_last, last)[0]))
         add_to_node(self, slot)
-        add_to_alike(self, slot)
+        add_to_alike(self, slot, last)
         return 0
 
     cdef void release(self, uint32_t slot) noexcept:
