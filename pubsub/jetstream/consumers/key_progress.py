@@ -39,6 +39,8 @@ __all__ = ["KeyProgress", "check_marks"]
 _TOGETHER = 512
 #: The number of outdated entries that a heap may have besides one for each valid entry.
 _SLACK = 64
+#: The number of marks that may wait to be stored: that takes two milliseconds.
+_MOST_UNSTORED = 1024
 #: Seconds until acknowledgements are committed again that the store has refused.
 _RETRY = 1.0
 
@@ -187,6 +189,13 @@ class KeyProgress:
         while unstored and unstored[0] < seq:
             if (mark := heappop(unstored)) in progress.marks:
                 progress.store_mark(mark)
+
+    def limit_unstored(self, seq: int) -> None:
+        """Move ``next_seq`` to the cursor's sequence if the delivery that would do so had to store
+        many marks at once."""
+        if (count := len(self._unstored)) > _MOST_UNSTORED and not self._closed:
+            self._progress.skip_to(seq)
+            self._stream.commits.touched(count)
 
     # deliveries
 

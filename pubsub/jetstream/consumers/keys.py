@@ -17,6 +17,8 @@ no other key, neither while it is stuck nor afterwards.
 
 Only the marks are stored. After a restart, a purge or a change of the filters, the lines are
 *loaded* from them by reading the subjects from the lowest mark to the cursor.
+
+This is one file because deliveries, removals and searches all change the same lines.
 """
 
 from __future__ import annotations
@@ -30,7 +32,8 @@ from pubsub.jetstream.consumers.key_progress import KeyProgress
 from pubsub.jetstream.consumers.key_rule import KeyRule, keys_of, mark_of, tokens_of
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.steps import sort
+from pubsub.router.large_dicts import SequenceDict
+from pubsub.steps import for_each, sort
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterator, Mapping, Sequence
@@ -137,6 +140,8 @@ class KeyOrder:
         self._ready: OrderedDict[bytes, _Line] = OrderedDict()
         self._short: OrderedDict[bytes, _Line] = OrderedDict()
         self._changed: OrderedDict[bytes, _Line] = OrderedDict()
+        #: the keys of further lines that may be outdated, the first one last
+        self._unchecked: list[bytes] = []
         self._loading: Steps[None] | None = None
         self._searching: Steps[None] | None = None
         #: while the lines are loaded: the sequence of each mark, and the first uncounted message
@@ -177,7 +182,20 @@ class KeyOrder:
 
     def _reconsider(self) -> None:
         """Other keys may have room."""
-        self._ready, self._changed = OrderedDict(), OrderedDict(self._lines)
+        for items in (self._ready, self._changed):
+            self._stream.account.slices.empty(items)
+        self._ready, self._changed = OrderedDict(), OrderedDict()
+        self._unchecked = [*reversed(self._lines)]
+        self._check_more()
+
+    def _check_more(self) -> None:
+        lines, keys = self._lines, self._unchecked[-_LINES:]
+        del self._unchecked[-_LINES:]
+        self._changed.update((key, lines[key]) for key in reversed(keys) if key in lines)
+
+    @property
+    def _has_steps(self) -> bool:
+        return bool(self._short or self._changed or self._unchecked)
 
     @property
     def is_needless(self) -> bool:
@@ -192,8 +210,9 @@ class KeyOrder:
         self._clear()
 
     def _clear(self) -> None:
-        self._stream.account.slices.empty(self._lines)
-        self._lines, self._firsts, self.left = {}, {}, 0
+        for items in (self._lines, self._firsts, self._ready, self._short, self._changed):
+            self._stream.account.slices.empty(items)
+        self._lines, self._firsts, self._unchecked, self.left = {}, {}, [], 0
         self._ready, self._short, self._changed = OrderedDict(), OrderedDict(), OrderedDict()
         self._loading = self._searching = None
 
@@ -207,6 +226,7 @@ class KeyOrder:
         if self._loading is not None:
             if not next(self._loading, True):
                 return True
+            self._stream.account.slices.empty(self._firsts)
             self._loading, self._firsts = None, {}
         if self._searching is None and self._short:
             self._searching = self._search(next(iter(self._short.values())))
@@ -214,7 +234,10 @@ class KeyOrder:
             self._searching = None
         for _ in range(min(len(self._changed), _LINES)):
             self._settle(self._changed.popitem(last=False)[1])
-        return bool(self._short or self._changed)
+        if self._unchecked:
+            self._check_more()
+        self._keys.limit_unstored(self._cursor.seq)
+        return self._has_steps
 
     def prepare(self) -> Steps[None]:
         """Load the lines, in steps."""
@@ -263,7 +286,8 @@ class KeyOrder:
         """Forget the lines; :meth:`step` loads them from the marks."""
         self._clear()
         if marks := self._progress.marks:
-            self._firsts = {mark: seq for seq, mark in sorted(marks.items(), reverse=True)}
+            seqs = sorted(marks, reverse=True)
+            self._firsts = dict(zip(map(marks.__getitem__, seqs), seqs, strict=True))
             self._uncounted, self._loading = 0, self._load()
 
     def _load(self) -> Steps[None]:
@@ -289,12 +313,10 @@ class KeyOrder:
                     lines[key] = _Line(key, mark, nameless[mark])
             self._count(found, keys)
             yield
-        self._changed = OrderedDict(lines)
-        unused = progress.marks.keys() - {line.first for line in lines.values()}
-        for number, seq in enumerate(sorted(unused), 1):
-            self._keys.remove_mark(seq)
-            if number % _LINES == 0:
-                yield
+        self._reconsider()
+        used: SequenceDict[bool] = SequenceDict()
+        yield from for_each([*lines.values()], lambda line: used.__setitem__(line.first, True))
+        yield from for_each(marked, lambda seq: seq in used or self._keys.remove_mark(seq))
 
     def _count(self, seqs: Sequence[int], keys: list[bytes]) -> None:
         """Add the messages to the lines that are being loaded."""
@@ -356,7 +378,7 @@ class KeyOrder:
                 return seq
             self._turns = len(self._ready) or None
         if not self._ready:
-            cursor.is_searching = cursor.is_searching or bool(self._short or self._changed)
+            cursor.is_searching = cursor.is_searching or self._has_steps
             return 0
         line = self._next = next(iter(self._ready.values()))
         return line.first

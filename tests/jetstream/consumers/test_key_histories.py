@@ -225,6 +225,7 @@ def short_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a few messages need searches and steps."""
     for name, value in (("_KNOWN", 2), ("_TOGETHER", 4), ("_LINES", 2), ("_TURN", 2)):
         monkeypatch.setattr(keys, name, value)
+    monkeypatch.setattr("pubsub.jetstream.consumers.key_progress._MOST_UNSTORED", 2)
 
 
 @pytest.mark.parametrize("seed", range(100 if THOROUGH else 5))

@@ -356,3 +356,19 @@ def test_backup_has_the_exact_state_and_one_for_nats_server(
     got = fetch(other)
     assert sequences(got) == ([] if is_ours else [1, 3])
     assert drain(other, got or [first]) == [2, 4]
+
+
+def test_many_waiting_keys_are_stored_and_checked_in_steps(server: Restartable) -> None:
+    world, count = server.world, 2500
+    fill(world, [*range(count)] * 2, max_ack_pending=-1)
+    assert len(fetch(world, count)) == count
+    assert waiting(world)["num_keys"] == count
+    order = consumer_of(world).sender.keys
+    assert len(order._keys._unstored) <= 1024
+    order._reconsider()
+    assert len(order._changed) <= 256
+    world.advance(1)
+    world = server.interrupt()
+    assert not fetch(world)
+    world.consumer(metadata={LIMIT: "2"}, ack_wait=HOUR, max_ack_pending=-1)
+    assert sequences(fetch(world, 2 * count)) == [*range(count + 1, 2 * count + 1)]

@@ -74,6 +74,50 @@ def test_streams_are_there_after_a_crash(site: Site, shop: Shop, resolver: str, 
     assert (client.create(), client.request("S")["seq"]) == (0, 2)
 
 
+@pytest.mark.parametrize("store", ["", "key: abcdefghijklmnopqrstuvwxyz"])
+def test_order_per_key_outlasts_a_reload_a_new_jwt_and_a_crash(
+    site: Site, shop: Shop, store: str
+) -> None:
+    config = site.jetstream(more=store) + shop.config("full")
+    server = site.start("a", "native", f"max_payload: 65536\n{config}")
+    shop.push(shop.jwt)
+    client = site.client(shop.key)
+    assert client.create(subjects=["S.*"]) == 0
+    assert client.consumer(metadata={"pubsub.max_ack_pending_per_key": "1"}) == 0
+    for number, key in enumerate(["stuck"] * 2 + ["moving"] * 4):
+        client.request(f"S.{key}", str(number))
+
+    def pull() -> Any:
+        return client.api("CONSUMER.MSG.NEXT.S.c", {"no_wait": True})
+
+    def reload() -> None:
+        site.reload("a", "max_payload: 65536", "max_payload: 32768")
+        wait_for(lambda: site.page("a", "varz")["max_payload"] == 32768, "the reload")
+
+    def crash() -> None:
+        server.kill()
+        server.start()
+
+    assert (pull(), pull()) == (0, 2)
+    stuck, moving = client.replies
+    changes = (reload, lambda: shop.push(shop.issue(consumer=5, **STORAGE)), crash)
+    for number, change in enumerate(changes, 3):
+        # the answer shows that the last delivery is on disk
+        client.request(moving, "+WPI")
+        change()
+        client = site.client(shop.key)
+        assert client.insist("CONSUMER.INFO.S.c")["waiting_keys"]["num_keys"] == 2
+        assert code(pull()) == 404
+        client.request(moving)
+        assert pull() == number
+        moving = client.replies[-1]
+    client.request(stuck)
+    assert pull() == 1
+    server.stop()
+    files = [path for path in (site.directory / "a-store").rglob("*") if path.is_file()]
+    assert any(b"stuck" in path.read_bytes() for path in files) == (not store)
+
+
 @pytest.fixture
 def account_server() -> Iterator[tuple[str, dict[str, str]]]:
     """The URL of a service for JWTs, and those that it has."""
