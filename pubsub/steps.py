@@ -171,6 +171,9 @@ def discard(value: object) -> Steps[None]:
 def empty(items: dict[Any, Any] | list[Any]) -> Steps[None]:
     """Remove all items from a dictionary or a list in steps, since freeing a million objects at
     once is slow."""
+    while items and hasattr(items, "drop_range"):
+        items.drop_range()
+        yield
     remove = items.pop if isinstance(items, list) else items.popitem
     while items:
         for _ in range(min(_ITEMS, len(items))):

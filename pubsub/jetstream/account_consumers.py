@@ -187,8 +187,9 @@ class AccountConsumers:
             # A generated name stays out: clients send the configuration back for a new consumer.
             config = config.changed(name=name)
         consumer = yield from self._start(hosted, name, config)
-        # the caller will describe it, which takes milliseconds if it has many filters
-        yield
+        if config.filter_subjects:
+            # the caller will describe it, which takes milliseconds if they are many
+            yield
         return consumer
 
     def _start(self, hosted: HostedStream, name: str, config: ConsumerConfig) -> Steps[Consumer]:

@@ -116,9 +116,14 @@ def compiled_delivery(config: ConsumerConfig, stream: StreamContext) -> Any:
     link = _compiled_link(stream)
     if link is None:
         return None
+    return _delivery_class()(stream.store, stream.outlet, link, config.headers_only)
+
+
+@cache
+def _delivery_class() -> Any:
     from pubsub.jetstream.native.delivery import CompiledDelivery
 
-    return CompiledDelivery(stream.store, stream.outlet, link, config.headers_only)
+    return CompiledDelivery
 
 
 def compiled_acks(

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import MISSING, Field, field, fields
 from datetime import datetime, timedelta
 from functools import lru_cache, partial
-from itertools import islice
+from itertools import compress, islice
 from types import NoneType
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
@@ -373,7 +373,8 @@ def sequence(name: str, kind: type[JsonFields]) -> Any:
 def always_there(name: str, kind: type[JsonFields]) -> Any:
     """An object that is written even if all its fields are empty."""
     return field(
-        default_factory=kind,
+        # such objects are frozen, so one serves as the default of all
+        default_factory=lru_cache(kind),
         metadata={"json": _Wire(name, kind.from_json, lambda value: value.to_json(), True)},
     )
 
@@ -448,6 +449,9 @@ class _Layout(NamedTuple):
     #: the default of each attribute, and the functions that create those that are not shared
     defaults: Mapping[str, Any]
     factories: Sequence[tuple[str, Callable[[], Any]]]
+    #: the attributes of ``wires``, and true for those that are always written
+    attributes: Sequence[str]
+    always: Mapping[str, bool]
 
 
 _LAYOUTS: dict[type, _Layout] = {}
@@ -462,6 +466,8 @@ def _layout(kind: type) -> _Layout:
         {wire.name: (name, wire) for name, wire in wires},
         {f.name: f.default for f in made},
         [(f.name, f.default_factory) for f in made if f.default_factory is not MISSING],
+        [name for name, _ in wires],
+        {name: True for name, wire in wires if wire.always},
     )
     return _LAYOUTS[kind]
 
@@ -496,7 +502,7 @@ class JsonFields:
             return cls()
         if not isinstance(value, (dict, Mapping)):
             raise WrongKind(value, f"server.{cls.struct()}")
-        known, defaults, factories = _layout(cls)
+        known, defaults, factories = _layout(cls)[:3]
         record = object.__new__(cls)
         given = record.__dict__
         given.update(defaults)
@@ -522,15 +528,17 @@ class JsonFields:
     def changed(self: _Record, **values: Any) -> _Record:
         """A copy with other values of some attributes, like :func:`dataclasses.replace`."""
         record = object.__new__(type(self))
-        record.__dict__.update(self.__dict__, **values)
+        object.__setattr__(record, "__dict__", self.__dict__ | values)
         assert len(record.__dict__) == len(self.__dict__), values
         return record
 
     def to_json(self) -> dict[str, Any]:
         """Encode the object; empty fields are omitted unless they are defined as ``always``."""
-        shown = {}
-        for name, wire in _layout(type(self)).wires.values():
-            value = getattr(self, name)
-            if wire.always or (value and value not in wire.empty):
-                shown[wire.name] = wire.write(value)
+        shown, values, layout = {}, self.__dict__, _layout(type(self))
+        # most fields are empty
+        wanted = map(layout.always.get, layout.attributes, map(values.get, layout.attributes))
+        for attribute, (name, _, write, always, empty) in compress(layout.wires.values(), wanted):
+            value = values[attribute]
+            if always or value not in empty:
+                shown[name] = value if write is _same else write(value)
         return shown

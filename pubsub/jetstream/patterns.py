@@ -66,7 +66,7 @@ class PatternTree(Generic[Owner]):
     def overlapping(self, pattern: str) -> Iterator[Owner]:
         """Find the owners of the subjects that can match the same message as this one. An owner may
         be found several times."""
-        return _overlapping(self._root, pattern.split("."), 0)
+        return _overlapping(self._root, pattern.split("."), 0) if self._root else iter(())
 
     def matching(self, subject: str) -> list[Owner]:
         """Find the owners of the subjects that match a message, in whose subject no token is a

@@ -350,7 +350,7 @@ class JetStream:
     def _is_addressed(self, account: str, subject: bytes) -> bool:
         """Whether to answer the current request. The exporter answers one that is imported."""
         imported = self._server.accounts.imported_services(account)
-        if any(is_subset(subject, pattern) for pattern in imported):
+        if imported and any(is_subset(subject, pattern) for pattern in imported):
             return False
         return self.is_addressed(self._server.router.requester())
 

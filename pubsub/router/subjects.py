@@ -58,7 +58,7 @@ def is_valid_pattern(pattern: bytes) -> bool:
 
 def is_valid(subject: bytes) -> bool:
     """Whether it is a valid pattern without white space (``IsValidSubject``)."""
-    return is_valid_pattern(subject) and not any(space in subject for space in _SPACES)
+    return is_valid_pattern(subject) and subject.translate(None, _SPACES) == subject
 
 
 def is_valid_literal(subject: bytes) -> bool:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, cast
 
@@ -42,10 +43,14 @@ ROWS: tuple[Row, ...] = (
     *consumers.ROWS,
     *cluster.ROWS,
 )
-#: by the first two tokens of their subjects, which are never wildcards
-_BY_START: dict[tuple[str, ...], list[Row]] = {}
+#: By the first two tokens of their subjects, which are never wildcards. Each has a pattern whose
+#: groups are the names in a subject.
+_BY_START: dict[tuple[str, ...], list[tuple[Row, str]]] = {}
 for _row in ROWS:
-    _BY_START.setdefault(tuple(_row.subject.split(".")[:2]), []).append(_row)
+    _pattern = _row.subject.replace(".", "[.]").replace("*", "([^.]*)").replace(">", "(.*)")
+    _BY_START.setdefault(tuple(_row.subject.split(".")[:2]), []).append((_row, f"(?s){_pattern}"))
+#: on first use, for a quick start
+_compiled = cache(re.compile)
 
 #: The maximum number of bytes of a request that its advisory contains. A megabyte that JSON has to
 #: escape takes tens of milliseconds.
@@ -58,27 +63,13 @@ _NOT_AUDITED = (*_NEVER_AUDITED, "stream_msg_get")
 _MANY = 250
 
 
-def _match(row: Row, tokens: Sequence[str]) -> list[str] | None:
-    """The names in a subject that matches the row; ``None`` if it does not match."""
-    names: list[str] = []
-    for place, wanted in enumerate(row.subject.split(".")):
-        if wanted == ">" and place < len(tokens):
-            return [*names, ".".join(tokens[place:])]
-        if place >= len(tokens) or wanted not in ("*", tokens[place]):
-            return None
-        if wanted == "*":
-            names.append(tokens[place])
-    return names if len(tokens) == row.subject.count(".") + 1 else None
-
-
 @lru_cache(maxsize=256)
 def find_row(subject: bytes) -> tuple[Row, Sequence[str]] | None:
     """The row that matches the subject of a request, and the names in the subject."""
-    tokens = subject.decode(errors="replace").removeprefix(PREFIX).split(".")
-    for row in _BY_START.get(tuple(tokens[:2]), ()):
-        names = _match(row, tokens)
-        if names is not None:
-            return row, tuple(names[::-1] if row.names_account else names)
+    text = subject.decode(errors="replace").removeprefix(PREFIX)
+    for row, pattern in _BY_START.get(tuple(text.split(".", 2)[:2]), ()):
+        if found := _compiled(pattern).fullmatch(text):
+            return row, found.groups()[::-1] if row.names_account else found.groups()
     return None
 
 
@@ -303,8 +294,9 @@ class Dispatcher:
                 lambda late: begin(self._encode_long(request, result_of(late)))
             )
         config = fields.get("config") if isinstance(fields, dict) else None
-        if config and any(isinstance(v, list) and len(v) > _MANY for v in config.values()):
-            return (yield from request.encode(fields))
+        for value in config.values() if config else ():
+            if isinstance(value, list) and len(value) > _MANY:
+                return (yield from request.encode(fields))
         return fields
 
     def _is_taken_back(self, error: object, request: ApiRequest) -> bool:

@@ -10,6 +10,8 @@
 The consumer decides what an acknowledgement, a deadline, a removal or an update changes in the
 progress, and when that is committed. The progress is stored. Everything about the clients that
 receive the messages is in :mod:`~pubsub.jetstream.consumers.delivery`, and is not.
+
+This is one file because all of these changes share one timer and one way to give a message up.
 """
 
 from __future__ import annotations
@@ -44,7 +46,6 @@ from pubsub.jetstream.consumers.subjects import AnswerSubjects
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
-from pubsub.steps import current_items, for_each
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -62,6 +63,8 @@ __all__ = ["Consumer"]
 _SECOND = 1_000_000_000
 #: The most overdue messages to handle before the reactor runs other work.
 _AT_ONCE = 256
+#: The most messages that an update makes due in one step: each may need a dead letter.
+_GIVEN_UP = 64
 #: The number of parts of the stream that are counted at once when the state is read.
 _PARTS = 4
 #: The fields that decide when, and whether, pending messages are delivered again.
@@ -132,8 +135,8 @@ class Consumer:
         self._due = _NEVER
         #: whether the stream assumes that a client waits for new messages
         self._waits = True
-        stream.add_reader(name, self, listed=not config.direct)
-        self._removed.select(cursor.selected)
+        stream.add_reader(name, self, listed=not config.direct, filters=config.filters)
+        self._removed.begin(cursor.selected)
         # clients subscribe to the deliver subject before they create the consumer
         self._plan(soon=config.is_push)
 
@@ -162,8 +165,9 @@ class Consumer:
         now = self._seconds()
         times = sender.due_times(now, soon)
         times.append(self._progress.next_deadline())
-        if self.config.inactive_threshold and not sender.unanswered:
-            times.append(self._inactivity.deadline())
+        if self.config.inactive_threshold:
+            end = self._inactivity.deadline()
+            times.append(None if sender.unanswered and end is not None and end <= now else end)
         if self._was_paused or sender.is_paused:
             times.append(now + (self.config.pause_until - stream.now()) / _SECOND)
         due = _NEVER
@@ -191,8 +195,9 @@ class Consumer:
     def _tick(self) -> None:
         if self._closed:
             return
-        for seq in self._progress.overdue(self._seconds(), _AT_ONCE):
-            self._again(seq)
+        overdue = self._progress.overdue(self._seconds(), _AT_ONCE)
+        self._progress.repeat(overdue)
+        self._limit_deliveries(overdue)
         self.sender.tick()
         if self._was_paused and not self.sender.is_paused:
             self.announce_pause()
@@ -210,22 +215,22 @@ class Consumer:
         self._was_paused = self.sender.is_paused
         self._events.paused(self._was_paused, self.config.pause_until)
 
-    def _again(self, seq: int) -> None:
-        """Deliver a message again, unless it has reached ``max_deliver``."""
-        count = self._progress.count(seq)
-        if 0 < self.config.max_deliver <= count:
-            self._dead_letters.move(seq, b"max_deliver", count, partial(self._abandon, seq, count))
-        else:
-            self._progress.repeat(seq)
+    def _limit_deliveries(self, seqs: Sequence[int]) -> None:
+        """Give up those of some due messages that have reached ``max_deliver``."""
+        most = self.config.max_deliver
+        for seq in seqs if most > 0 else ():
+            if (count := self._progress.count(seq)) >= most:
+                abandon = partial(self._abandon, seq, count)
+                self._dead_letters.move(seq, b"max_deliver", count, abandon)
 
-    def _postpone(self, seq: int, delay: float | None = None) -> None:
-        """Let a pending message be due in ``delay`` seconds; by default after a whole wait."""
-        wait = self.config.wait_after(self._progress.count(seq))
-        delay = wait if delay is None else delay
-        self._progress.postpone(seq, delay, wait, self._seconds(), self._stream.now())
-        self._stream.commits.touched()
-        if not delay:
-            self._again(seq)
+    def _postpone(self, seqs: list[int], delay: float | None) -> None:
+        """Let those of some messages that are pending be due in ``delay`` seconds; for ``None``,
+        after a whole wait."""
+        if seqs := [*filter(self._progress.pending.__contains__, seqs)]:
+            clocks = self._seconds(), self._stream.now()
+            due = self._progress.postpone(seqs, delay, self.config.wait_after, *clocks)
+            self._stream.commits.touched(len(seqs))
+            self._limit_deliveries(due)
 
     def _abandon(self, seq: int, count: int) -> None:
         """Stop delivering a message, but keep it in the stream."""
@@ -284,17 +289,33 @@ class Consumer:
         elif ack.kind == AckKind.TERM:
             self._done(seq, delivery.consumer_seq)
             self._events.terminated(delivery, ack.text.decode(errors="replace"))
-        elif seq not in self._progress.pending:
-            return
-        elif ack.kind == AckKind.PROGRESS:
-            self._postpone(seq)
-        elif ack.kind == AckKind.NAK:
+        elif ack.kind != AckKind.UNKNOWN:
+            self._keep_pending([delivery], ack)
+
+    def _keep_pending(self, deliveries: Sequence[tuple[int, int, int]], ack: Ack) -> None:
+        """Apply a ``-NAK`` or ``+WPI`` to some deliveries."""
+        progress, delay = self._progress, None
+        if ack.kind == AckKind.NAK:
             # an earlier limit for each key may have left a pending message below the floor
-            floor = min(self._progress.floor[0], self._progress.pending[seq].consumer_seq - 1)
-            if not floor < delivery.consumer_seq <= self._progress.consumer_seq:
-                return
-            self._events.refused(delivery)
-            self._postpone(seq, ack.delay / _SECOND)
+            deliveries = [
+                each
+                for each in deliveries
+                if (known := progress.pending.get(each[0])) is not None
+                and (each[1] > progress.floor[0] or each[1] >= known.consumer_seq)
+                and each[1] <= progress.consumer_seq
+            ]
+            self._events.refused(deliveries)
+            delay = ack.delay / _SECOND
+        self._postpone([each[0] for each in deliveries], delay)
+
+    def postponed_all(self, deliveries: list[tuple[int, int, int]], payload: bytes) -> None:
+        """Handle the same ``-NAK`` or ``+WPI``, without confirmations, for several messages.
+
+        :param deliveries: the fields of a ``Delivery`` for each.
+        """
+        self._inactivity.used()
+        self._keep_pending(deliveries, read_ack(payload))
+        self.wake()
 
     def _done(self, seq: int, consumer_seq: int) -> None:
         """Mark a message as acknowledged, and with some ack policies all earlier ones."""
@@ -388,7 +409,8 @@ class Consumer:
     def added(self) -> bool:
         """More messages can be delivered now; return False to be called again in another step."""
         is_counted = self.sender.cursor.advance(self._stream.visible)
-        if is_counted:
+        # the last answer wakes the consumer anyway
+        if is_counted and not self.sender.unanswered:
             self.wake()
         return is_counted
 
@@ -508,19 +530,19 @@ class Consumer:
             have left, so their messages are due at once.
         """
         progress = self._progress
-
-        def update(item: tuple[int, object]) -> None:
-            seq = item[0]
-            if self._closed or seq not in progress.pending:
-                return
-            if has_moved or progress.is_repeated(seq):
-                self._postpone(seq, 0.0)
-            else:
-                wait = self.config.wait_after(progress.count(seq))
-                progress.set_wait(seq, wait, self._seconds(), self._stream.now())
-
         progress.forget_deadlines(self._stream.account.slices)
-        yield from for_each(current_items(progress.pending), update)
+        for seqs in (yield from progress.pending_parts()):
+            if self._closed:
+                return
+            due, others = (seqs, ()) if has_moved else progress.split_repeated(seqs)
+            progress.set_waits(others, self.config.wait_after, self._seconds(), self._stream.now())
+            for start in range(0, len(due) or 1, _GIVEN_UP):
+                some = due[start : start + _GIVEN_UP]
+                # a message may have been delivered since the last step
+                self._postpone([*some] if has_moved else progress.split_repeated(some)[0], 0.0)
+                yield
+                if self._closed:
+                    return
         if has_moved or progress.waiting_again:
             self._stream.commits.changed()
 

@@ -117,6 +117,8 @@ class Sender:
         self._confirmed_until = 0.0
         #: whether the last batch ended because a subscriber has too much pending output
         self._is_held = False
+        #: how many redeliveries to prepare for a batch; few if the last one has ended early
+        self._repeats = _AT_ONCE
         self.keys: KeyOrder | None = None
         self._order_by_keys()
 
@@ -195,7 +197,7 @@ class Sender:
             if self._stream.commits.is_in_doubt and self._seconds() >= self._confirmed_until:
                 self._confirm()
                 return False
-            done = 0 if again else self._run(seq)
+            done = self._run_again() if again else self._run(seq)
             left -= done or 1
             if done:
                 continue
@@ -288,6 +290,31 @@ class Sender:
             self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
             target.ran(len(seqs), size)
         return len(seqs)
+
+    def _run_again(self) -> int:
+        """Deliver a batch of pending messages again with compiled code; return their number."""
+        self._is_held = False
+        progress, target = self._progress, self.push or self.pulls
+        if self._compiled is None or (run := target.next_run()) is None:
+            return 0
+        seqs, counts = progress.first_again(min(run.most, self._repeats))
+        if not seqs:
+            return 0
+        done, size = self._compiled.run(
+            *(self.cursor, seqs[0], self._stream.visible, progress.consumer_seq, run.targets),
+            *(len(seqs), min(run.credit, _LARGEST), self._answers.ack),
+            chosen=seqs,
+            passed=self.left - self.cursor.left,
+            counts=counts,
+        )
+        self._is_held = self._compiled.full
+        self._repeats = min(2 * len(done) + 1, _AT_ONCE)
+        if done:
+            self.last_delivered = now = self._stream.now()
+            progress.redelivered(done, now, self._deadline)
+            self._stream.commits.touched(len(done))
+            target.ran(len(done), size)
+        return len(done)
 
     def _run_by_keys(self, keys: KeyOrder, seq: int, run: Run) -> int:
         """The rest of :meth:`_run` if the order is per key."""

@@ -54,10 +54,12 @@ class ConsumerEvents:
             error=str(error),
         )
 
-    def refused(self, delivery: Delivery) -> None:
-        """A client rejected a message (``-NAK``)."""
-        fields = {**_sequences(delivery), "deliveries": delivery.times}
-        self._publish("CONSUMER.MSG_NAKED", "nak", **fields)
+    def refused(self, deliveries: Sequence[tuple[int, int, int]]) -> None:
+        """A client rejected messages (``-NAK``); each has the fields of a ``Delivery``."""
+        if self._advisories.is_wanted(f"CONSUMER.MSG_NAKED.{self._end}"):
+            for delivery in map(Delivery._make, deliveries):
+                fields = {**_sequences(delivery), "deliveries": delivery.times}
+                self._publish("CONSUMER.MSG_NAKED", "nak", **fields)
 
     def terminated(self, delivery: Delivery, reason: str) -> None:
         """The delivery of a message was terminated."""

@@ -6,11 +6,15 @@ deliveries, including redeliveries. All messages up to the *floor* are acknowled
 A store keeps one time for each pending message, as nats-server does: the message is due again when
 ``ack_wait``, or its step of ``backoff``, has passed since then. That is the time of the delivery,
 until a client asks for an earlier or later redelivery, which moves the time as far.
+
+This is one file because the pending messages, their deadlines, the floor and the store have to
+agree after each change.
 """
 
 from __future__ import annotations
 
 import heapq
+from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
@@ -94,14 +98,20 @@ class _Redeliveries:
     def __len__(self) -> int:
         return len(self.numbers)
 
-    def __contains__(self, seq: object) -> bool:
-        return seq in self.numbers
+    def add(self, seqs: Iterable[int]) -> None:
+        """Add messages at the end, unless they are waiting already."""
+        numbers, by_number, last = self.numbers, self.seqs, self._last
+        for seq in seqs:
+            if seq not in numbers:
+                last = numbers[seq] = last + 1
+                by_number[last] = seq
+        self._last = last
 
-    def add(self, seq: int) -> None:
-        """Add a message at the end, unless it is waiting already."""
-        if seq not in self.numbers:
-            self._last = self.numbers[seq] = self._last + 1
-            self.seqs[self._last] = seq
+    def discard_all(self, seqs: Iterable[int]) -> None:
+        """Remove those of some messages that are waiting."""
+        for seq in seqs if self.numbers else ():
+            if number := self.numbers.pop(seq, 0):
+                del self.seqs[number]
 
     def discard(self, seq: int) -> None:
         """Remove a message if it is waiting."""
@@ -112,6 +122,11 @@ class _Redeliveries:
     def first(self) -> int:
         """The next message; 0 if there is none."""
         return self.seqs.get(self.seqs.first(), 0)
+
+    def firsts(self, most: int) -> list[int]:
+        """Some of the next messages."""
+        first = self.seqs.first()
+        return [*filter(None, map(self.seqs.get, range(first, min(first + most, self._last + 1))))]
 
 
 class Progress:
@@ -146,14 +161,17 @@ class Progress:
         #: the first message last. Entries that no longer agree with ``pending`` are ignored.
         self._deadlines: list[tuple[float, int, list[int]]] = []
         if first_seq:
-            self.start(first_seq)
+            self._begin_at(first_seq)
 
     def start(self, first_seq: int) -> None:
-        """Start, or restart, at a stream sequence."""
+        """Restart at a stream sequence."""
+        self._clear()
+        self._begin_at(first_seq)
+
+    def _begin_at(self, first_seq: int) -> None:
         self.next_seq = first_seq
         self.consumer_seq = 0
         self.floor = (0, first_seq - 1)
-        self._clear()
         self._store.replace(ConsumerProgress((0, first_seq - 1), self.floor))
 
     def move_to(self, store: IConsumerStore) -> None:
@@ -178,11 +196,14 @@ class Progress:
 
     def free(self, slices: Slices) -> None:
         """Free the state in steps, before the consumer starts again or is deleted."""
+        self.keys = None
+        if not (self.pending or self.counts or self._deadlines or self.marks):
+            return
         for items in (self.pending, self.counts, self._again.numbers, self._again.seqs):
             slices.empty(items)
         slices.empty(self._deadlines)
+        slices.empty(self.marks)
         self._clear()
-        self.keys = None
 
     def recall(
         self,
@@ -248,23 +269,52 @@ class Progress:
 
     def delivered(self, seq: int, now: int, deadline: float) -> None:
         """Record a delivery, whose acknowledgement is due at the deadline."""
+        if seq in self.pending:
+            self.redelivered([seq], now, lambda count: deadline)
+            return
         self.consumer_seq += 1
-        known = self.pending.get(seq)
-        if known is None:
-            self.pending[seq] = _Pending(self.consumer_seq, now, deadline)
-            self._store.delivered(self.consumer_seq, seq, now, 1)
-        else:
-            known.time = now
-            self.counts[seq] = self.counts.get(seq, 1) + 1
-            self._store_pending(seq)
+        self.pending[seq] = _Pending(self.consumer_seq, now, deadline)
+        self._store.delivered(self.consumer_seq, seq, now, 1)
         self.wait(seq, deadline)
 
-    def _store_pending(self, seq: int) -> None:
-        """Write a message that was pending already. It keeps the consumer sequence of its first
-        delivery, which the floor depends on."""
-        known = self.pending[seq]
-        self._store.delivered(known.consumer_seq, seq, known.time, self.count(seq))
+    def redelivered(
+        self, seqs: Sequence[int], now: int, deadline_after: Callable[[int], float]
+    ) -> None:
+        """Record further deliveries of messages.
+
+        :param deadline_after: returns the deadline for a number of deliveries.
+        """
+        self.consumer_seq += len(seqs)
+        counts = self.counts
+        # a client in this process may have acknowledged a message already
+        for deliveries, part in self._by_count(filter(self.pending.__contains__, seqs)).items():
+            for seq in part:
+                counts[seq] = deliveries + 1
+            self._renew(part, deliveries + 1, now, deadline_after(deliveries + 1))
+            self._await(part)
         self._store_position()
+
+    def _by_count(self, seqs: Iterable[int]) -> dict[int, list[int]]:
+        """Pending messages by the number of their deliveries."""
+        found: dict[int, list[int]] = defaultdict(list)
+        count_of = self.counts.get
+        for seq in seqs:
+            found[count_of(seq, 1)].append(seq)
+        return found
+
+    def _renew(self, seqs: list[int], deliveries: int, time: int, deadline: float) -> None:
+        """Change and write pending messages; :meth:`_store_position` has to follow. Each keeps the
+        consumer sequence of its first delivery, which the floor depends on."""
+        pending, write = self.pending, self._store.delivered
+        for seq in seqs:
+            known = pending[seq]
+            known.time, known.deadline = time, deadline
+            write(known.consumer_seq, seq, time, deliveries)
+
+    def _await(self, seqs: list[int]) -> None:
+        """Let pending messages wait for the deadline that they all have."""
+        self._again.discard_all(seqs)
+        heapq.heappush(self._deadlines, (self.pending[seqs[0]].deadline, seqs[0], seqs[::-1]))
 
     def _store_position(self) -> None:
         # stores have no method for this alone: the first call also sets the floor
@@ -314,25 +364,63 @@ class Progress:
         self._again.discard(seq)
         heapq.heappush(self._deadlines, (deadline, seq, [seq]))
 
-    def set_wait(self, seq: int, wait: float, seconds: float, now: int) -> None:
-        """Set the deadline of a pending message from its time.
+    def set_waits(
+        self, seqs: Iterable[int], wait_after: Callable[[int], float], seconds: float, now: int
+    ) -> None:
+        """Set the deadlines of pending messages from their times.
 
-        :param wait: the seconds that the configuration allows for its acknowledgement.
+        :param wait_after: returns the seconds that the configuration allows for an acknowledgement
+            after a number of deliveries.
         :param seconds: the time of the reactor's clock, and ``now`` in nanoseconds since 1970.
         """
-        self.wait(seq, seconds + (self.pending[seq].time - now) / _SECOND + min(wait, _LONGEST))
+        pending = self.pending
+        parts: Mapping[int, Iterable[int]] = self._by_count(seqs) if self.counts else {1: seqs}
+        groups: list[list[int]] = []
+        for deliveries, part in parts.items():
+            wait, time, deadline = min(wait_after(deliveries), _LONGEST), -1, 0.0
+            for seq in part:
+                if (known := pending.get(seq)) is None:
+                    continue
+                if known.time != time:
+                    time = known.time
+                    deadline = seconds + (time - now) / _SECOND + wait
+                    groups.append([])
+                known.deadline = deadline
+                groups[-1].append(seq)
+        for group in groups:
+            self._await(group)
 
-    def postpone(self, seq: int, delay: float, wait: float, seconds: float, now: int) -> None:
-        """Let a pending message be due in ``delay`` seconds, also after a restart. The other
-        arguments are those of :meth:`set_wait`."""
-        delay = min(delay, _LONGEST)
-        self.pending[seq].time = max(now + round((delay - min(wait, _LONGEST)) * _SECOND), 0)
-        self._store_pending(seq)
-        if delay:
-            self.wait(seq, seconds + delay)
-        else:
-            self.pending[seq].deadline = seconds
-            self.repeat(seq)
+    def postpone(
+        self,
+        seqs: list[int],
+        delay: float | None,
+        wait_after: Callable[[int], float],
+        seconds: float,
+        now: int,
+    ) -> list[int]:
+        """Let pending messages be due in ``delay`` seconds, also after a restart; ``None`` stands
+        for a whole wait. The other arguments are those of :meth:`set_waits`.
+
+        :return: those that are due at once, and marked for redelivery.
+        """
+        due: set[int] = set()
+        for deliveries, part in self._by_count(seqs).items():
+            wait = min(wait_after(deliveries), _LONGEST)
+            own = wait if delay is None else min(delay, _LONGEST)
+            time = max(now + round((own - wait) * _SECOND), 0)
+            self._renew(part, deliveries, time, seconds + own)
+            if own:
+                self._await(part)
+            else:
+                due.update(part)
+        self._store_position()
+        repeated = [*filter(due.__contains__, seqs)]
+        self.repeat(repeated)
+        return repeated
+
+    def pending_parts(self) -> Steps[Iterator[Sequence[int]]]:
+        """The pending messages, some at a time. The progress may change between two parts."""
+        return _in_order(self.pending)
 
     def forget_deadlines(self, slices: Slices) -> None:
         """Let no message become overdue until it has a new deadline."""
@@ -360,17 +448,25 @@ class Progress:
 
     # redelivery
 
-    def repeat(self, seq: int) -> None:
-        """Mark a pending message for redelivery."""
-        self._again.add(seq)
+    def repeat(self, seqs: Iterable[int]) -> None:
+        """Mark pending messages for redelivery."""
+        self._again.add(seqs)
 
-    def is_repeated(self, seq: int) -> bool:
-        """Whether a message is marked for redelivery."""
-        return seq in self._again
+    def split_repeated(self, seqs: Sequence[int]) -> tuple[list[int], Sequence[int]]:
+        """Those of some messages that are marked for redelivery, and the others."""
+        again = self._again.numbers
+        if not again:
+            return [], seqs
+        return [seq for seq in seqs if seq in again], [seq for seq in seqs if seq not in again]
 
     def next_again(self) -> int:
         """The next message to deliver again; 0 if there is none."""
         return self._again.first() if self._again.seqs else 0
+
+    def first_again(self, most: int) -> tuple[list[int], list[int]]:
+        """The next messages to deliver again, and the number that each one's delivery will have."""
+        seqs, count_of = self._again.firsts(most), self.counts.get
+        return seqs, [count_of(seq, 1) + 1 for seq in seqs]
 
     @property
     def waiting_again(self) -> int:
@@ -382,7 +478,7 @@ class Progress:
         deadlines = self._deadlines
         while deadlines:
             deadline, _, seqs = deadlines[0]
-            if skip_done(seqs, self.pending, self._again, deadline):
+            if skip_done(seqs, self.pending, self._again.numbers, deadline):
                 return deadline
             heapq.heappop(deadlines)
         return None
@@ -393,7 +489,9 @@ class Progress:
         found: set[int] = set()
         deadline = self.next_deadline()
         while deadline is not None and deadline <= now and len(found) < most:
-            found.add(self._deadlines[0][2].pop())
+            seqs, again = self._deadlines[0][2], self._again.numbers
+            while len(found) < most and skip_done(seqs, self.pending, again, deadline):
+                found.add(seqs.pop())
             deadline = self.next_deadline()
         return sorted(found)
 

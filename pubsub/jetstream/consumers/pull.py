@@ -330,7 +330,8 @@ class PullRequests:
 
     def count(self) -> int:
         """The number of requests, after a :meth:`sweep`."""
-        self.sweep()
+        if self._waiting.count:
+            self.sweep()
         return len(self._waiting)
 
     def tick(self) -> None:
@@ -371,6 +372,8 @@ class PullRequests:
         :param at_shutdown: end all at once, with the number of messages and bytes that were not
             delivered.
         """
+        if not self._waiting.count:
+            return
         ended, self._waiting = self._waiting, WaitingPulls()
 
         def end() -> Steps[None]:

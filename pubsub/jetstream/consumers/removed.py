@@ -81,8 +81,14 @@ class RemovedMessages:
         if self._stream.store.first_seq < self._progress.next_seq:
             self._plan()
 
+    def begin(self, selected: SubjectFilter | None) -> None:
+        """The same as :meth:`select` for the filters with which the stream got the consumer."""
+        self._selected = selected
+        if self._progress.pending or self._progress.counts:
+            self.select(selected)
+
     def select(self, selected: SubjectFilter | None) -> None:
-        """The consumer begins, or has other filters. If it has unacknowledged messages,
+        """The consumer has other filters. If it has unacknowledged messages,
         :meth:`drop_missing` has to follow."""
         progress, self._selected = self._progress, selected
         is_doubtful = (progress.pending or progress.counts) and self._selected is not None

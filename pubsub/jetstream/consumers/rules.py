@@ -169,6 +169,8 @@ _PULL: tuple[_Rule, ...] = (
 
 def _check_filters(subjects: Sequence[str]) -> Steps[None]:
     """Check in steps that no filter selects all messages that another one selects."""
+    if len(subjects) == 1 and is_valid(subjects[0].encode()):
+        return
     literals: set[str] = set()
     repeated = False
     patterns: PatternTree[int] = PatternTree()

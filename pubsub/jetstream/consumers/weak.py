@@ -7,8 +7,7 @@ deleted consumers would stay for that long, with some kilobytes each.
 from __future__ import annotations
 
 from collections.abc import Callable
-from types import MethodType
-from typing import ParamSpec, cast
+from typing import Any, ParamSpec
 from weakref import ref
 
 __all__ = ["weakly"]
@@ -18,7 +17,7 @@ _Arguments = ParamSpec("_Arguments")
 
 def weakly(method: Callable[_Arguments, object]) -> Callable[_Arguments, None]:
     """A function that calls a method as long as its object exists."""
-    bound = cast("MethodType", method)
+    bound: Any = method
     owner, function = ref(bound.__self__), bound.__func__
 
     def call(*arguments: _Arguments.args, **keywords: _Arguments.kwargs) -> None:

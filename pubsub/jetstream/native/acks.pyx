@@ -2,7 +2,8 @@
 """Handles plain acknowledgements: the compiled version of ``Consumer.acknowledged``.
 
 Plain acknowledgements only confirm that a message is processed. They are collected for each
-consumer until the end of the turn, or until a message arrives that Python code has to handle.
+consumer until the end of the turn, or until a message arrives that Python code has to handle. So are
+those that postpone messages (``-NAK``, ``+WPI``), as long as their payloads are the same.
 """
 
 from twisted.logger import Logger
@@ -24,6 +25,8 @@ cdef enum:
     DIGITS = 18
     # The number of plain acknowledgements after which the clock is read.
     TOGETHER = 256
+    # The most messages that are postponed at once: each may need an advisory and a dead letter.
+    POSTPONED = 64
 
 
 cdef inline int read_number(const char** at, const char* end, uint64_t* number) noexcept nogil:
@@ -42,6 +45,13 @@ cdef inline int read_number(const char** at, const char* end, uint64_t* number) 
     return True
 
 
+cdef inline bint postpones(const char* payload, int length) noexcept:
+    """Whether a payload is ``+WPI``, or ``-NAK`` with or without a delay."""
+    if length == 4 and memcmp(payload, b"+WPI", 4) == 0:
+        return True
+    return length >= 4 and memcmp(payload, b"-NAK", 4) == 0
+
+
 cdef class CompiledAcks:
     """Collects the acknowledgements of one consumer.
 
@@ -57,6 +67,8 @@ cdef class CompiledAcks:
     cdef int start
     # only set while acknowledgements are collected
     cdef list seqs
+    # the payload if they postpone messages; then ``seqs`` has the fields of each ``Delivery``
+    cdef bytes postponing
     cdef PackedAnswers confirmations
     # Messages below this sequence were delivered; 0 if Python has to handle everything.
     cdef uint64_t first_ahead
@@ -78,6 +90,7 @@ cdef class CompiledAcks:
         config = self.consumer.config
         self.seqs = []
         self.confirmations = None
+        self.postponing = None
         self.first_ahead = 0
         if config.ack_policy == ACK_EXPLICIT and not config.sample_freq:
             self.first_ahead = self.consumer.sender.cursor.seq
@@ -86,7 +99,7 @@ cdef class CompiledAcks:
         return 0
 
     cdef bint take(self, Entry* entry) except -1:
-        """Collect an acknowledgement if it is plain; return whether it is."""
+        """Collect an acknowledgement if possible; return whether it was."""
         cdef const char* subject = text_of(entry) + entry.sid_len
         cdef const char* reply = subject + entry.slen
         cdef const char* payload = reply + entry.rlen + entry.hlen
@@ -94,8 +107,14 @@ cdef class CompiledAcks:
         cdef uint64_t count
         cdef uint64_t seq
         cdef uint64_t consumer_seq
-        if entry.plen and not (entry.plen == 4 and memcmp(payload, b"+ACK", 4) == 0):
+        cdef bint is_plain = not entry.plen or (entry.plen == 4 and not memcmp(payload, b"+ACK", 4))
+        if not is_plain and (entry.rlen or not postpones(payload, entry.plen)):
             return False
+        cdef bytes postponing = None if is_plain else payload[:entry.plen]
+        if postponing is not self.postponing and postponing != self.postponing:
+            if self.seqs:
+                return False
+            self.postponing = postponing
         if not (
             read_number(&at, reply, &count) and read_number(&at, reply, &seq)
             and read_number(&at, reply, &consumer_seq)
@@ -103,10 +122,10 @@ cdef class CompiledAcks:
             return False
         if seq == 0 or seq >= self.first_ahead:
             return False
-        number = seq
+        cdef object number = seq
         if self.pending is not None and number not in self.pending:
             return False
-        self.seqs.append(number)
+        self.seqs.append(number if is_plain else (number, consumer_seq, count))
         if entry.rlen:
             if self.confirmations is None:
                 self.confirmations = PackedAnswers(self.outlet, self.link, b"")
@@ -119,7 +138,10 @@ cdef class CompiledAcks:
         self.seqs = self.pending = None
         if seqs:
             try:
-                self.consumer.acknowledged_all(seqs, self.confirmations)
+                if self.postponing is None:
+                    self.consumer.acknowledged_all(seqs, self.confirmations)
+                else:
+                    self.consumer.postponed_all(seqs, self.postponing)
             except Exception:
                 _log.failure("A consumer failed on acknowledgements")
         return 0
@@ -137,6 +159,7 @@ def dispatch(
     """
     cdef Entry* entry
     cdef int plain = 0
+    cdef int postponed = 0
     cdef bytes sid = None
     cdef CompiledAcks acks = None
     cdef list collecting = []
@@ -154,6 +177,14 @@ def dispatch(
                 acks.begin()
                 collecting.append(acks)
             if acks.take(entry):
+                if acks.postponing is not None:
+                    postponed += 1
+                    if postponed % POSTPONED == 0:
+                        end_all(collecting)
+                        sid = None
+                        if seconds() >= end:
+                            break
+                    continue
                 plain += 1
                 if plain % TOGETHER == 0 and seconds() >= end:
                     break

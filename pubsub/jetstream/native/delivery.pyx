@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Delivers consecutive new messages of a stream: the compiled version of ``Sender._send``.
+"""Delivers many messages of a stream at once: the compiled version of ``Sender._send``.
 
 A *run* ends when anything but the next message is due: then Python code continues. No other Python
 code may run during a run. So if a subscriber is in this process, its run has only one message,
@@ -165,6 +165,7 @@ cdef class CompiledDelivery:
     # the state of the current run, with the prefix of the reply subjects
     cdef bytes head
     cdef uint64_t consumer_seq
+    cdef uint64_t times
     cdef int64_t left
     cdef bytearray reply
     # the only subscription to the only target, if known, and the state of the account then
@@ -185,7 +186,7 @@ cdef class CompiledDelivery:
     def run(
         self, cursor, uint64_t seq, uint64_t visible, uint64_t consumer_seq, list targets,
         Py_ssize_t most, int64_t credit, bytes head not None, list chosen=None,
-        int64_t passed=0,
+        int64_t passed=0, list counts=None,
     ):
         """Deliver messages to the targets in rotation.
 
@@ -199,6 +200,7 @@ cdef class CompiledDelivery:
         :param chosen: the messages to deliver, from ``seq`` on and in any order, instead of those
             of the cursor, which then does not move.
         :param passed: the number of undelivered messages that the cursor does not count.
+        :param counts: if ``chosen`` are delivered again, the number of each one's delivery.
         :return: the sequences, and the total bytes of subjects, headers, and payloads.
         """
         cdef Delivered done = Delivered()
@@ -215,10 +217,16 @@ cdef class CompiledDelivery:
             self.found, self.listed, self.apart = chosen, UINT64_MAX, False
             self.left += passed
             most = min(most, len(chosen))
+        if counts is not None:
+            most = min(most, len(counts))
         # ``only`` stays valid during the run
         enter_delivery(core)
         try:
             while seq and most > 0 and total <= credit and self.omitted <= OMITTED:
+                if counts is not None:
+                    self.times = counts[done.count]
+                    # the message is none of those that are left
+                    self.left += 1
                 size = self.deliver(seq, <bytes>targets[done.count % count], most)
                 if size == 0:
                     break
@@ -265,6 +273,7 @@ cdef class CompiledDelivery:
     cdef int begin(self, cursor, uint64_t seq, uint64_t consumer_seq) except -1:
         self.stored.begin()
         self.consumer_seq = consumer_seq
+        self.times = 1
         self.left = cursor.left
         self.cursor = cursor
         self.listed = 0 if cursor.lasts is None else cursor.lasts.end
@@ -400,9 +409,13 @@ cdef class CompiledDelivery:
             self.time = record.time
             self.digit_count = write_number(self.digits, record.time)
         memcpy(start, <const char*>self.head, head)
-        at[0] = c'1'
-        at[1] = c'.'
-        at += 2
+        if self.times == 1:
+            at[0] = c'1'
+            at += 1
+        else:
+            at += write_number(at, self.times)
+        at[0] = c'.'
+        at += 1
         at += write_number(at, record.seq)
         at[0] = c'.'
         at += 1

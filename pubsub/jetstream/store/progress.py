@@ -39,8 +39,10 @@ class KeptProgress:
 
     def delivered(self, consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Record a delivery that needs an acknowledgement."""
-        self._delivered = (consumer_seq, max(stream_seq, self._delivered[1]))
-        self._pending[stream_seq] = PendingAck(consumer_seq, time)
+        last = self._delivered[1]
+        self._delivered = (consumer_seq, stream_seq if stream_seq > last else last)
+        # the constructor of a named tuple is Python code
+        self._pending[stream_seq] = tuple.__new__(PendingAck, (consumer_seq, time))
         if count > 1:
             self._redelivered[stream_seq] = count
 

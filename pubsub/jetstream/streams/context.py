@@ -87,18 +87,21 @@ class StreamContext:
         self.ids = MessageIds(self)
         self.count()
 
-    def add_reader(self, name: str, reader: IStreamReader, *, listed: bool = True) -> None:
-        """Add a consumer, which is notified of all messages until :meth:`select`.
+    def add_reader(
+        self, name: str, reader: IStreamReader, *, listed: bool = True, filters: Sequence[str] = ()
+    ) -> None:
+        """Add a consumer; for its filters, see :meth:`select`.
 
         :param listed: whether lists and counts include it. Those of mirrors and sources are left
             out.
         """
         self.readers[name] = reader
         was_used = self.filters.is_used
-        self.notices.add_reader(reader, ())
+        self.notices.add_reader(reader, filters)
         self.selection += 1
         if self.filters.is_used and not was_used:
             self.arrivals.restart()
+        self.arrivals.joined(reader)
         if not listed:
             self._unlisted.add(name)
 

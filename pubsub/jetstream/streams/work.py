@@ -90,7 +90,8 @@ class StreamWork:
                 if has_client or error is not self._end:
                     failed(Failure())
             else:
-                if isinstance(result, Deferred):
+                # Deferred is an abstract class, for which ``isinstance`` takes long
+                if Deferred in type(result).__mro__:
                     result.addCallbacks(succeeded, failed)
                 else:
                     succeeded(result)

@@ -213,6 +213,15 @@ cdef class RangeParts(Parts):
             self.recent = self.front = None
         return 0
 
+    def drop_range(self):
+        """Remove all items of one range.
+
+        :raises KeyError: there is none.
+        """
+        part = self.parts.popitem()[1]
+        self.size -= len(part)
+        self.recent = self.front = None
+
     cpdef object first(self):
         """The lowest key, if the keys were added in ascending order; 0 if there is none."""
         cdef Py_ssize_t at

@@ -13,6 +13,9 @@ class _Advisories:
     def __init__(self) -> None:
         self.published: list[tuple[str, str, Any]] = []
 
+    def is_wanted(self, subject: str) -> bool:
+        return True
+
     def publish(self, kind: str, subject: str, fields: Any) -> None:
         self.published.append((kind, subject, fields))
 
@@ -20,7 +23,7 @@ class _Advisories:
 def test_events_name_stream_and_consumer() -> None:
     advisories = _Advisories()
     events = ConsumerEvents(advisories, "S", "c")  # type: ignore[arg-type]
-    events.refused(Delivery(5, 6, 2))
+    events.refused([Delivery(5, 6, 2)])
     events.terminated(Delivery(5, 6, 2), "why")
     assert advisories.published == [
         (

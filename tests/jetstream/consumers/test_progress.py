@@ -48,7 +48,7 @@ def test_deadlines_pass_in_the_order_of_the_stream() -> None:
 def test_progress_survives_a_restart() -> None:
     progress, stream = _progress()
     _deliver(progress, 1, 2, 3)
-    progress.repeat(2)
+    progress.repeat([2])
     _deliver(progress, 2)
     progress.acknowledge(1)
     again = Progress(stream.consumers()["c"][1])

@@ -17,14 +17,16 @@ from tests.jetstream.world import World, file_store
 from tests.router.recording import native_backend
 
 _SUBJECTS = ("S.a", "S.b", "S.c.d")
+_POSTPONING = ("-NAK", "-NAK 7s", "+WPI")
 
-#: steps with a number n: publish n messages; request n; acknowledge every nth received one; delete
-#: a message; let time pass
+#: steps with a number n: publish n messages; request n; acknowledge or postpone every nth received
+#: one; delete a message; let time pass
 _STEPS = st.lists(
     st.one_of(
         st.tuples(st.just("publish"), st.integers(1, 40)),
         st.tuples(st.just("pull"), st.integers(1, 30)),
         st.tuples(st.just("ack"), st.integers(1, 5)),
+        st.tuples(st.sampled_from(_POSTPONING), st.integers(1, 3)),
         st.tuples(st.just("delete"), st.integers(1, 30)),
         st.tuples(st.just("wait"), st.integers(1, 40)),
     ),
@@ -37,6 +39,7 @@ _CONFIGS = st.fixed_dictionaries(
         "filter_subjects": st.just(["S.a", "S.b"]),
         "deliver_policy": st.sampled_from(("last", "new", "last_per_subject")),
         "max_ack_pending": st.integers(1, 20),
+        "max_deliver": st.just(3),
         "headers_only": st.booleans(),
         "storage": st.sampled_from(("file", "memory")),
         "js_ack_fc_v2": st.booleans(),
@@ -88,6 +91,10 @@ def play(
         elif kind == "ack":
             for reply in client.replies()[::value]:
                 client.publish(reply, b"-NAK" if value == 5 else b"", f"{client.name}.ack")
+        elif kind in _POSTPONING:
+            latest = {reply.split(".")[-4]: reply for reply in client.replies()}
+            for reply in [*latest.values()][::-value]:
+                client.publish(reply, kind.encode())
         elif kind == "delete":
             world.request("STREAM.MSG.DELETE.S", {"seq": value})
         elif kind == "wait":
@@ -96,6 +103,19 @@ def play(
     info = world.request("CONSUMER.INFO.S.c")
     world.close()
     return [client.output for client in clients], info
+
+
+@pytest.mark.parametrize("payload", _POSTPONING)
+@pytest.mark.parametrize("pushes", [True, False])
+def test_redeliveries_are_the_same(pushes: bool, payload: str) -> None:
+    """Messages with different numbers of deliveries, and so different waits, share their runs."""
+    config = {"ack_policy": "explicit", "max_deliver": 4, "backoff": [5 * 10**9, 9 * 10**9]}
+    steps = [("pull", 100), ("publish", 150)]
+    for every in (3, 1, 2, 1):
+        steps += [(payload, every), ("wait", 4), ("pull", 70), ("delete", 10 * every)]
+    expected = play(PythonBackend(), config, steps, pushes)
+    assert expected[1]["num_redelivered"] > 20
+    assert play(native_backend(), config, steps, pushes) == expected
 
 
 @pytest.mark.parametrize("pushes", [True, False])

@@ -199,7 +199,7 @@ class FileConsumer(KeptProgress):
             # recovery applies the deliveries of an entry before its acknowledgements
             self.write()
             self._joinable = False
-        super().delivered(consumer_seq, stream_seq, time, count)
+        KeptProgress.delivered(self, consumer_seq, stream_seq, time, count)
         add_delivered(self._new, stream_seq, consumer_seq, time, count)
         self._changed[self.name] = self
 

@@ -1,0 +1,112 @@
+"""The Python calls for one message, and for many pending ones."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from pubsub.interfaces import RouterSettings
+from tests.jetstream.consumers.servers import HOUR, standing
+from tests.jetstream.native.client import Client
+from tests.jetstream.world import World, file_store
+from tests.router.recording import native_backend
+
+_PENDING = 3000
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    made = World(files=file_store, router=native_backend().create(RouterSettings(seed=1)))
+    made.stream()
+    made.consumer(ack_policy="explicit", ack_wait=HOUR, max_ack_pending=-1)
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def client(world: World) -> Client:
+    """It has many pending messages."""
+    made = Client(world)
+    made.subscribe("in")
+    made.link.feed(b"PUB S.a 0\r\n\r\n" * _PENDING)
+    made.pull("in", batch=_PENDING)
+    world.advance(1)
+    assert len(made.replies()) == _PENDING
+    return made
+
+
+def calls_for_each(world: World, work: Callable[[], object]) -> float:
+    events: list[str] = []
+    sys.setprofile(lambda frame, event, argument: events.append(event))
+    try:
+        work()
+        world.advance()
+    finally:
+        sys.setprofile(None)
+    return events.count("call") / _PENDING
+
+
+def answer_all(client: Client, *payloads: str) -> Callable[[], object]:
+    lines = [
+        f"PUB {reply} {len(each)}\r\n{each}\r\n" for reply in client.replies() for each in payloads
+    ]
+    return lambda: client.link.feed("".join(lines).encode())
+
+
+@pytest.mark.parametrize("payload", ["-NAK", '-NAK {"delay": 1000}', "+WPI"])
+def test_postponed_messages_are_handled_together(
+    world: World, client: Client, payload: str
+) -> None:
+    assert calls_for_each(world, answer_all(client, payload)) < 4
+    client.pull("in", batch=_PENDING)
+    world.advance(1)
+    assert standing(world)["num_redelivered"] == (0 if payload == "+WPI" else _PENDING)
+
+
+def test_each_of_many_naks_has_its_advisory(world: World, client: Client) -> None:
+    advisories = world.listen("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.S.c")
+    answer_all(client, "-NAK")()
+    world.advance()
+    assert [each.json["stream_seq"] for each in advisories] == [*range(1, _PENDING + 1)]
+
+
+@pytest.mark.parametrize("payloads", [("+WPI", "-NAK"), ("-NAK", "+WPI"), ("-NAK", "+ACK")])
+def test_different_answers_keep_their_order(
+    world: World, client: Client, payloads: tuple[str, str]
+) -> None:
+    answer_all(client, *payloads)()
+    client.pull("in", batch=_PENDING)
+    world.advance(1)
+    assert len(client.replies()) == _PENDING * (2 if payloads[1] == "-NAK" else 1)
+
+
+def test_overdue_messages_are_delivered_together(world: World, client: Client) -> None:
+    client.pull("in", batch=_PENDING)
+    assert calls_for_each(world, lambda: world.advance(3601)) < 4
+    assert len(client.replies()) == 2 * _PENDING
+
+
+def test_new_ack_wait_takes_no_call_for_a_message(world: World, client: Client) -> None:
+    def update() -> None:
+        world.consumer(ack_policy="explicit", ack_wait=HOUR // 2, max_ack_pending=-1)
+
+    assert calls_for_each(world, update) < 0.5
+    client.pull("in", batch=_PENDING)
+    world.advance(1790)
+    assert len(client.replies()) == _PENDING
+    world.advance(20)
+    assert len(client.replies()) == 2 * _PENDING
+
+
+def test_single_deliveries_keep_their_timers(world: World, client: Client) -> None:
+    """A new timer takes a comparison in Python for each level of the reactor's heap."""
+    client.pull("in", batch=10)
+    timers = []
+    for _ in range(5):
+        world.publish("S.a")
+        world.advance(0.001)
+        timers.append({*world.clock.getDelayedCalls()})
+    assert timers[0] == timers[-1]
+    assert len(client.replies()) == _PENDING + 5
