@@ -275,7 +275,7 @@ class Slices:
             self.run(steps)
             return
         try:
-            waiting = next(steps, steps)
+            waiting: Any = next(steps, steps)
         except Exception:  # noqa: BLE001  as in a later step, it does not reach the caller
             _log.failure("Work in steps failed")
             return

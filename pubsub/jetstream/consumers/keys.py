@@ -316,7 +316,11 @@ class KeyOrder:
         self._reconsider()
         used: SequenceDict[bool] = SequenceDict()
         yield from for_each([*lines.values()], lambda line: used.__setitem__(line.first, True))
-        yield from for_each(marked, lambda seq: seq in used or self._keys.remove_mark(seq))
+        for start in range(0, len(marked), _LINES):
+            for seq in marked[start : start + _LINES]:
+                if seq not in used:
+                    self._keys.remove_mark(seq)
+            yield
 
     def _count(self, seqs: Sequence[int], keys: list[bytes]) -> None:
         """Add the messages to the lines that are being loaded."""
