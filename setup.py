@@ -465,6 +465,13 @@ TEST = [
     "treq>=23.11",
     # the hook of examples/schema_hook
     "jsonschema>=4.18",
+    # the programs in which the server is embedded
+    "fastapi>=0.115",
+    "faststream[nats]>=0.6",
+    "ipykernel>=6.29",
+    "pytest-asyncio>=1.3",
+    "uvicorn>=0.30",
+    "uvloop>=0.21",
     # the manifest of examples/deploy
     "PyYAML>=6",
     # the pages of the manual

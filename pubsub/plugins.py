@@ -380,8 +380,10 @@ class NamedPlugins:
         :raises pubsub.errors.ConfigError: a plugin cannot use its options.
         """
         for index, entry in enumerate(entries):
-            with concerning(self._option, index):
-                made = self._create(self._find(entry.name), entry, server)
+            made = entry.instance
+            if made is None:
+                with concerning(self._option, index):
+                    made = self._create(self._find(entry.name), entry, server)
             yield entry, made
 
     def _find(self, name: str) -> Any:

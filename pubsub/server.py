@@ -220,7 +220,7 @@ class PubSubServer:
             links,
             *([self.mqtt.farewell] if self.mqtt is not None else ()),
             *make_parts(options.parts, security.access),
-            ServerFiles(options, self._ports, None if worker is None else worker.pid),
+            ServerFiles(options, self.listener_urls, None if worker is None else worker.pid),
             *([notifier] if notifier is not None else ()),
             *([worker.create_end()] if worker is not None else ()),
         ]
@@ -335,7 +335,8 @@ class PubSubServer:
             xkey=self.identity.xkey,
         )
 
-    def _ports(self) -> ServerPorts:
+    def listener_urls(self) -> ServerPorts:
+        """Return the URLs of the open listeners, as in the ports file."""
         listeners = self._clients.listeners
         return announcements.server_ports(
             self.options,

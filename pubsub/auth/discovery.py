@@ -60,7 +60,10 @@ def make_authenticators(
     search_installed = plugins is None
     made = []
     named = set()
-    for name, path, of_its_own in _named(options):
+    for name, path, of_its_own, instance in _named(options):
+        if instance is not None:
+            made.append(Made(name, instance, False))
+            continue
         named.add(name)
         with concerning("authorization", *path):
             authenticator = _create(_find(name, found, search_installed), name, of_its_own)
@@ -79,15 +82,15 @@ def _by_name(plugins: Iterable[IAuthenticatorPlugin] | None) -> dict[str, IAuthe
     return found
 
 
-def _named(options: Options) -> Iterator[tuple[str, Path, Any]]:
-    """Yield each name in the configuration, its position in ``authorization``, and the plugin's
-    options."""
+def _named(options: Options) -> Iterator[tuple[str, Path, Options, Any]]:
+    """Yield each name in the configuration, its position in ``authorization``, the plugin's
+    options, and the authenticator if a program has made it."""
     authorization = options.authorization
     if authorization.plugin:
-        yield authorization.plugin, ("plugin",), options
+        yield authorization.plugin, ("plugin",), options, None
     for index, entry in enumerate(authorization.plugins):
         own = replace(authorization, plugin=entry.name, options=entry.options)
-        yield entry.name, ("plugins", index), replace(options, authorization=own)
+        yield entry.name, ("plugins", index), replace(options, authorization=own), entry.instance
 
 
 def _find(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from pubsub.config.blocks.cluster.read import cluster_with_flags
 from pubsub.config.blocks.jetstream.read import jetstream_with_flags, with_flags
@@ -19,6 +19,9 @@ from pubsub.config.places import Places, find_places
 from pubsub.config.reading import given
 from pubsub.config.tokens import ReadFile
 from pubsub.config.validate import validate
+
+if TYPE_CHECKING:
+    from pubsub.config.written import Written
 
 __all__ = ["Loaded", "configure"]
 
@@ -50,18 +53,27 @@ def configure(
     :param flags: settings from the command line, or of a program that embeds the server.
     :raises ConfigError: the error; ConfigErrors if there are several.
     """
-    settings: dict[str, object] = {}
-    warnings: tuple[str, ...] = ()
-    digest, places = "", find_places({})
+    written = None
     if text is not None or (path and read_file is not None):
         # Imported here, because a server without a file needs neither the parser nor the readers.
         from pubsub.config.written import read_written
 
         written = read_written(path, text, read_file, environ)
+    return from_written(written, path, read_file, flags or {})
+
+
+def from_written(
+    written: Written | None, path: str, read_file: ReadFile | None, flags: Mapping[str, object]
+) -> Loaded:
+    """The steps of :func:`configure` after the entries have been read."""
+    settings: dict[str, object] = {}
+    warnings: tuple[str, ...] = ()
+    digest, places = "", find_places({})
+    if written is not None:
         settings, warnings = written.settings, written.warnings
         digest, places = written.digest, written.places
     complete(settings, read_file, places)
-    options = _finished(with_flags(settings, flags or {}), path, digest, places)
+    options = _finished(with_flags(settings, flags), path, digest, places)
     validate(options, places)
     return Loaded(options, warnings, places)
 

@@ -18,7 +18,7 @@ from pubsub.config.row import Option, ValueKind
 from pubsub.config.tokens import ReadFile, Token
 from pubsub.config.values import convert, invalid
 
-__all__ = ["Written", "read_written"]
+__all__ = ["Written", "read_entries", "read_written"]
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,14 @@ def read_written(
         written = parse_file(path, read_file, environ)
     else:
         written = parse(text, path, read_file=read_file, environ=environ)
+    return read_entries(path, written)
+
+
+def read_entries(path: str, written: dict[str, Token]) -> Written:
+    """Read entries that were parsed from the file at ``path``, or that a program has made.
+
+    :raises ConfigError: the error; ConfigErrors if there are several.
+    """
     digest = config_digest(written)
     reading = _Reading()
     if not written:
@@ -88,4 +96,4 @@ class _Reading:
             self.settings[row.stored_as] = convert(row, token, self._warn)
 
     def _warn(self, token: Token, reason: str) -> None:
-        self.warnings.append(f"{token.file}:{token.line}:{token.column}: {reason}")
+        self.warnings.append(str(invalid(reason, token)))

@@ -25,7 +25,7 @@ USED = {
     "OpenSSL.SSL:Context": "_context _verify_callback",
     "twisted.internet.epollreactor:EPollReactor": (
         "_add _disconnectSelectable _doReadOrWrite _poller _reads _remove _selectables _writes"
-        " _justStopped _newTimedCalls _pendingTimedCalls"
+        " _justStopped _newTimedCalls _pendingTimedCalls _registerAsIOThread"
     ),
     "twisted.internet.tcp:Connector": "_makeTransport",
     "twisted.internet.tcp:Port": "_buildAddr _preexistingSocket _realPortNumber",

@@ -43,11 +43,13 @@ class OidcAuthenticator:
         """Called before the first client connects: create an HTTP client."""
         # Imported here, because listing the plugins does not need it.
         from treq.client import HTTPClient
-        from twisted.internet import reactor
-        from twisted.web.client import Agent, HTTPConnectionPool
+        from twisted.web.client import HTTPConnectionPool
 
-        pool = HTTPConnectionPool(reactor)
-        agent = Agent(reactor, connectTimeout=self._settings.timeout, pool=pool)
+        from pubsub.transport.http_agent import create_agent
+
+        # the server's reactor, which is not the global one if the server is embedded
+        pool = HTTPConnectionPool(server.clock)
+        agent = create_agent(server.clock, connect_timeout=self._settings.timeout, pool=pool)
         self.use_client(HTTPClient(agent).post, server.clock)
         self._close = pool.closeCachedConnections
 

@@ -17,6 +17,8 @@ class PluginOptions:
     name: str
     #: passed to the plugin as they were written
     options: Mapping[str, object] = field(default_factory=dict, repr=False)
+    #: an object that a program has made, which is used in place of a plugin with this name
+    instance: object = field(default=None, repr=False)
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,1 @@
+"""The parts of :mod:`pubsub.embed`: a server in a thread of an application."""

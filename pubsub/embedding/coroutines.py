@@ -1,0 +1,81 @@
+"""Runs the asyncio code of an application on behalf of the server's thread."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from concurrent.futures import Future
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from pubsub.threads import OwnedThread
+
+__all__ = ["CoroutineRunner"]
+
+
+class CoroutineRunner:
+    """Turns awaitables of asyncio into Deferreds. Use it in the reactor's thread.
+
+    :param loop: the application's, to which its pools and sessions are bound. Without one, or after
+        its end, a thread runs another loop.
+    """
+
+    def __init__(self, reactor: Any, loop: asyncio.AbstractEventLoop | None) -> None:
+        self._reactor = reactor
+        self._loop = loop
+        self._running: set[Future[Any]] = set()
+        self._closed: Future[None] = Future()
+
+    def run(self, awaitable: Awaitable[Any]) -> Deferred[Any]:
+        """Await it in the loop. Cancelling the Deferred cancels the task."""
+        if self._loop is None or self._loop.is_closed():
+            self._loop = self._start_loop()
+        coroutine = awaitable if asyncio.iscoroutine(awaitable) else _awaited(awaitable)
+        future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        self._running.add(future)
+
+        def cancel(_: object) -> None:
+            future.cancel()
+
+        done: Deferred[Any] = Deferred(cancel)
+        future.add_done_callback(lambda _: self._reactor.callFromThread(self._ended, future, done))
+        return done
+
+    def _ended(self, future: Future[Any], done: Deferred[Any]) -> None:
+        self._running.discard(future)
+        if done.called:
+            return
+        if future.cancelled():
+            done.errback(RuntimeError("its task was cancelled"))
+        elif (error := future.exception()) is not None:
+            done.errback(error)
+        else:
+            done.callback(future.result())
+
+    def _start_loop(self) -> asyncio.AbstractEventLoop:
+        started: Future[asyncio.AbstractEventLoop] = Future()
+
+        async def serve() -> None:
+            started.set_result(asyncio.get_running_loop())
+            await asyncio.wrap_future(self._closed)
+
+        def run() -> None:
+            try:
+                asyncio.run(serve())
+            except OSError as error:
+                # no descriptors for a loop
+                started.set_exception(error)
+
+        OwnedThread(target=run, name="pubsub asyncio").start()
+        return started.result()
+
+    def close(self) -> None:
+        """Cancel the remaining tasks, and let the thread end."""
+        for future in self._running:
+            future.cancel()
+        self._closed.set_result(None)
+
+
+async def _awaited(awaitable: Awaitable[Any]) -> Any:
+    return await awaitable
