@@ -50,6 +50,7 @@ POLL_INTERVAL = 0.005
 _GUARD = """
 read -r _
 kill "$1" || exit
+kill -CONT "$1"
 for _ in 1 2 3 4 5; do sleep 1; kill -0 "$1" || exit; done
 kill -KILL "$1"
 """
@@ -73,6 +74,9 @@ class ChildServer:
     :param command: the program, :data:`OWN_COMMAND` by default. nats-server works too, since it has
         the same flags.
     """
+
+    #: whether even the first server of a test run is a fork, because others follow at once
+    _forks_at_once = False
 
     def __init__(
         self,
@@ -100,6 +104,9 @@ class ChildServer:
         self._guard: subprocess.Popen[bytes] | None = None
         #: whether the test has requested the end of the server, which is a failure otherwise
         self._ending = False
+        #: whether it ends by itself, in lame duck mode
+        self._leaving = False
+        self._paused = False
 
     # addresses and state
 
@@ -144,6 +151,11 @@ class ChildServer:
         return False
 
     @property
+    def paused(self) -> bool:
+        """Whether :meth:`pause` has frozen the process."""
+        return self._paused and self.running
+
+    @property
     def log(self) -> str:
         """Return the complete log of the server, including earlier starts."""
         if not self.log_path.exists():
@@ -168,11 +180,21 @@ class ChildServer:
         """
         # so a failure in a test shows only the line that starts the server, and the message
         __tracebackhide__ = True
+        self._begin_start()
+        self._await_start()
+        return self
+
+    def _begin_start(self) -> None:
+        __tracebackhide__ = True
         if self.running:
             raise ServerFailed("the server is already running")
         with self.log_path.open("ab") as log:
             self._process = self._launch(log)
-        self._ending = False
+        self._ending = self._leaving = self._paused = False
+
+    def _await_start(self) -> None:
+        __tracebackhide__ = True
+        assert self._process is not None
         deadline = time.monotonic() + START_TIMEOUT
         while not self._read_ports():
             if not self.running:
@@ -182,7 +204,6 @@ class ChildServer:
                 raise self._failure(f"was not ready after {START_TIMEOUT:g} s")
             time.sleep(POLL_INTERVAL)
         self._port = self.port
-        return self
 
     def stop(self) -> None:
         """End the server with SIGTERM. No effect if the test has already ended it.
@@ -194,9 +215,10 @@ class ChildServer:
         if process is None or self._ending:
             return
         self._ending = True
-        if process.poll() is not None:
+        if process.poll() is not None and (process.returncode or not self._leaving):
             self._end_guard()
             raise self._failure(f"died with code {process.returncode}")
+        self.resume()
         process.terminate()
         try:
             code = process.wait(STOP_TIMEOUT)
@@ -223,6 +245,46 @@ class ChildServer:
         self.stop()
         self.start()
 
+    def pause(self) -> None:
+        """Freeze the process with SIGSTOP. Its connections stay open, and it answers nothing.
+
+        :raises ServerFailed: the server is not running.
+        """
+        self._signal(signal.SIGSTOP)
+        self._paused = True
+
+    def resume(self) -> None:
+        """Let the process continue, if it is paused."""
+        if self.paused:
+            self._signal(signal.SIGCONT)
+        self._paused = False
+
+    def lame_duck(self) -> None:
+        """Begin lame duck mode with SIGUSR2: the server hands over the streams that it leads, warns
+        its clients, closes them one by one, and ends. :meth:`wait` waits for that.
+
+        :raises ServerFailed: the server is not running.
+        """
+        self._signal(signal.SIGUSR2)
+        self._leaving = True
+
+    def wait(self, timeout: float = 150.0) -> None:
+        """Wait until the process has ended.
+
+        :raises ServerFailed: it is still running after ``timeout`` seconds.
+        """
+        deadline = time.monotonic() + timeout
+        while self.running:
+            if time.monotonic() > deadline:
+                raise self._failure(f"did not end within {timeout:g} s")
+            time.sleep(POLL_INTERVAL)
+
+    def _signal(self, number: int) -> None:
+        # the id of a process that has ended may be that of another one by now
+        if not self.running:
+            raise ServerFailed("the server is not running")
+        os.kill(self.pid, number)
+
     def reload(self, config: str) -> None:
         """Replace the configuration file, send SIGHUP, and wait until the reload is complete.
 
@@ -233,7 +295,7 @@ class ChildServer:
             raise ServerFailed("the server was started without a configuration to replace")
         (self.directory / "server.conf").write_text(config, encoding="utf-8")
         before = len(self.log)
-        os.kill(self.pid, signal.SIGHUP)
+        self._signal(signal.SIGHUP)
         deadline = time.monotonic() + STOP_TIMEOUT
         while "Reloaded server configuration" not in (answer := self.log[before:]):
             if "Failed to reload" in answer or not self.running or time.monotonic() > deadline:
@@ -262,7 +324,9 @@ class ChildServer:
         arguments = ["-a", "127.0.0.1", "--ports_file_dir", str(self.directory)]
         arguments += ["-p", str(self._port), *self._args]
         environment = self._environment()
-        if not self._foreign and (forked := start_server(arguments, log, environment)):
+        if not self._foreign and (
+            forked := start_server(arguments, log, environment, at_once=self._forks_at_once)
+        ):
             return forked
         command = [*self._command, *arguments]
         try:

@@ -31,16 +31,23 @@ __all__ = ["ForkedServer", "serve", "start_server"]
 #: The first entry of the path is removed, so that the server is not imported from the current
 #: directory.
 _PROGRAM = "import sys; del sys.path[0]; from pubsub.testing.forkserver import serve; serve()"
-#: modules that servers import only for certain features
+#: Modules that servers import only for certain features. None of them may load the Raft library,
+#: whose threads a fork would lack.
 _FEATURES = (
     "pubsub.auth.nkeys",
     "pubsub.auth.passwords",
     "pubsub.auth.users",
+    "pubsub.config.written",
+    "pubsub.consensus.host",
+    "pubsub.jetstream.clustered",
+    "pubsub.jetstream.replicas.raft_log",
     "pubsub.monitor.server",
     "pubsub.parts.gateways",
     "pubsub.parts.leafnodes",
     "pubsub.parts.links",
+    "pubsub.parts.replication",
     "pubsub.parts.routes",
+    "pubsub.parts.stores",
     "pubsub.router.native.engine",
     "pubsub.transport.reactor",
     "pubsub.transport.tls",
@@ -58,6 +65,9 @@ _INTERVAL = 0.002
 #: a variable that differs for each test, and that servers do not use
 _UNUSED = "PYTEST_CURRENT_TEST"
 
+#: by process id; ``None`` while the server is running
+_ExitCodes = dict[int, int | None]
+
 
 class _ForkServer:
     """The process that has imported the modules.
@@ -68,6 +78,7 @@ class _ForkServer:
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._owner = os.getpid()
         self._lock = threading.Lock()
+        self._number = 0
         self._channel, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._channel.settimeout(_LONGEST_WAIT)
         with theirs:
@@ -91,13 +102,15 @@ class _ForkServer:
         :raises OSError: the process has ended, or does not answer.
         """
         with self._lock:
-            data = json.dumps(parameters).encode()
+            self._number += 1
+            data = json.dumps({**parameters, "number": self._number}).encode()
             socket.send_fds(self._channel, [data], descriptors)
-            answer = self._channel.recv(_LONGEST)
-        if not answer:
-            raise BrokenPipeError("the process that starts servers has ended")
-        found: int | None = json.loads(answer)
-        return found
+            while answer := self._channel.recv(_LONGEST):
+                number, found = json.loads(answer)
+                # Ctrl-C or the time limit of a test may have left an earlier answer unread.
+                if number == self._number:
+                    return None if found is None else int(found)
+        raise BrokenPipeError("the process that starts servers has ended")
 
 
 class ForkedServer:
@@ -149,7 +162,11 @@ _fork_servers: dict[tuple[int, frozenset[tuple[str, str]]], _ForkServer | None] 
 
 
 def start_server(
-    arguments: Sequence[str], log: IO[bytes], environment: Mapping[str, str]
+    arguments: Sequence[str],
+    log: IO[bytes],
+    environment: Mapping[str, str],
+    *,
+    at_once: bool = False,
 ) -> ForkedServer | None:
     """Start a server; return ``None`` if the caller has to start it in the usual way.
 
@@ -158,16 +175,17 @@ def start_server(
 
     :param arguments: of ``pubsub-server``.
     :param log: the file for its output.
+    :param at_once: fork the first server, too.
     """
     if sys.platform != "linux" or sys.implementation.name != "cpython":
         return None
     items = frozenset(item for item in environment.items() if item[0] != _UNUSED)
     # a fork of this process must not use the fork servers of its parent
     key = (os.getpid(), items)
-    if key not in _fork_servers:
+    if key not in _fork_servers and not at_once:
         _fork_servers[key] = None
         return None
-    fork_server = _fork_servers[key]
+    fork_server = _fork_servers.get(key)
     if fork_server is None:
         fork_server = _fork_servers[key] = _ForkServer(dict(items))
     request = {"arguments": list(arguments), "directory": os.getcwd()}
@@ -182,24 +200,29 @@ def serve() -> NoReturn:
     # the tests also receive the interrupt, and stop their servers
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     channel = socket.socket(fileno=os.dup(0))
-    running: set[int] = set()
+    codes: _ExitCodes = {}
     while True:
-        data, descriptors, _, _ = socket.recv_fds(channel, _LONGEST, 1)
+        try:
+            data, descriptors, _, _ = socket.recv_fds(channel, _LONGEST, 1)
+        except ConnectionError:
+            # the tests have ended before they read an answer
+            data = b""
         if not data:
-            _end(running)
+            _end(codes)
             os._exit(0)
         request = json.loads(data)
         if "poll" in request:
-            answer = _poll(request["poll"], running)
+            answer = _poll(request["poll"], codes)
         else:
             answer = os.fork()
             if not answer:
                 channel.close()
                 _set_up_process(request, descriptors[0])
                 sys.exit(main())
-            running.add(answer)
+            codes[answer] = None
             os.close(descriptors[0])
-        channel.send(json.dumps(answer).encode())
+        with contextlib.suppress(ConnectionError):
+            channel.send(json.dumps([request["number"], answer]).encode())
 
 
 def _load() -> Callable[[], int]:
@@ -230,22 +253,24 @@ def _set_up_process(request: dict[str, Any], log: int) -> None:
     sys.argv = ["pubsub-server", *request["arguments"]]
 
 
-def _poll(pid: int, running: set[int]) -> int | None:
-    found, status = os.waitpid(pid, os.WNOHANG)
-    if not found:
-        return None
-    running.discard(pid)
-    return os.waitstatus_to_exitcode(status)
+def _poll(pid: int, codes: _ExitCodes) -> int | None:
+    if codes[pid] is None:
+        found, status = os.waitpid(pid, os.WNOHANG)
+        if found:
+            codes[pid] = os.waitstatus_to_exitcode(status)
+    return codes[pid]
 
 
-def _end(running: set[int]) -> None:
+def _end(codes: _ExitCodes) -> None:
     """End the remaining servers, with SIGKILL if necessary."""
     deadline = time.monotonic() + _PATIENCE
+    running = [pid for pid, code in codes.items() if code is None]
     for pid in running:
         os.kill(pid, signal.SIGTERM)
+        # a test may have paused it
+        os.kill(pid, signal.SIGCONT)
     while running and time.monotonic() < deadline:
-        for pid in tuple(running):
-            _poll(pid, running)
+        running = [pid for pid in running if _poll(pid, codes) is None]
         time.sleep(_INTERVAL)
     for pid in running:
         os.kill(pid, signal.SIGKILL)

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from pubsub.testing.child import ChildServer
+    from pubsub.testing.cluster import ChildCluster
 
-__all__ = ["ServerFactory"]
+__all__ = ["ClusterFactory", "ServerFactory"]
 
 
 class ServerFactory(Protocol):
@@ -18,3 +19,10 @@ class ServerFactory(Protocol):
         self, config: str | None = None, args: Sequence[str] = (), *, jetstream: bool = False
     ) -> ChildServer:
         """Start a server; it is stopped and checked at the end of the test."""
+
+
+class ClusterFactory(Protocol):
+    """The fixture ``pubsub_cluster_factory``."""
+
+    def __call__(self, config: str | None = None, *, size: int = 3) -> ChildCluster:
+        """Start a cluster; it is stopped and checked at the end of the test."""

@@ -15,13 +15,17 @@ from typing import TYPE_CHECKING, Literal
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
-from pubsub.testing.interfaces import ServerFactory
+from pubsub.testing.interfaces import ClusterFactory, ServerFactory
 
 if TYPE_CHECKING:
+    from pubsub.testing.cluster import ChildCluster
     from pubsub.testing.inprocess import InProcessServer
 
 __all__ = [
+    "ClusterFactory",
     "ServerFactory",
+    "pubsub_cluster",
+    "pubsub_cluster_factory",
     "pubsub_inprocess",
     "pubsub_server",
     "pubsub_server_factory",
@@ -94,11 +98,40 @@ def pubsub_server_factory(
 
 @pytest.fixture(scope=_scope)
 def pubsub_server(pubsub_server_factory: ServerFactory) -> ChildServer:
-    """A server in a child process, with monitoring, on free ports."""
+    """A server in a child process, with JetStream and monitoring, on free ports."""
     try:
-        return pubsub_server_factory(None, ["-m", "-1"])
+        return pubsub_server_factory(None, ["-m", "-1"], jetstream=True)
     except ServerFailed as error:
         # no line of the test is involved, so message and log are sufficient
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
+
+
+@pytest.fixture
+def pubsub_cluster_factory(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ClusterFactory]:
+    """Starts clusters: ``pubsub_cluster_factory(config, size=5)``."""
+    from pubsub.testing.cluster import ChildCluster
+
+    command = _command(request.config)
+    with ExitStack() as stack:
+
+        def start(config: str | None = None, *, size: int = 3) -> ChildCluster:
+            __tracebackhide__ = True
+            directory = tmp_path_factory.mktemp("pubsub", numbered=True)
+            cluster = ChildCluster(directory, config, size=size, command=command)
+            stack.callback(cluster.stop)
+            return cluster.start()
+
+        yield start
+
+
+@pytest.fixture
+def pubsub_cluster(pubsub_cluster_factory: ClusterFactory) -> ChildCluster:
+    """Three servers that replicate streams, which the test can kill, pause and partition."""
+    try:
+        return pubsub_cluster_factory()
+    except ServerFailed as error:
         raise pytest.fail.Exception(str(error), pytrace=False) from None
 
 

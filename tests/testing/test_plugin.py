@@ -21,6 +21,8 @@ _ASYNCIO = """
             subscription = await client.subscribe("greet.*")
             await client.publish("greet.joe", b"hello")
             message = await subscription.next_msg()
+            await client.jetstream().add_stream(name="S")
+            assert (await client.jetstream().publish("S", b"")).seq == 1
             await client.drain()
             return message.data
 

@@ -13,7 +13,7 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from pubsub.testing.child import ChildServer
-from tests.crash.cluster.network import Network
+from pubsub.testing.relays import RouteRelays
 from tests.crash.lab import ROOT, Broken
 from tests.crash.recording import Storage
 from tests.ports import free_port
@@ -134,7 +134,7 @@ class Machine:
 
 
 def create_machines(
-    directory: Path, library: Path, network: Network, count: int, jetstream: str = ""
+    directory: Path, library: Path, network: RouteRelays, count: int, jetstream: str = ""
 ) -> list[Machine]:
     """Return servers whose routes all pass the network."""
     ports = [free_port() for _ in range(count)]

@@ -9,9 +9,9 @@ from pathlib import Path
 from random import Random
 
 from pubsub.testing.child import ServerFailed
+from pubsub.testing.relays import RouteRelays
 from tests.crash.clients import Totals
 from tests.crash.cluster.machines import Machine, create_machines
-from tests.crash.cluster.network import Network
 from tests.crash.cluster.requests import RECOVERY, Connections, Unknown, eventually
 from tests.crash.cluster.workloads import Bucket, Log, OrderedQueue, Queue, Workload
 from tests.crash.lab import Broken
@@ -45,7 +45,7 @@ class Scenario:
         self.chance = chance = Random(seed)
         self.totals = totals
         self.replicas = replicas
-        self.network = Network()
+        self.network = RouteRelays()
         options = f'key: "{"0123456789abcdef" * 2}"' if encrypted else ""
         self.machines = create_machines(directory, library, self.network, servers, options)
         self.fragile = chance.sample(self.machines, (replicas - 1) // 2)
