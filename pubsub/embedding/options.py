@@ -32,7 +32,12 @@ def load_options(path: str, keywords: Mapping[str, object]) -> Loaded:
     :raises pubsub.errors.ConfigError: the file or a keyword is invalid.
     """
     entries = parse_file(path, read_file, os.environ) if path else {}
-    entries = _merged(entries, _entries(keywords, ()), "")
+    given = _entries(keywords, ())
+    block = given.get("jetstream", Token(False)).value
+    if isinstance(block, dict) and (key := _keys(block, "jetstream").get("store_dir")):
+        # the file may have this option at its top level, which takes precedence over the block
+        given.setdefault("store_dir", block[key])
+    entries = _merged(entries, given, "")
     loaded = from_written(read_entries(path, _on_loopback(entries, "")), path, read_file, {})
     for entry in loaded.options.listen:
         # their output would wait for a timer of that reactor
@@ -93,10 +98,16 @@ def _merged(below: dict[str, Token], above: dict[str, Token], block: str) -> dic
     return merged
 
 
+def _keys(entries: dict[str, Token], block: str) -> dict[str, str]:
+    """Return the keys as they are written, by the names of their options."""
+    rows = children(block)
+    return {rows[key.lower()].name: key for key in entries if key.lower() in rows}
+
+
 def _on_loopback(entries: dict[str, Token], block: str) -> dict[str, Token]:
     """Add a host to each listener without one, and a port for clients."""
     rows, entries = children(block), dict(entries)
-    given = {rows[key.lower()].name: key for key in entries if key.lower() in rows}
+    given = _keys(entries, block)
     if "listen" not in given and (not block or "port" in given):
         entries.setdefault(given.get("host", "host"), Token(LOOPBACK))
         entries.setdefault(given.get("port", "port"), Token(RANDOM_PORT))
