@@ -20,7 +20,7 @@ from pubsub.embedding.thread import NOT_RUNNING, ServeArguments, ServerRun
 from pubsub.errors import PubSubError
 from pubsub.server import PubSubServer
 
-__all__ = ["EmbeddedServer", "serve"]
+__all__ = ["serve", "EmbeddedServer"]
 
 _T = TypeVar("_T")
 
@@ -156,7 +156,8 @@ class EmbeddedServer:
         run = self._create_run()
         run.start()
         try:
-            self._listeners = asdict(await asyncio.wrap_future(run.ready))
+            ports = await asyncio.wrap_future(run.ready)
+            self._listeners = asdict(ports)
         except BaseException:
             await self.__aexit__()
             raise

@@ -31,7 +31,7 @@ def connected(server, **fields) -> Iterator[BinaryIO]:
 def log_in(server, **fields) -> bytes:
     """Return the server's answer to CONNECT and PING."""
     with connected(server, **fields) as stream:
-        return stream.readline()
+        return next(line for line in stream if line != b"PING\r\n")
 
 
 async def store(server, **options) -> int:

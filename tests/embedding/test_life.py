@@ -30,7 +30,7 @@ from tests.patience import PATIENCE, wait_for
 def run_program(text: str, *arguments: object) -> str:
     command = [sys.executable, "-c", dedent(text), *map(str, arguments)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
-    assert (done.returncode, done.stderr) == (0, "")
+    assert (done.returncode, done.stderr) == (0, ""), done.stderr
     return done.stdout
 
 
@@ -43,6 +43,13 @@ def test_servers_run_side_by_side_and_after_one_another(run):
             return await store(one)
 
     assert [run(main()), run(main())] == [1, 1]
+
+
+def test_server_runs_without_epoll_and_the_compiled_router(monkeypatch):
+    monkeypatch.delattr("select.epoll", raising=False)
+    with serve(jetstream=True, router="python") as server:
+        assert "EPoll" not in server.submit(lambda inner: repr(inner.clock)).result()
+        assert asyncio.run(store(server)) == 1
 
 
 def test_threads_have_a_server_each():
@@ -81,7 +88,7 @@ def test_nothing_is_left_behind(tmp_path):
     authority = Authority(tmp_path)
     issued = authority.issue("server")
     program = """
-        import asyncio, os, re, signal, socket, ssl, sys, tempfile, threading, time
+        import asyncio, logging, os, re, signal, socket, ssl, sys, tempfile, threading, time
         from http.client import HTTPSConnection
         from pathlib import Path
         import nats
@@ -95,6 +102,8 @@ def test_nothing_is_left_behind(tmp_path):
         def descriptors():
             return sorted(os.path.realpath(p) for p in Path("/proc/self/fd").iterdir())
 
+        # asyncio warns about the way in which nats-py ends TLS
+        logging.getLogger("asyncio").setLevel(logging.ERROR)
         tempfile.tempdir, ca, cert, key = sys.argv[1:]
         before, context = state(), ssl.create_default_context(cafile=ca)
         from pubsub.embed import serve
@@ -114,7 +123,7 @@ def test_nothing_is_left_behind(tmp_path):
             page.close()
 
         left = []
-        for backend in ("files", "sqlite", "files"):
+        for backend in ("file", "sqlite", "file"):
             with serve(
                 jetstream={"backend": backend}, https_port=-1, log_stalls="1m",
                 tls={"cert_file": cert, "key_file": key, "timeout": 30}, authenticators=[accept],
@@ -208,13 +217,25 @@ def test_end_closes_clients_and_frees_port_and_store(tmp_path, free_port):
             socket.create_connection((server.host, server.port))
 
 
-def test_port_or_store_in_use_is_an_error(tmp_path):
-    with serve(jetstream=True, store_dir=tmp_path) as first:
+@pytest.mark.parametrize("backend", ["file", "sqlite"])
+def test_port_or_store_in_use_is_an_error(tmp_path, backend):
+    threads, block = set(threading.enumerate()), {"backend": backend}
+    with serve(jetstream=block, store_dir=tmp_path) as first:
         with pytest.raises(PubSubError, match="already in use"):
-            serve(port=first.port, jetstream=True).start()
+            serve(port=first.port, jetstream=block).start()
         with pytest.raises(PubSubError, match="in use by another server"):
-            serve(jetstream=True, store_dir=tmp_path).start()
+            serve(jetstream=block, store_dir=tmp_path).start()
         assert asyncio.run(store(first)) == 1
+    assert set(threading.enumerate()) <= threads
+
+
+def test_store_opens_after_a_start_with_the_wrong_key(tmp_path):
+    server = serve(jetstream={"key": "right"}, store_dir=tmp_path)
+    for sequence in (1, 2):
+        with server:
+            assert asyncio.run(store(server)) == sequence
+        with pytest.raises(PubSubError, match="key"):
+            serve(jetstream={"key": "wrong"}, store_dir=tmp_path).start()
 
 
 def test_wrong_use_is_named():
@@ -281,6 +302,7 @@ def test_https_requests_need_no_global_reactor(tmp_path):
     assert answers[0].code == 200
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(missing() is not None, reason="needs the Raft library")
 def test_embedded_servers_replicate_a_stream(free_port):
     """In a process of its own, which keeps the threads of the Raft library."""

@@ -28,7 +28,7 @@ MODULES = """
     jetstream.store.revocable main part_interfaces parts.part passwd plugins router.choose
     router.python.backend router.subjects router_interfaces server service steps store_interfaces
     tap testing.child testing.inprocess testing.plugin transport.inprocess values.accounts
-    wire.headers
+    wire.headers embed testing.cluster transport.http_agent
 """.split()  # noqa: SIM905
 #: Of their members, only those of their interfaces are public.
 _BEHIND_INTERFACES = ("PythonLink", "PythonRouter")

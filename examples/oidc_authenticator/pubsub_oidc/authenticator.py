@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
+from io import BytesIO
 from typing import Any
 
 from twisted.internet.defer import Deferred
+from twisted.internet.task import Cooperator
 from zope.interface import implementer
 
 from pubsub.errors import AuthenticationFailed
@@ -43,14 +45,19 @@ class OidcAuthenticator:
         """Called before the first client connects: create an HTTP client."""
         # Imported here, because listing the plugins does not need it.
         from treq.client import HTTPClient
-        from twisted.web.client import HTTPConnectionPool
+        from twisted.web.client import FileBodyProducer, HTTPConnectionPool
 
         from pubsub.transport.http_agent import create_agent
 
         # the server's reactor, which is not the global one if the server is embedded
         pool = HTTPConnectionPool(server.clock)
         agent = create_agent(server.clock, connect_timeout=self._settings.timeout, pool=pool)
-        self.use_client(HTTPClient(agent).post, server.clock)
+        steps = Cooperator(scheduler=lambda step: server.clock.callLater(0, step))
+
+        def body(form: bytes) -> FileBodyProducer:
+            return FileBodyProducer(BytesIO(form), steps)
+
+        self.use_client(HTTPClient(agent, data_to_body_producer=body).post, server.clock)
         self._close = pool.closeCachedConnections
 
     def use_client(self, post: Callable[..., Deferred[Any]], clock: Any) -> None:

@@ -119,14 +119,10 @@ class FileStore:
         self._is_recovered = False
         journals = f"{directory}/{JOURNALS}"
         journal = Journal(disk, journals) if disk.needs_journal else None
-        self._group = GroupCommit(disk, clock, in_thread, sync_interval, journal)
-        self.syncs = self._group.syncs
         #: groups of threads that wait for a distant archive
         self._patient: list[PatientThreads] = []
         if archive is not None and IDistantArchive.providedBy(archive):
             archive = FetchedArchive(archive, self._patient_threads(clock))
-            # uploads must not delay clients that read
-            self._group.in_patient_thread = self._patient_threads(clock)
         #: fire when streams are not being opened or moved any more; ``None`` once the store closes
         self._moving: set[Deferred[None]] | None = set()
         try:
@@ -136,16 +132,22 @@ class FileStore:
                     check_journals(disk, journals, self._findings)
                 self._manifest = Manifest(disk, directory, self._findings)
                 self._framed = self._open_files(extras.keys, archive)
+                self._files = OpenFiles(self._framed)
+                self._marker.write()
+                self._directories = StreamDirectories(directory, disk, self._framed, self._manifest)
+                self._directories.make_missing()
+                disk.sync_directory(directory)
             except (OSError, StoreFailed):
                 self._marker.release()
                 raise
-            self._files = OpenFiles(self._framed)
-            self._marker.write()
-            self._directories = StreamDirectories(directory, disk, self._framed, self._manifest)
-            self._directories.make_missing()
-            disk.sync_directory(directory)
         except OSError as error:
             raise store_failed(f"open the store in {directory}", error) from error
+        # only now, since a refused store would leave its thread in a program that goes on
+        self._group = GroupCommit(disk, clock, in_thread, sync_interval, journal)
+        self.syncs = self._group.syncs
+        if isinstance(archive, FetchedArchive):
+            # uploads must not delay clients that read
+            self._group.in_patient_thread = self._patient_threads(clock)
         self._group.reserve.open(directory)
         self._open = OpenStreams(self._manifest, in_thread, self._group.slices)
         self._group.note_ends = self._open.note_ends
