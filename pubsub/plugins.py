@@ -380,7 +380,8 @@ class NamedPlugins:
         :raises pubsub.errors.ConfigError: a plugin cannot use its options.
         """
         for index, entry in enumerate(entries):
-            made = entry.instance
+            # a PluginInstance has its object already
+            made = getattr(entry, "instance", None)
             if made is None:
                 with concerning(self._option, index):
                     made = self._create(self._find(entry.name), entry, server)

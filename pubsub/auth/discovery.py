@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pubsub.config.blocks.authorization.options import PluginInstance
 from pubsub.config.options import Options
 from pubsub.errors import BackendUnavailable, ConfigError, NotConfigured
 from pubsub.interfaces import IAuthenticator, IAuthenticatorPlugin
@@ -90,7 +91,8 @@ def _named(options: Options) -> Iterator[tuple[str, Path, Options, Any]]:
         yield authorization.plugin, ("plugin",), options, None
     for index, entry in enumerate(authorization.plugins):
         own = replace(authorization, plugin=entry.name, options=entry.options)
-        yield entry.name, ("plugins", index), replace(options, authorization=own), entry.instance
+        instance = entry.instance if isinstance(entry, PluginInstance) else None
+        yield entry.name, ("plugins", index), replace(options, authorization=own), instance
 
 
 def _find(

@@ -15,7 +15,8 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from zope.interface import alsoProvides, implementer
 
-from pubsub.config.options import Options, PluginOptions
+from pubsub.config.blocks.authorization.options import PluginInstance
+from pubsub.config.options import Options
 from pubsub.embedding.coroutines import CoroutineRunner
 from pubsub.errors import InvalidOption
 from pubsub.interfaces import (
@@ -46,10 +47,10 @@ class ApplicationObjects:
         self, authenticators: Sequence[object], hooks: Sequence[object], runner: CoroutineRunner
     ) -> None:
         self._authenticators = tuple(
-            PluginOptions(_name(each), instance=_Authenticator(each, runner))
+            PluginInstance(_name(each), instance=_Authenticator(each, runner))
             for each in authenticators
         )
-        self._hooks = tuple(PluginOptions(_name(each), instance=_Hook(each)) for each in hooks)
+        self._hooks = tuple(PluginInstance(_name(each), instance=_Hook(each)) for each in hooks)
         # one object may be both
         self._objects = {id(each): each for each in (*authenticators, *hooks)}
         for each in self._objects.values():

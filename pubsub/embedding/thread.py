@@ -75,7 +75,7 @@ class ServerRun:
         # so that a cancelled task that awaits them does not cancel them
         self.ready.set_running_or_notify_cancel()
         self.ended.set_running_or_notify_cancel()
-        self.server_log = EmbeddedLog(LogSettings())
+        self.server_log = EmbeddedLog()
         self._arguments = arguments
         self._process = os.getpid()
         self._reactor = create_reactor()
@@ -219,7 +219,8 @@ class ServerRun:
             self._log.warn("The temporary store cannot be removed: {error}", error=error)
 
     def _report_end(self) -> None:
-        self._server = None
+        # The application may keep this object, but not the server's memory with it.
+        del self._server, self._reactor, self._runner, self._objects
         self.ended.set_result(None)
         if not self.ready.done():
             self.ready.set_exception(self._error)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import socket
 import subprocess
 import sys
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from textwrap import dedent
@@ -22,6 +24,7 @@ from pubsub.embed import serve
 from pubsub.errors import PubSubError
 from pubsub.monitor.dashboard.log import LogTail
 from pubsub.server import PubSubServer
+from tests import databases
 from tests.certs import Authority
 from tests.embedding.clients import PONG, connected, log_in, options_of, store
 from tests.patience import PATIENCE, wait_for
@@ -236,6 +239,26 @@ def test_store_opens_after_a_start_with_the_wrong_key(tmp_path):
             assert asyncio.run(store(server)) == sequence
         with pytest.raises(PubSubError, match="key"):
             serve(jetstream={"key": "wrong"}, store_dir=tmp_path).start()
+
+
+def test_memory_of_a_stopped_server_is_freed():
+    with serve(jetstream=True) as server:
+        asyncio.run(store(server))
+        streams = server.submit(lambda inner: weakref.ref(inner.jetstream)).result()
+    gc.collect()
+    assert streams() is None
+
+
+@pytest.mark.slow
+def test_threads_of_postgresql_end_with_the_server():
+    if reason := databases.missing():
+        pytest.skip(reason)
+    database = databases.database()
+    url, threads = database.url_of(database.new_database()), set(threading.enumerate())
+    for sequence in (1, 2):
+        with serve(jetstream={"backend": "postgresql", "backend_options": {"url": url}}) as server:
+            assert asyncio.run(store(server)) == sequence
+        assert set(threading.enumerate()) <= threads
 
 
 def test_wrong_use_is_named():

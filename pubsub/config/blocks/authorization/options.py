@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions
 
-__all__ = ["AuthorizationOptions", "CalloutOptions", "PluginOptions"]
+__all__ = ["AuthorizationOptions", "CalloutOptions", "PluginInstance", "PluginOptions"]
 
 
 @dataclass(frozen=True)
@@ -17,7 +17,12 @@ class PluginOptions:
     name: str
     #: passed to the plugin as they were written
     options: Mapping[str, object] = field(default_factory=dict, repr=False)
-    #: an object that a program has made, which is used in place of a plugin with this name
+
+
+@dataclass(frozen=True)
+class PluginInstance(PluginOptions):
+    """An entry whose object a program has made. Its name is only for the log."""
+
     instance: object = field(default=None, repr=False)
 
 
