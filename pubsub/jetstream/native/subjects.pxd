@@ -21,8 +21,6 @@ cdef class SubjectTable:
     cdef Chains by_number
     cdef uint32_t secret
     cdef readonly uint32_t numbers
-    # no higher slot is in use while the table is being emptied; 0 before
-    cdef uint32_t remaining
     cdef Subject* find(self, const char* text, size_t length, uint32_t h) noexcept
     cdef Subject* existing(self, uint32_t number) except NULL
     cdef Subject* reserve_number(self, uint32_t number, uint64_t seq) except NULL
