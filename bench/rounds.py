@@ -17,8 +17,9 @@ from bench import publishing
 from bench.generator import Failure
 from bench.machine import describe, one_line
 from bench.publishing import MIN_ROUNDS, Conditions
+from bench.report import ratio_cell, table
 from bench.servers import Server, ServerFailed, named_version
-from bench.stats import Spread, spread
+from bench.stats import Spread, ratios, spread
 
 __all__ = ["Benchmark", "Plan", "Rounds", "add_round_options", "plan_for"]
 
@@ -100,6 +101,26 @@ class Rounds:
             for key, label in self.labels.items()
         ]
 
+    def comparison(self, metrics: Mapping[str, tuple[str, str]]) -> str:
+        """Return a table with the ratio to each peer, given the title and format of each metric."""
+        ours, *peers = self.labels
+        lines = []
+        for row in self.rows():
+            for metric, (title, form) in metrics.items():
+                values = {key: self.values(row, key, metric) for key in self.labels}
+                if not any(values.values()):
+                    continue
+                line = [f"{row}: {title}"]
+                for key, own in values.items():
+                    line.append(form.format(spread(own).median) if own else "–")
+                    if key in peers:
+                        quotients = ratios(values[ours], own) if values[ours] and own else []
+                        line.append(ratio_cell(spread(quotients) if quotients else None))
+                lines.append(line)
+        header = ["", self.labels[ours]]
+        header += [cell for key in peers for cell in (self.labels[key], "ratio")]
+        return table(header, lines)
+
     def missing(self) -> list[str]:
         """Name the rows and servers that lack a round."""
         return [
@@ -150,8 +171,8 @@ class Benchmark:
         try:
             found = self._load() if options.replay else self._measure(options, argv)
             tables = self.tables(found)
-            for title, table in tables.items():
-                print(f"{title}\n\n{table}\n")
+            for title, text in tables.items():
+                print(f"{title}\n\n{text}\n")
             print(found.conditions.text())
             if options.publish and found.rows():
                 chosen = {name: tables[title] for name, title in self.published.items()}

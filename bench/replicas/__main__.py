@@ -11,10 +11,8 @@ from pathlib import Path
 
 from bench.replicas.cluster import running_cluster
 from bench.replicas.rows import ROWS, Work
-from bench.report import ratio_cell, table
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import Server, add_server_options, chosen_servers
-from bench.stats import ratios, spread
 
 __all__ = ["BENCHMARK", "main"]
 
@@ -76,23 +74,7 @@ def _plan(options: argparse.Namespace) -> Plan:
 
 
 def _tables(found: Rounds) -> dict[str, str]:
-    ours, *peers = found.labels
-    lines = []
-    for row in found.rows():
-        for metric, (title, form) in _METRICS.items():
-            values = {key: found.values(row, key, metric) for key in found.labels}
-            if not any(values.values()):
-                continue
-            line = [f"{row}: {title}"]
-            for key, own in values.items():
-                line.append(form.format(spread(own).median) if own else "–")
-                if key in peers:
-                    quotients = ratios(values[ours], own) if values[ours] and own else []
-                    line.append(ratio_cell(spread(quotients) if quotients else None))
-            lines.append(line)
-    header = ["", found.labels[ours]]
-    header += [cell for key in peers for cell in (found.labels[key], "ratio")]
-    return {_TITLE: table(header, lines)}
+    return {_TITLE: found.comparison(_METRICS)}
 
 
 BENCHMARK = Benchmark("replicas", _plan, _tables, {"replicas": _TITLE})

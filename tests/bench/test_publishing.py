@@ -16,6 +16,7 @@ from bench.bystanders import __main__ as bystanders
 from bench.generator import Failure
 from bench.growth import __main__ as growth
 from bench.links import __main__ as links
+from bench.mqtt import __main__ as mqtt
 from bench.publishing import RESULTS_PAGE, Conditions
 from bench.replicas import __main__ as replicas
 from bench.report import table
@@ -63,7 +64,9 @@ def test_page_that_lacks_a_mark_is_not_changed(read: Read) -> None:
     assert read(RESULTS_PAGE) == before
 
 
-@pytest.mark.parametrize("program", [alternatives, bystanders, growth, links, replicas, streams])
+@pytest.mark.parametrize(
+    "program", [alternatives, bystanders, growth, links, mqtt, replicas, streams]
+)
 def test_page_has_the_marks_of_a_program(program: object, read: Read) -> None:
     benchmark: Benchmark = vars(program)["BENCHMARK"]
     publishing.write(benchmark.page, dict.fromkeys(benchmark.published, TABLE), CONDITIONS)

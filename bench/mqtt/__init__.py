@@ -1,0 +1,1 @@
+"""Measures MQTT beside nats-server and mosquitto."""
