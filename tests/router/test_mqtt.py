@@ -109,6 +109,24 @@ def test_max_payload_counts_the_header(fleet: Fleet) -> None:
     assert isinstance(device.faults[0], MaximumPayloadViolation)
 
 
+@pytest.mark.parametrize("flags", [QOS1, QOS2, RETAIN])
+def test_no_copy_exceeds_max_payload(fleet: Fleet, flags: int) -> None:
+    fleet.keep()
+    for size in range(0, 300, 3):
+        device = fleet.device(5, session=b"K" * 20)
+        device.link.options = replace(OPTIONS, max_payload=300)
+        properties = b"\x26\0\x0bNats-Msg-Id\0\x09=========" * (size % 2)
+        device.say(publish(b"s/1", bytes(size), flags, v5=properties))
+    assert 250 < max(len(headers + payload) for _, _, headers, payload in fleet.kept) <= 300
+
+
+def test_only_mqtt_3_1_may_set_unused_flags(fleet: Fleet) -> None:
+    fleet.device(0).say(b"\x14\x06\0\4MQTT")
+    fleet.device(0).say(b"\x14\x08\0\6MQIsdp")
+    assert calls(fleet, "packet_received") == [(0x14, b"\0\6MQIsdp")]
+    assert [fleet.device(version).say(b"\xc2\0") for version in (3, 4)] == [PONG, b""]
+
+
 def test_wildcards_skip_dollar_topics_and_subjects_without_a_topic(fleet: Fleet) -> None:
     device = fleet.device()
     for text in (b"#", b"+/a", b"$b/#"):

@@ -37,10 +37,10 @@ from pubsub.router.native.output cimport queue_bytes, wall_clock
 from pubsub.router.native.turns cimport slice_over, spend, spend_all, wait_for_turn
 from pubsub.router.native.types cimport MQTT, Conn
 
-# first bytes
+# pubsub.wire.mqtt.packets
 cdef enum:
-    CONNECT = 0x10
-    PINGREQ = 0xC0
+    CONNECT = 1
+    PINGREQ = 12
 
 
 cdef class NativeMqttLink(MqttPublisher):
@@ -195,7 +195,7 @@ cdef int read_publish(NativeMqttLink client, int first, Span body) except -1:
     open_buffer(&data)
     try:
         if not convert(client, body, &message, &routing, &names, &data):
-            packets.check_first_byte(first, client.version)
+            packets.check_first_byte(first, body.data[:body.size], client.version)
             packets.parse_publish(first, body.data[:body.size], client.version)
             raise AssertionError("the two codecs disagree about a PUBLISH")
         if names.size > <size_t>conn.core.max_control_line:
@@ -233,7 +233,7 @@ cdef int read_acknowledgement(NativeMqttLink client, int first, Span body) excep
         rest.size and (client.version < 5 or rest.size > 2 or take_number(&rest, rest.size))
     ):
         spend_all(client.conn.core)
-        packets.check_first_byte(first, client.version)
+        packets.check_first_byte(first, body.data[:body.size], client.version)
         reason = packets.parse_acknowledgement(kind, body.data[:body.size], client.version)[1]
     if client.conn.trace:
         (<object>client.conn.handler).traced("in", packets.name_of(kind), b"pi=%d" % packet_id)
@@ -244,7 +244,9 @@ cdef int read_acknowledgement(NativeMqttLink client, int first, Span body) excep
 
 cdef int read_other(NativeMqttLink client, int first, Span body) except -1:
     cdef Conn* conn = client.conn
-    if first == PINGREQ and client.tickets is not None:
+    if first != PINGREQ << 4:
+        packets.check_first_byte(first, body.data[:body.size], client.version)
+    if first >> 4 == PINGREQ and client.tickets is not None:
         if body.size:
             raise malformed("PINGREQ has a body")
         queue_bytes(conn, b"\xd0\0", 2)
@@ -254,7 +256,6 @@ cdef int read_other(NativeMqttLink client, int first, Span body) except -1:
         return 0
     client.is_new = False
     conn.last_input = wall_clock()
-    packets.check_first_byte(first, client.version)
     report(client)
     client.handler.packet_received(first, body.data[:body.size])
     spend_all(conn.core)
@@ -291,7 +292,7 @@ cdef inline bint read_packet(NativeMqttLink client, Span* rest) except -1:
     cdef const uint8_t* p = <const uint8_t*>rest.data
     cdef size_t size = 0
     cdef size_t last = 1
-    if client.is_new and p[0] != CONNECT:
+    if client.is_new and p[0] >> 4 != CONNECT:
         raise protocol_error("the first packet is not CONNECT")
     while True:
         if last == rest.size:

@@ -13,7 +13,7 @@ from libc.string cimport memchr, memcmp
 
 from zope.interface import classImplements
 
-from pubsub.errors import PublishPermissionViolation
+from pubsub.errors import MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.mqtt_faults import not_committed, wrong_packet
 from pubsub.router.mqtt_interfaces import ITickets
@@ -47,6 +47,8 @@ cdef enum:
     EXPIRED_AT_ONCE = 64
     # Units of work for a copy.
     COPYING = 8
+    # What the headers of a copy add at most, besides the texts that they repeat.
+    ADDED = 48
 
 # pubsub.wire.mqtt.reasons
 cdef enum:
@@ -268,6 +270,8 @@ cdef bint admit(MqttPublisher client, Answer answer, Incoming* message) except -
         (<object>conn.handler).traced("in", "MSG_PAYLOAD", <bytes>m.payload[:m.size])
     if is_refused(conn, m, h):
         return False
+    if message.flags:
+        check_copies(client, message)
     if answer is not None:
         distribute(client, answer, message, &sized, h)
     else:
@@ -275,6 +279,21 @@ cdef bint admit(MqttPublisher client, Answer answer, Incoming* message) except -
         if message.flags & RETAIN:
             copy_retained(client, None, message)
     return True
+
+
+cdef int check_copies(MqttPublisher client, Incoming* message) except -1:
+    """Apply ``max_payload`` to the copies: a larger one would end a leaf node's connection."""
+    cdef size_t size = message.headers.size + message.payload.size
+    if message.flags & QOS_BITS and client.session:
+        size += ADDED + len(client.session)
+    if message.flags & RETAIN:
+        size += ADDED + message.subject.size + len(client.retained_lines)
+        # that header is quoted
+        if behind(message.headers, b"\r\nNats-Msg-Id:").data != NULL:
+            size += 2 * message.headers.size
+    if size > <size_t>client.conn.max_payload:
+        raise MaximumPayloadViolation(f"{size} vs {client.conn.max_payload}")
+    return 0
 
 
 cdef inline int route(Conn* conn, Message* m, uint64_t h) except -1:

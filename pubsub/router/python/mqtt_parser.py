@@ -75,7 +75,7 @@ class PythonMqttLink(MqttPublisher):
                 break
             try:
                 first = data[pos]
-                if self._is_new and first != packets.CONNECT << 4:
+                if self._is_new and first >> 4 != packets.CONNECT:
                     raise protocol_error("the first packet is not CONNECT")
                 start, end = packets.parse_length(data[pos : pos + 5], self.max_packet) or (0, 0)
                 if not end or pos + end > len(data):
@@ -91,7 +91,7 @@ class PythonMqttLink(MqttPublisher):
         link, kind = self.link, first >> 4 if self._is_started else 0
         self._is_new = False
         link.last_input = link.router.clock()
-        packets.check_first_byte(first, self.settings.version)
+        packets.check_first_byte(first, body, self.settings.version)
         if kind == packets.PUBLISH:
             self._publish_received(first, body)
         elif packets.PUBACK <= kind <= packets.PUBCOMP:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, cast
 
 from zope.interface import implementer
 
-from pubsub.errors import ClientFault, PublishPermissionViolation
+from pubsub.errors import ClientFault, MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
 from pubsub.router.mqtt_faults import not_committed, wrong_packet
 from pubsub.router.mqtt_interfaces import IMqttHandler, ITickets
@@ -42,6 +42,8 @@ __all__ = ["MqttPublisher", "PythonTickets"]
 _STREAM, _RETAINED, _SESSIONS = 1, 2, 4
 #: Failures in one call of ``expire``: each can close a connection.
 _EXPIRED_AT_ONCE = 64
+#: What the headers of a copy add at most, besides the texts that they repeat.
+_ADDED = 48
 
 
 @dataclass(slots=True)
@@ -192,12 +194,25 @@ class MqttPublisher(MqttOutput):
                 link.handler.fault(PublishPermissionViolation(message.subject))
                 answer.reason = Reason.NOT_AUTHORIZED
             elif admit(link, message, data):
+                self._check_copies(flags, message, data)
                 self._distribute(flags, answer, message, data)
             else:
                 answer.reason = Reason.NOT_AUTHORIZED
         if qos:
             self._ring.append(answer)
             self._advance()
+
+    def _check_copies(self, flags: int, message: Message, data: bytes) -> None:
+        """Apply ``max_payload`` to the copies: a larger one would end a leaf node's connection."""
+        session, size, cut = self.settings.session, message.size, message.header_size
+        if flags & 6 and session:
+            size += _ADDED + len(session)
+        if flags & RETAIN:
+            size += _ADDED + len(message.subject) + len(self.settings.retained_lines)
+            # that header is quoted
+            size += 2 * cut if b"\r\nNats-Msg-Id:" in data[:cut] else 0
+        if size > self.link.options.max_payload != -1:
+            raise MaximumPayloadViolation(f"{size} vs {self.link.options.max_payload}")
 
     def _distribute(self, flags: int, answer: _Answer, message: Message, data: bytes) -> None:
         """Publish a message for its subscribers and its keepers."""

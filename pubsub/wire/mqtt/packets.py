@@ -140,20 +140,19 @@ def parse_length(start: bytes, max_packet: int) -> tuple[int, int] | None:
     return None
 
 
-def check_first_byte(first: int, version: int) -> None:
+def check_first_byte(first: int, body: bytes, version: int) -> None:
     """Check that a client may send this type, with these flags."""
     kind, flags = first >> 4, first & 15
-    if kind in (0, CONNACK, SUBACK, UNSUBACK, PINGRESP) or (kind == AUTH and version < 5):
-        raise protocol_error(f"a client cannot send {name_of(kind)}")
     if kind == PUBLISH:
         valid = flags >> 1 in (0, 1, 2, 5, 6)
-    elif kind in (PUBREL, SUBSCRIBE, UNSUBSCRIBE):
-        # MQTT 3.1 repeats these, too.
-        valid = flags == 2 or (version == 3 and flags == DUP | 2)
     else:
-        valid = not flags
-    if not valid:
+        # MQTT 3.1 leaves these bits free.
+        is_oldest = body.startswith(b"\0\6MQIsdp") if kind == CONNECT else version == 3
+        valid = is_oldest or flags == (2 if kind in (PUBREL, SUBSCRIBE, UNSUBSCRIBE) else 0)
+    if kind and not valid:
         raise malformed(f"{name_of(kind)} has the flags {flags:04b}")
+    if kind in (0, CONNACK, SUBACK, UNSUBACK, PINGRESP) or (kind == AUTH and version < 5):
+        raise protocol_error(f"a client cannot send {name_of(kind)}")
 
 
 def connect_version(body: bytes) -> int:
@@ -171,9 +170,9 @@ def parse_connect(body: bytes) -> Connect:
         raise MqttFault(Reason.UNSUPPORTED_PROTOCOL_VERSION, f"unknown protocol level {version}")
     flags, keepalive = fields.number(1), fields.number(2)
     if (
-        flags & 1
+        (version > 3 and flags & 1)
         or flags & _WILL_QOS == _WILL_QOS
-        or (flags & (_WILL_QOS | _WILL_RETAIN) and not flags & _WILL)
+        or (version > 3 and flags & (_WILL_QOS | _WILL_RETAIN) and not flags & _WILL)
         or (version < 5 and flags & (_USERNAME | _PASSWORD) == _PASSWORD)
     ):
         raise malformed(f"CONNECT has the flags {flags:08b}")
