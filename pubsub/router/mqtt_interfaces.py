@@ -35,8 +35,6 @@ class MqttSettings(NamedTuple):
     session: bytes = b""
     #: the first tokens of reply subjects for messages with a Response Topic; ``b""``: no replies
     inbox: bytes = b""
-    #: whole header lines that the copy of a retained message also gets
-    retained_lines: bytes = b""
 
 
 class Grant(NamedTuple):

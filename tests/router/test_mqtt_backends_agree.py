@@ -79,7 +79,6 @@ class Conversation:
             aliases_out=pick([0, 2]),
             session=pick([b"", b"K"]),
             inbox=pick([b"", b"_INBOX.i"]),
-            retained_lines=b"Nmqtt-ROrigin:o\r\n",
         )
         device.subscribe(pick([b"#", b"a/#", b"s/+"]), pick([0, 1, 2]))
         device.link.trace = self.rarely()

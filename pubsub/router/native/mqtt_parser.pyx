@@ -86,7 +86,6 @@ cdef class NativeMqttLink(MqttPublisher):
         self.max_qos = settings.max_qos
         self.session = settings.session
         self.inbox = settings.inbox
-        self.retained_lines = settings.retained_lines
         self.tickets = tickets
         self.is_new = False
 

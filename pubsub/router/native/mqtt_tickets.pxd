@@ -36,7 +36,6 @@ cdef class NativeTickets:
 cdef class MqttPublisher(MqttOutput):
     cdef NativeTickets tickets
     cdef bytes session
-    cdef bytes retained_lines
     cdef int receive_maximum
     # None while it is empty
     cdef object ring

@@ -287,7 +287,7 @@ cdef int check_copies(MqttPublisher client, Incoming* message) except -1:
     if message.flags & QOS_BITS and client.session:
         size += ADDED + len(client.session)
     if message.flags & RETAIN:
-        size += ADDED + message.subject.size + len(client.retained_lines)
+        size += ADDED + message.subject.size
         # that header is quoted
         if behind(message.headers, b"\r\nNats-Msg-Id:").data != NULL:
             size += 2 * message.headers.size
@@ -383,12 +383,12 @@ cdef int publish_copy(
     return 0 if answer is None else fail(answer, b"JetStream is not available")
 
 
-cdef int put_retained_headers(Buffer* out, Incoming* message, bytes lines) except -1:
+cdef int put_retained_headers(Buffer* out, Incoming* message) except -1:
     cdef Span headers = message.headers
     cdef Span subject = message.subject
     if behind(headers, b"\r\nNats-Msg-Id:").data != NULL:
         return put_bytes(out, retained_headers(
-            headers.data[:headers.size], subject.data[:subject.size], not message.payload.size, lines
+            headers.data[:headers.size], subject.data[:subject.size], not message.payload.size
         ))
     put(out, headers.data, headers.size - 2)
     put_bytes(out, b"Nmqtt-RTopic:")
@@ -399,16 +399,14 @@ cdef int put_retained_headers(Buffer* out, Incoming* message, bytes lines) excep
         out.size = headers.size - 2
     put_bytes(out, b"Nmqtt-RFlags:" if message.payload.size else b"Nmqtt-RFlags:-")
     put_decimal(out, message.flags & (QOS_BITS | RETAIN))
-    put_bytes(out, b"\r\n")
-    put_bytes(out, lines)
-    return put_bytes(out, b"\r\n")
+    return put_bytes(out, b"\r\n\r\n")
 
 
 cdef int copy_retained(MqttPublisher client, Answer answer, Incoming* message) except -1:
     cdef Buffer out
     open_buffer(&out)
     try:
-        put_retained_headers(&out, message, client.retained_lines)
+        put_retained_headers(&out, message)
         return publish_copy(
             client.tickets, answer, RETAINED, &out, message.subject, message.payload
         )

@@ -208,7 +208,7 @@ class MqttPublisher(MqttOutput):
         if flags & 6 and session:
             size += _ADDED + len(session)
         if flags & RETAIN:
-            size += _ADDED + len(message.subject) + len(self.settings.retained_lines)
+            size += _ADDED + len(message.subject)
             # that header is quoted
             size += 2 * cut if b"\r\nNats-Msg-Id:" in data[:cut] else 0
         if size > self.link.options.max_payload != -1:
@@ -240,7 +240,7 @@ class MqttPublisher(MqttOutput):
             elif qos == 1:
                 answer.reason = Reason.NO_MATCHING_SUBSCRIBERS
         if keepers & _RETAINED and not answer.failure:
-            own = retained_headers(headers, subject, not payload, self.settings.retained_lines)
+            own = retained_headers(headers, subject, not payload)
             waiting = answer if qos else None
             tickets.copy(waiting, _RETAINED, subject, own, payload)
         if keepers & _SESSIONS and not answer.failure:

@@ -149,8 +149,8 @@ def with_message_id(headers: bytes, session: bytes, packet_id: int, number: int)
     return with_lines(headers, line)
 
 
-def retained_headers(headers: bytes, subject: bytes, is_empty: bool, lines: bytes = b"") -> bytes:
-    """The block of a message in ``$MQTT_rmsgs``: with nats-server's headers, and ``lines``."""
+def retained_headers(headers: bytes, subject: bytes, is_empty: bool) -> bytes:
+    """The block of a message in ``$MQTT_rmsgs``: with nats-server's headers."""
     # That stream must not drop the message as a duplicate of one on another topic.
     headers = _MESSAGE_IDS.sub(
         lambda found: b"\r\nNmqtt-Property:%b=%b" % (_MESSAGE_ID, _quote(found[1])), headers
@@ -158,7 +158,7 @@ def retained_headers(headers: bytes, subject: bytes, is_empty: bool, lines: byte
     topic = to_topic(subject)
     named = b"Nmqtt-RTopic:%b\r\n" % topic if topic and _VALUE.fullmatch(topic) else b""
     flags = b"Nmqtt-RFlags:%b%x\r\n" % (b"-" if is_empty else b"", qos_of(headers) << 1 | 1)
-    return with_lines(headers, named + flags + lines)
+    return with_lines(headers, named + flags)
 
 
 def correlation_line(data: bytes) -> bytes:
