@@ -55,7 +55,7 @@ RAFT_FAILURE = f"{ENGINE}/build-failure.txt"
 
 NATIVE = "pubsub/router/native"
 #: The folders with compiled modules; later ones use the declarations of earlier ones.
-COMPILED = (NATIVE, "pubsub/jetstream/native", "pubsub/wire/native")
+COMPILED = (NATIVE, "pubsub/jetstream/native", "pubsub/wire/native", "pubsub/mqtt/native")
 #: Beside the compiled modules, if they could not be built: the reason, for the log of the server.
 FAILURE = f"{NATIVE}/build-failure.txt"
 #: They use epoll and accept4. No other compiled module depends on them.
@@ -88,6 +88,7 @@ LEVELS = {
             acks atomic_batches columns copying delivery fast_batches keys pages reader removal
             replay republishing runs sequence_sets stored
         """,
+        "mqtt": "runs",
     },
 }
 #: Each leaves out C that no caller needs: function objects with attributes, pickling, the source

@@ -26,6 +26,7 @@ __all__ = [
     "compiled_copies",
     "compiled_delivery",
     "compiled_intake",
+    "compiled_link",
     "compiled_pages",
     "is_compiled_store",
 ]
@@ -38,7 +39,7 @@ def compiled_intake(intake: Intake, stream: StreamContext, head: bytes) -> Any:
     config = stream.config
     if not COMPILED or config.sealed or config.allow_msg_counter or intake.varies:
         return None
-    link = _compiled_link(stream)
+    link = compiled_link(stream)
     if link is None:
         return None
     from pubsub.jetstream.native.intake import CompiledIntake
@@ -59,7 +60,7 @@ def compiled_copies(
         return None
     if config.allow_msg_counter or config.retention == INTEREST:
         return None
-    if _compiled_link(stream) is None:
+    if compiled_link(stream) is None:
         return None
     from pubsub.jetstream.native.copying import CompiledCopies
 
@@ -68,7 +69,7 @@ def compiled_copies(
 
 def compiled_pages(stream: StreamContext) -> Any:
     """The compiled reader for direct gets of many messages; ``None`` if it cannot be used."""
-    link = _compiled_link(stream) if COMPILED else None
+    link = compiled_link(stream) if COMPILED else None
     if link is None:
         return None
     from pubsub.jetstream.native.pages import PageReader
@@ -81,7 +82,7 @@ def is_compiled_store(store: object) -> bool:
     return COMPILED and type(store) in _compiled_classes()[1]
 
 
-def _compiled_link(stream: StreamContext) -> Any:
+def compiled_link(stream: StreamContext) -> Any:
     """The link of the stream's outlet if compiled code can use both the link and the store."""
     link, (link_class, stores) = getattr(stream.outlet, "link", None), _compiled_classes()
     # Stores of third parties are subclasses with methods of their own, which must be called.
@@ -113,7 +114,7 @@ def compiled_delivery(config: ConsumerConfig, stream: StreamContext) -> Any:
     interest = config.ack_policy == ACK_NONE and stream.config.retention != LIMITS
     if not COMPILED or config.priority_groups or interest:
         return None
-    link = _compiled_link(stream)
+    link = compiled_link(stream)
     if link is None:
         return None
     return _delivery_class()(stream.store, stream.outlet, link, config.headers_only)
@@ -136,7 +137,7 @@ def compiled_acks(
 
     :param start: the length of the common prefix of their subjects.
     """
-    link = _compiled_link(stream) if COMPILED else None
+    link = compiled_link(stream) if COMPILED else None
     if link is None:
         return acknowledged
     from pubsub.jetstream.native.acks import CompiledAcks

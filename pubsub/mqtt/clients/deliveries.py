@@ -13,9 +13,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pubsub.auth.permissions import predicates
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.mqtt.channel import BY_FILTERS
 from pubsub.mqtt.encoding import pack_ids
 from pubsub.wire.mqtt.packets import DUP, PUBREC
+
+if COMPILED:
+    from pubsub.mqtt.native.runs import send_new
 
 if TYPE_CHECKING:
     from pubsub.connection.deadlines import Deadline
@@ -46,9 +50,12 @@ class Deliveries:
     def add(self, run: Sequence[Any]) -> None:
         """Send messages, as far as the window allows."""
         session, mqtt = self._session, self._session.mqtt
-        waiting, done = self._waiting or deque(), []
+        waiting = self._waiting or deque()
+        done: list[int] = []
         waiting += run
         is_persistent, has_identifiers = bool(session.name), session.has_identifiers
+        if COMPILED and is_persistent and not (has_identifiers or self._ack_wait):
+            send_new(mqtt, waiting, done)
         while waiting and mqtt.room > 0:
             token, flags, identifier, subject, headers, payload = delivery = waiting.popleft()
             if subject and (

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import go_json, omit_empty
 from pubsub.jetstream import errors
+from pubsub.jetstream.compiled import compiled_link
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.answers import Answers
 from pubsub.mqtt.store.queues import publisher_of
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.mqtt.store.sessions import SessionStore
     from pubsub.mqtt.store.state import Queue, Subscription
+    from pubsub.router_interfaces import Batch
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreFailed
 
@@ -50,12 +52,33 @@ class SessionIntake:
         self._answers = Answers(stream.outlet)
         self._now = self._space = 0
         self._is_in_doubt = False
+        #: the answers of the compiled loop; ``None`` if that cannot be used
+        self._packed: Any = None
+        if state.queues.runs is not None and (link := compiled_link(stream)) is not None:
+            from pubsub.jetstream.native.answers import PackedAnswers
+
+            self._new_packed = partial(PackedAnswers, stream.outlet, link, self._stored)
+            self._packed = self._new_packed()
 
     def begin(self) -> None:
         """Read what is the same for all messages of a step."""
         stream, config = self._stream, self._stream.config
         self._now, self._is_in_doubt = stream.now(), stream.commits.is_in_doubt
         self._space = stream.account.free_space(config.storage, config.num_replicas)
+
+    def receive_run(self, batch: Batch) -> bool:
+        """Process the first messages of a batch in compiled code; return whether it took any."""
+        if self._packed is None:
+            return False
+        queues, before, prompt = self._state.queues, len(batch), self._new_packed()
+        unneeded = self._packed if self._is_in_doubt else prompt
+        queues.trim_cache()
+        self._space = queues.runs.receive(
+            queues, batch, self._now, self._space, self._packed, unneeded
+        )
+        if prompt:
+            prompt.send()
+        return len(batch) < before
 
     def receive(
         self, subject: bytes, reply: bytes, headers: bytes, payload: bytes
@@ -129,6 +152,9 @@ class SessionIntake:
         """Send the answers after the commit. The records are written."""
         if self._answers:
             answers, self._answers = self._answers, Answers(self._stream.outlet)
+            self._stream.commits.after(answers.send, partial(self._refuse, answers))
+        if self._packed:
+            answers, self._packed = self._packed, self._new_packed()
             self._stream.commits.after(answers.send, partial(self._refuse, answers))
 
     def _refuse(self, answers: Answers, failure: StoreFailed) -> None:

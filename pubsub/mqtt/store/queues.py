@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
 from pubsub.errors import quoted
+from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES, Operation
 from pubsub.mqtt.store.state import RELEASED, FilterIndex, Group, Queue, StoredSession
@@ -63,6 +64,7 @@ class Queues:
     :ivar stalled: the queues whose next message could not be read.
     :ivar overflowing: the queues that have dropped messages since the last report.
     :ivar output: the operations that wait for the next commit.
+    :ivar runs: the compiled loops; ``None`` if they cannot be used.
     """
 
     _log = Logger()
@@ -80,6 +82,11 @@ class Queues:
         self.dropped = 0
         self._cache: dict[int, _Message] = {}
         self._cached = 0
+        self.runs: Any = None
+        if is_compiled_store(stream.store):
+            from pubsub.mqtt.native.runs import QueueRuns
+
+            self.runs = QueueRuns(self, stream.store, _OVERHEAD)
 
     # messages
 
@@ -97,10 +104,14 @@ class Queues:
         self.counts[seq] = 1
         self.add(seq, (session,))
 
-    def _remember(self, seq: int, message: _Message) -> None:
+    def trim_cache(self) -> None:
+        """Make room for more recent messages."""
         if self._cached > _CACHE:
             self._cache.clear()
             self._cached = 0
+
+    def _remember(self, seq: int, message: _Message) -> None:
+        self.trim_cache()
         self._cached += len(message[1]) + len(message[2]) + _OVERHEAD
         self._cache[seq] = message
 
@@ -199,6 +210,8 @@ class Queues:
         """Process PUBACK and PUBCOMP, which are ``final``, or PUBREC."""
         session, moved = attachment.session, self._records.moved
         flights = session.flights
+        if self.runs is not None:
+            packet_ids = self.runs.settle(self, attachment, packet_ids, final)
         for packet_id in packet_ids:
             if packet_id not in flights:
                 continue
@@ -286,12 +299,30 @@ class Queues:
                 run.append((packet_id, 0, 0, b"", b"", b""))
 
     def _take(self, attachment: Attachment, waiting: deque[int], run: list[_Delivery]) -> None:
-        session, cached = attachment.session, self._cache.get
+        session = attachment.session
         flights, least_room = session.flights, max(attachment.room - MOST_BYTES, 0)
         count = min(len(waiting), attachment.window - len(flights), _RUN)
         if count <= 0 or attachment.room <= 0:
             return
         self._records.moved[session] = None
+        if self.runs is not None:
+            self.runs.take(self, attachment, run, count, least_room)
+        else:
+            self._take_each(attachment, waiting, run, count, least_room)
+        if waiting:
+            self.ready[session] = None
+        else:
+            session.waiting = None
+
+    def _take_each(
+        self,
+        attachment: Attachment,
+        waiting: deque[int],
+        run: list[_Delivery],
+        count: int,
+        least_room: int,
+    ) -> None:
+        session, cached = attachment.session, self._cache.get
         for _ in range(count):
             seq = waiting[0]
             message = cached(seq) or self._load(seq)
@@ -302,10 +333,6 @@ class Queues:
             run.append(self._launch(attachment, seq, message, flags, message[4], None))
             if attachment.room <= least_room:
                 break
-        if waiting:
-            self.ready[session] = None
-        else:
-            session.waiting = None
 
     def _granted(self, session: StoredSession, message: _Message) -> int:
         """The flags with which a session receives a message; 0 if its filters do not match now."""

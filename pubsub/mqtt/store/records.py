@@ -22,6 +22,7 @@ import os
 import struct
 import sys
 from contextlib import AbstractContextManager
+from itertools import compress
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.streams.context import BY_INTEREST
@@ -170,7 +171,9 @@ class Records:
 
     def _remove(self, seqs: list[int], *, awaited: bool) -> None:
         stream = self._stream
-        existing = sorted(filter(stream.store.subject_of, filter(None, seqs)))
+        seqs = sorted(filter(None, seqs))
+        read = getattr(stream.store, "subjects_of", None)
+        existing = [*compress(seqs, read(seqs) if read else map(stream.store.subject_of, seqs))]
         stream.remove_all(existing, BY_INTEREST, awaited=awaited)
         stream.count()
 

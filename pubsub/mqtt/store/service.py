@@ -213,11 +213,12 @@ class SessionService(StreamService):
         intake.begin()
         try:
             while batch and work is None:
-                _, subject, reply, headers, payload = batch.popleft()
-                if subject == address:
-                    self._operate(state, payload)
-                else:
-                    work = intake.receive(subject[start:], reply, headers, payload)
+                if not intake.receive_run(batch):
+                    _, subject, reply, headers, payload = batch.popleft()
+                    if subject == address:
+                        self._operate(state, payload)
+                    else:
+                        work = intake.receive(subject[start:], reply, headers, payload)
                 if seconds() >= end:
                     break
             self._flush(state)
