@@ -37,6 +37,7 @@ UNDEFINED = f"print_stacktrace=1:halt_on_error=1:log_path={REPORTS}/undefined"
 TESTS = (
     "tests/router",
     "tests/jetstream",
+    "tests/mqtt/test_runs.py",
     "tests/sanitize",
     "tests/transport/test_epoll.py",
     "tests/transport/test_reactor.py",

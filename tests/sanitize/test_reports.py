@@ -59,7 +59,8 @@ def test_every_compiled_module_has_the_checks() -> None:
 
     found = [
         path
-        for path in Path(pubsub.__file__).parent.rglob("*")
+        # not the Raft library, which Go builds
+        for path in Path(pubsub.__file__).parent.rglob("native/*")
         if path.name.endswith(tuple(EXTENSION_SUFFIXES))
     ]
     assert found
