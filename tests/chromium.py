@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import re
 import shutil
 import subprocess
+import time
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -27,8 +29,11 @@ PROGRAM = next(filter(None, map(shutil.which, _NAMES)), None)
 _FLAGS = (
     "--headless=new", "--remote-debugging-port=0", "--no-first-run", "--disable-gpu",
     "--disable-dev-shm-usage", "--hide-scrollbars", "--disable-background-networking",
-    # containers have no user namespaces, and the page is ours
-    "--no-sandbox",
+    "--disable-quic", "--disable-component-update", "--disable-sync",
+    # names below .test stand for other sites; no name is looked up
+    "--host-resolver-rules=MAP *.test 127.0.0.1,MAP * ~NOTFOUND,EXCLUDE 127.0.0.1",
+    # Chromium does not start as root with its sandbox
+    *(["--no-sandbox"] if hasattr(os, "geteuid") and os.geteuid() == 0 else []),
 )  # fmt: skip
 
 
@@ -145,7 +150,28 @@ class Chromium:
 
     def wait(self, script: str) -> None:
         """Wait until an expression is true."""
-        wait_for(lambda: self.run(f"!!({script})"), script)
+
+        def is_true() -> bool:
+            if self.run(f"!!({script})"):
+                return True
+            # each question takes the browser some milliseconds
+            time.sleep(0.04)
+            return False
+
+        wait_for(is_true, script)
+
+    def choose_file(self, selector: str, path: Path) -> None:
+        """Select a file in an input field."""
+        found = self._call("Runtime.evaluate", expression=f"document.querySelector({selector!r})")
+        self._call("DOM.setFileInputFiles", files=[str(path)], objectId=found["result"]["objectId"])
+
+    def download_to(self, directory: Path) -> None:
+        """Store downloads in a directory."""
+        self._call("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(directory))
+
+    def accept_certificates(self) -> None:
+        """Accept the certificates of the tests' own authorities."""
+        self._call("Security.setIgnoreCertificateErrors", ignore=True)
 
     def picture(self, path: Path) -> None:
         """Store a picture of the page as PNG."""

@@ -118,6 +118,8 @@ class ClientContext:
     synchronize: Callable[[Callable[[], None]], bool] | None = None
     #: creates the registry: ``(context, max_closed_clients)``
     create_registry: Callable[[Any, int], Registry] = Registry
+    #: returns the IP addresses on which the server accepts clients now
+    listening_hosts: Callable[[], Sequence[str]] = tuple
     #: the log of errors and events that clients cause
     faults: RateLimitedLog = field(init=False)
     registry: Registry = field(init=False)

@@ -241,6 +241,9 @@ class Options:
     #: ``"mqtt"``
     inherited: Mapping[str, int] = field(default_factory=dict, repr=False, compare=False)
     mqtt: MqttOptions = MqttOptions()
+    #: whether NATS users may log in to the dashboard, and its URLs for other machines
+    http_login: bool = True
+    http_login_origins: tuple[str, ...] = ()
 
     @property
     def mqtt_replicas(self) -> int:

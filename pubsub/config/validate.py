@@ -13,6 +13,7 @@ from pubsub.config.options import Options
 from pubsub.config.places import Places
 from pubsub.values.addresses import split_advertised
 from pubsub.values.clusters import cluster_name_fault
+from pubsub.values.origins import Origin
 
 __all__ = ["validate"]
 
@@ -107,5 +108,11 @@ def _monitoring(options: Options, source: Places) -> None:
         raise source.error(
             "http_users: certificate needs https_port, and verify in tls", "http_users"
         )
+    for text in options.http_login_origins:
+        try:
+            Origin.parse(text)
+        except ValueError as error:
+            complaint = f'http_login_origins: "{text}": {error}'
+            raise source.error(complaint, "http_login_origins") from None
     if options.http_debug and all(user.read_only for user in options.http_users):
         raise source.error("http_debug needs a user in http_users without read_only", "http_debug")

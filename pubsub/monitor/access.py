@@ -72,8 +72,7 @@ class HttpUsers:
             return None
         if user is not None:
             accept = request.getHeader("Accept") or ""
-            login = request.getHeader("Nats-Login") or ""
-            return Caller(accept, user.name, not user.options.read_only, login)
+            return Caller(accept, user.name, not user.options.read_only)
         if authorization and self._refusals.admits(host):
             self._log.warn("monitoring: wrong credentials from {host}", host=host)
         return None

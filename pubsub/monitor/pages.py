@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from twisted.logger import Logger
 
@@ -39,6 +39,8 @@ from pubsub.wire.json_pieces import go_json_pieces
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
+    from pubsub.client.context import ClientContext
+    from pubsub.monitor.dashboard.logins import Logins
     from pubsub.monitor.dashboard.site import Dashboard
     from pubsub.monitor.metrics.page import MetricsPage
     from pubsub.monitor.stalls import Stall
@@ -75,8 +77,6 @@ class Caller:
     name: str = ""
     #: whether it may close connections and stop the server
     operator: bool = False
-    #: the header ``Nats-Login``, see :func:`pubsub.monitor.dashboard.inspector.read_login`
-    login: str = field(default="", repr=False)
 
 
 #: Without ``http_users``, all callers may look at everything, and change nothing.
@@ -111,6 +111,9 @@ class Pages:
         self._dashboard: Dashboard | None = None
         self._base = normal_base_path(base_path)
         self._dashboard_base = posixpath.join(self._base, "dashboard/")
+        self._logins: Logins | None = None
+        #: where the dashboard connects as a client
+        self.login_path = posixpath.join(self._dashboard_base, "login")
         self._debug_path = posixpath.join(self._base, "debug")
         # anyone who reaches the port can request checks that fail
         self._failures = RateLimitedLog(state.now, "health checks")
@@ -175,6 +178,21 @@ class Pages:
         """Disconnect the open dashboards, since the users have changed."""
         if self._dashboard is not None:
             self._dashboard.disconnect()
+        if self._logins is not None:
+            self._logins.disconnect()
+
+    def check_logins(self) -> None:
+        """End the logins that the options would refuse after a reload."""
+        if self._logins is not None:
+            self._logins.check()
+
+    def logins(self) -> Steps[Logins]:
+        """Return the object that answers requests for :attr:`login_path`."""
+        if self._logins is None:
+            module = yield from import_late("pubsub.monitor.dashboard.logins")
+            context = cast("ClientContext", self._state.registry.context)
+            self._logins = self._logins or module.Logins(context)
+        return self._logins
 
     def operate(self, path: str, query: bytes, caller: Caller) -> Steps[Answer]:
         """Perform an action of the dashboard, and return the answer to its POST request."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
 from twisted.internet.interfaces import (
     IListeningPort,
+    IProtocol,
     IProtocolFactory,
     IReactorTime,
 )
@@ -18,6 +19,7 @@ from twisted.python.failure import Failure
 from pubsub.config.options import Options
 from pubsub.connection.closing import hang_up
 from pubsub.errors import InvalidOption
+from pubsub.monitor.pages import Pages
 from pubsub.monitor.server import MonitorSite, monitor_site
 from pubsub.server_interfaces import IServerState
 from pubsub.transport.listen import BoundAddress, adopt_tcp, bind_tcp
@@ -132,6 +134,11 @@ class MonitoringPorts:
         if self._profiles_site is not None:
             self._profiles_site.users = users
 
+    def check_logins(self) -> None:
+        """End the logins of the dashboard that the options would refuse after a reload."""
+        if isinstance(self._monitoring.pages, Pages):
+            self._monitoring.pages.check_logins()
+
     def check_tls(self) -> None:
         """Close the connections that the TLS options would refuse after a reload."""
         if self._site.peers is not None:
@@ -184,6 +191,7 @@ class _Connection(ProtocolWrapper):
     #: whether the handshake may have used other TLS options than the current ones
     _outdated = False
     _refused = False
+    _switched = False
 
     def connectionMade(self) -> None:
         """Start the time limit of the first request."""
@@ -199,7 +207,7 @@ class _Connection(ProtocolWrapper):
             self._check_tls()
         if self._refused:
             return
-        if self._deadline is None:
+        if self._deadline is None and not self._switched:
             self._begin()
         super().dataReceived(data)  # type: ignore[no-untyped-call]
 
@@ -207,6 +215,16 @@ class _Connection(ProtocolWrapper):
         """Clean up a closed connection."""
         self.request_received()
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
+
+    def switch_protocol(self, protocol: IProtocol) -> None:
+        """End HTTP, and give the connection to a protocol with time limits of its own."""
+        self._switched = True
+        self.request_received()
+        transport: Any = self.transport
+        transport.unregisterProducer()
+        http, self.wrappedProtocol = self.wrappedProtocol, protocol
+        http.connectionLost(connectionDone)
+        protocol.makeConnection(transport)
 
     def reloaded(self) -> None:
         """Apply the current TLS options: now, or after the handshake."""

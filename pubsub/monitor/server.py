@@ -86,6 +86,11 @@ class MonitorRequest(Request):
         if caller is None:
             return _UNAUTHORIZED
         pages, users = site.pages, site.users
+        if isinstance(pages, Pages) and path == pages.login_path:
+            logins = await site.slices.run(pages.logins())
+            if site.users is not users:
+                caller = await self._identify(site)
+            return _UNAUTHORIZED if caller is None else logins.answer(self, caller)
         work = (pages.operate if operation else pages.answer)(path, query, caller)
         answer = await site.slices.run(work)
         if site.users is not users:

@@ -132,6 +132,7 @@ class Clients(ServerPart):
         self.listeners = Listeners(
             context.options, self._reactor, self.factory, context.router.flush
         )
+        context.listening_hosts = self.listeners.bound_hosts
         self.listeners.reserve()
         self._renew_info()
 

@@ -108,10 +108,11 @@ class Monitoring(ServerPart):
         return make_users(options, self._reactor)
 
     def apply(self, reload: Reload, prepared: HttpUsers | None) -> None:
-        """Use the new ``tls``, ``http_users``, ``http_debug`` and ``log_stalls``."""
+        """Use the new ``tls``, options for HTTP, and ``log_stalls``."""
         if self._ports is not None:
             # also with equal options, because the contents of ``ca_file`` may have changed
             self._ports.check_tls()
+            reload.afterwards.append(self._ports.check_logins)
             if reload.new.http_users != reload.old.http_users:
                 self._ports.use(prepared)
         if _threshold(reload.new) != _threshold(reload.old):

@@ -245,6 +245,11 @@ class Listeners:
         """Host, as configured, and port of each TCP listener."""
         return [(address.host, address.port) for address in self.addresses if address.host]
 
+    def bound_hosts(self) -> list[str]:
+        """The IP address of each TCP listener. The options do not have that of a name, or of an
+        inherited socket."""
+        return [host for port in self._ports if (host := getattr(port.getHost(), "host", ""))]
+
     def reserve(self) -> None:
         """Occupy the main address; connections to it are refused until :meth:`open`, or wait if
         systemd has opened it.

@@ -41,6 +41,8 @@ def test_top_level_keys_are_those_of_nats_server_and_our_own() -> None:
     assert set(children()) == set(TOP_LEVEL.split()) | OURS | {
         "hooks",
         "http_debug",
+        "http_login",
+        "http_login_origins",
         "http_users",
         "log_stalls",
         "max_metric_series",

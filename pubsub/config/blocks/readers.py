@@ -142,6 +142,10 @@ def _server_tags(row: Option, token: Token, settings: Settings, warn: Warn) -> N
     settings["server_tags"] = tuple(dict.fromkeys(tag for tag in tags if tag))
 
 
+def _login_origins(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
+    settings["http_login_origins"] = string_list(row, token)
+
+
 def _feature_flags(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
     flags = {}
     for name, element in map_of(token, "feature_flags must be a map, { name: true }").items():
@@ -175,6 +179,7 @@ _SPECIAL: dict[str, Read] = {
     "lame_duck_duration": _lame_duck_duration,
     "server_name": _server_name,
     "server_tags": _server_tags,
+    "http_login_origins": _login_origins,
     "feature_flags": _feature_flags,
     "mappings": _mappings,
     "hooks": authorization_read.read_plugins,

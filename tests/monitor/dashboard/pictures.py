@@ -2,7 +2,7 @@
 
     python -m tests.monitor.dashboard.pictures
 
-It takes two minutes: servers of two clusters and two leaf nodes run, with clients that publish,
+It takes five minutes: servers of two clusters and two leaf nodes run, with clients that publish,
 subscribe and read slowly.
 """
 
@@ -14,7 +14,7 @@ import random
 import socket
 import time
 from base64 import b64encode
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Thread
@@ -24,6 +24,7 @@ import nats
 
 from pubsub.testing.child import ChildServer
 from tests.chromium import Chromium
+from tests.monitor.dashboard.page import Application, Page
 from tests.ports import free_port
 
 PLACE = Path(__file__).parents[3] / "docs" / "topics" / "dashboard"
@@ -183,11 +184,11 @@ def main() -> None:
         time.sleep(HISTORY)
         PLACE.mkdir(exist_ok=True)
         for section, scheme, width, height in (
-            ("overview", "dark", 1180, 760),
-            ("overview", "light", 1180, 760),
+            ("overview", "dark", 1180, 850),
+            ("overview", "light", 1180, 850),
             ("connections?sort=pending", "light", 1180, 560),
             ("streams", "light", 1180, 330),
-            ("topology", "light", 1180, 490),
+            ("topology", "light", 1180, 470),
             ("overview", "dark", 390, 760),
         ):
             browser.resize(width, height, mobile=width < 600)
@@ -240,6 +241,62 @@ def replicas() -> None:
         browser.picture(PLACE / "replicas-light.png")
 
 
+def fill_shop(app: Application) -> None:
+    """Store orders with a dead letter, keys and an object."""
+    app(app.js.add_stream(name="ORDERS", subjects=["orders.>"]))
+    app(app.js.add_stream(name="FAILED", subjects=["failed.>"]))
+    metadata = {"pubsub.dead_letter_subject": "failed.orders"}
+    app(app.js.add_consumer("ORDERS", durable_name="shipping", metadata=metadata, ack_wait=10))
+    for number in range(120):
+        order = b'{"order":%d,"total":24.90}' % (1234567890123456670 + number)
+        app(app.js.publish("orders.new", order, headers={"Nats-Msg-Id": f"web-{number}"}))
+    app(app.js.publish("orders.label", b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR" + bytes(range(12))))
+    app(app.js.publish("orders.note", b"Leave the parcel at the back door"))
+    job = app(app.client.request("$JS.API.CONSUMER.MSG.NEXT.ORDERS.shipping", b"", 30, True))
+    app(job.respond(b"+TERM unknown postcode"))
+    bucket = app(app.js.create_key_value(bucket="settings", history=5))
+    for key, value in {"banner": b"Winter sale", "shipping.fees": b'{"eu":4.90}'}.items():
+        app(bucket.put(key, value))
+    app(app(app.js.create_object_store("invoices")).put("march.pdf", bytes(200_000)))
+
+
+def contents() -> None:
+    """Make the pictures of the sections with a login."""
+    with ExitStack() as stack:
+        place = stack.enter_context(TemporaryDirectory())
+        config = f"server_name: paris-1, http_port: -1\n{_ACCOUNTS}"
+        server = stack.enter_context(ChildServer(place, config, jetstream=True))
+        app = stack.enter_context(closing(Application(server.url, user="shop", password="p")))
+        fill_shop(app)
+        page = Page(stack.enter_context(Chromium()), server.http_url)
+        page.enter_login(None, user="shop", **{"pass": "p"})
+        page.finish("Log in")
+
+        def picture(name: str, scheme: str, width: int, height: int) -> None:
+            page.browser.resize(width, height, mobile=width < 600)
+            page.browser.prefer(scheme)
+            time.sleep(2)
+            page.browser.picture(PLACE / f"{name}.png")
+
+        page.go("stream", stream="ORDERS")
+        picture("stored-light", "light", 1180, 530)
+        page.browser.resize(390, 640, mobile=True)
+        page.go("keys", bucket="settings")
+        picture("keys-phone", "dark", 390, 640)
+        page.go("consumer", stream="ORDERS", consumer="shipping", tab="dead")
+        picture("dead-letters-light", "light", 1180, 540)
+        page.click("Details")
+        worker = app(app.js.pull_subscribe_bind("shipping", "ORDERS"))
+        for second in range(60):
+            for _ in range(14 if second < 25 else 3):
+                app(app.js.publish("orders.new"))
+            for job in app(worker.fetch(9))[1:]:
+                app(job.ack())
+            time.sleep(1)
+        picture("consumer-dark", "dark", 1180, 620)
+
+
 if __name__ == "__main__":
     main()
     replicas()
+    contents()

@@ -11,14 +11,9 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.chromium import PROGRAM, Chromium
-
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(
-        PROGRAM is None, reason="Chromium is not installed: apt-get install chromium"
-    ),
-]
+from tests.chromium import Chromium
+from tests.monitor.dashboard.page import Page
+from tests.patience import wait_for
 
 MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>'
 
@@ -43,18 +38,12 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChildServer]:
         yield server
 
 
-@pytest.fixture(scope="module")
-def chromium() -> Iterator[Chromium]:
-    with Chromium() as chromium:
-        yield chromium
-
-
 @pytest.fixture
 def browser(server: ChildServer, chromium: Chromium) -> Iterator[Chromium]:
     """The browser, which must not complain about the page."""
-    chromium.complaints.clear()
-    chromium.open(server.http_url)
-    chromium.wait("document.querySelector('.dot.live')")
+    Page(chromium, server.http_url)
+    # the page of an earlier test may have lost its server
+    chromium.complaints[:] = [each for each in chromium.complaints if server.http_url in each]
     yield chromium
     assert chromium.complaints == []
 
@@ -193,34 +182,20 @@ def test_operator_closes_a_connection(tmp_path: Path, chromium: Chromium) -> Non
         client.close()
 
 
-def test_operator_sees_messages_as_a_user_of_the_server(tmp_path: Path, chromium: Chromium) -> None:
-    config = """
-      http_users: [ { token: secret } ]
-      accounts { SHOP { users: [ { user: ann, password: p } ] } }
-    """
-    with ChildServer(tmp_path, config, args=["-m", "-1"]) as server:
-        chromium.open("about:blank")
+def test_lame_duck_mode_is_in_the_topology(tmp_path: Path, chromium: Chromium) -> None:
+    with ChildServer(tmp_path, "http_users: [ { token: secret } ]", args=["-m", "-1"]) as server:
         chromium.send_headers(Authorization="Bearer secret")
-        chromium.open(f"{server.http_url}#messages")
-        chromium.wait("document.querySelector('form')")
-
-        def subscribe(password: str) -> None:
-            for name, value in {"subject": "orders.>", "user": "ann", "pass": password}.items():
-                chromium.run(f"document.forms[0].elements['{name}'].value = '{value}'")
-            chromium.run("document.forms[0].requestSubmit()")
-
-        subscribe("wrong")
-        chromium.wait("document.querySelector('.note').textContent === 'Authorization Violation'")
-        chromium.wait("document.querySelector('form button').textContent === 'Subscribe'")
-        subscribe("p")
-        chromium.wait("document.querySelector('.note').textContent.startsWith('Waiting')")
-        client = Client(server, "shop", user="ann", **{"pass": "p"})
-        client.send("PUB orders.new 12", "<b>bold</b>!")
-        chromium.wait("document.querySelector('.messages pre')?.textContent === '<b>bold</b>!'")
+        page = Page(chromium, server.http_url)
+        assert "Lame duck" not in page.text("body")
+        page.go("topology")
+        chromium.run("confirm = (question) => question.includes('stop this server')")
+        page.click("Lame duck mode")
+        wait_for(lambda: "token has started lame duck mode" in server.log)
         chromium.send_headers()
-        client.close()
+        server.kill()
 
 
+@pytest.mark.slow
 def test_browser_notices_a_lost_server(
     tmp_path: Path, chromium: Chromium, free_port: Callable[[], int]
 ) -> None:

@@ -52,6 +52,20 @@ ROWS = (
         reloadable=True,
     ),
     Option(
+        "http_login",
+        K.BOOL,
+        "Let NATS users log in to the dashboard, to read and change streams",
+        own=True,
+        reloadable=True,
+    ),
+    Option(
+        "http_login_origins",
+        K.STRINGS,
+        "URLs of the dashboard at which browsers on other machines may log in",
+        own=True,
+        reloadable=True,
+    ),
+    Option(
         "max_metric_series",
         K.INTEGER,
         "Maximum number of series on /metrics for accounts, servers, streams and consumers",

@@ -35,3 +35,7 @@ export function duration(seconds) {
 }
 
 export const clock = (time) => new Date(time).toLocaleTimeString("en-GB");
+
+// 2026-01-31 14:05:09, in the time zone of the browser
+export const moment = (time) => new Date(time).toLocaleString("sv");
+export const several = (number, noun) => `${exact(number)} ${noun}${Number(number) === 1 ? "" : "s"}`;

@@ -2,26 +2,35 @@
 // #connections?sort=pending&search=edge
 
 import { Accounts, Subjects } from "./accounts.js";
+import { Catalog } from "./catalog.js";
 import { ClosedConnections, Connections } from "./connections.js";
+import { ConsumerView } from "./consumerview.js";
+import { action, notify } from "./dialog.js";
 import { h, setText } from "./dom.js";
 import { duration } from "./format.js";
+import { Keys } from "./keys.js";
 import { Log } from "./log.js";
+import { LoginNeeded, logIn, logOut, session } from "./login.js";
 import { Messages } from "./messages.js";
-import { button, operate, operator } from "./operator.js";
+import { Objects } from "./objects.js";
+import { operator } from "./operator.js";
 import { Overview } from "./overview.js";
 import { Stream } from "./stream.js";
 import { Consumers, Streams } from "./streams.js";
+import { StreamView } from "./streamview.js";
 import { Topology } from "./topology.js";
 
 const SECTIONS = {
   overview: Overview, connections: Connections, closed: ClosedConnections, streams: Streams,
   consumers: Consumers, accounts: Accounts, subjects: Subjects, topology: Topology, log: Log,
-  ...(operator ? { messages: Messages } : {}),
+  messages: Messages, data: Catalog, stream: StreamView, consumer: ConsumerView, keys: Keys, objects: Objects,
 };
 const MENU = [["overview", "Overview"], ["connections", "Connections"], ["streams", "Streams"],
-  ["accounts", "Accounts"], ["topology", "Topology"], ["log", "Log"], ...(operator ? [["messages", "Messages"]] : [])];
+  ["accounts", "Accounts"], ["topology", "Topology"], ["log", "Log"], ["messages", "Messages"], ["data", "Data"]];
 // sections that belong to another one of the menu
-const PARTS = { closed: "connections", consumers: "streams", subjects: "accounts" };
+const PARTS = {
+  closed: "connections", consumers: "streams", subjects: "accounts", stream: "data", consumer: "data", keys: "data", objects: "data",
+};
 
 const main = document.getElementById("main");
 const state = document.getElementById("state");
@@ -51,11 +60,14 @@ function change(parameters) {
 
 function show() {
   const [wanted, query] = location.hash.slice(1).split("?", 2);
-  const next = wanted in SECTIONS ? wanted : "overview";
-  if (next !== name) {
+  const next = Object.hasOwn(SECTIONS, wanted) ? wanted : "overview";
+  const parameters = Object.fromEntries(new URLSearchParams(query));
+  const { needsLogin, table } = SECTIONS[next];
+  if (next !== name || needsLogin) {
     name = next;
     shown?.close?.();
-    shown = new SECTIONS[name](change);
+    const isUser = session.client && (parameters.account ?? session.account) === session.account;
+    shown = new (needsLogin && !isUser ? LoginNeeded : SECTIONS[name])(change, parameters);
     main.replaceChildren(shown.element);
     if (stream.samples.length) shown.samples?.(stream.samples);
     for (const link of menu.children) {
@@ -68,12 +80,35 @@ function show() {
       else link.removeAttribute("aria-current");
     }
   }
-  const parameters = Object.fromEntries(new URLSearchParams(query));
   shown.show?.(parameters);
-  stream.show(SECTIONS[name].table, parameters);
+  if (table) stream.show(table, parameters);
+  // the header needs the stream, which sends little with this table
+  else if (stream.query?.table !== "log") stream.show("log", {});
+}
+
+// Builds the page again, so that nothing of an earlier user remains.
+function showUser() {
+  const { client, user, account, ended } = session;
+  const isOffered = ([hash]) => client || !SECTIONS[hash].needsLogin || (operator && hash === "messages");
+  menu.replaceChildren(...MENU.filter(isOffered).map(([hash, title], index) =>
+    h("a", { href: `#${hash}`, "aria-keyshortcuts": index + 1 }, title)));
+  const label = [user, account].filter(Boolean).join(" · ");
+  if (document.documentElement.dataset.login) {
+    document.getElementById("user").replaceChildren(h("p", { title: label }, label), client ? action("Log out", logOut) : action("Log in", enter));
+  }
+  if (!client) for (const open of document.querySelectorAll("dialog")) open.close();
+  notify(ended);
+  name = "";
+  show();
+}
+
+async function enter() {
+  await logIn();
+  if (session.client && !SECTIONS[name].needsLogin) location.hash = session.client.info.jetstream ? "data" : "messages";
 }
 
 function pressed(event) {
+  if (document.querySelector("dialog")) return;
   const typing = event.target instanceof HTMLInputElement;
   if (event.ctrlKey || event.metaKey || event.altKey || typing) {
     if (typing && event.key === "Escape") event.target.blur();
@@ -87,13 +122,8 @@ function pressed(event) {
 }
 
 const menu = document.getElementById("sections");
-menu.append(...MENU.map(([hash, title], index) =>
-  h("a", { href: `#${hash}`, "aria-keyshortcuts": index + 1 }, title)));
-if (operator) {
-  const question = "Move all clients to other servers, and then stop this server?";
-  const leave = () => confirm(question) && operate("lame-duck");
-  document.getElementById("actions").append(button("Lame duck mode", leave));
-}
+session.changed = showUser;
 addEventListener("hashchange", show);
 addEventListener("keydown", pressed);
-show();
+addEventListener("pagehide", logOut);
+showUser();

@@ -1,104 +1,64 @@
-// Subscribes to a subject with the user that the operator enters, and shows the messages.
+// Subscribes to a subject, publishes, and sends requests.
 
+import { client } from "./api.js";
+import { action, input } from "./dialog.js";
 import { h, setText } from "./dom.js";
-import { bytes, clock, exact } from "./format.js";
-import { request } from "./operator.js";
+import { exact, several } from "./format.js";
+import { messageItem } from "./payload.js";
+import { publish, sendRequest } from "./publish.js";
 
 const KEPT = 200;
-
-// JSON in several lines, other text as it is
-function pretty(payload) {
-  try {
-    return JSON.stringify(JSON.parse(payload), null, 2);
-  } catch {
-    return payload;
-  }
-}
-
-const encoded = (value) => btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify(value))));
-
-// Calls `receive` with the name and data of each event in a response.
-async function read(answer, receive) {
-  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
-  let text = "";
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return;
-    const events = (text + value).split("\n\n");
-    text = events.pop();
-    for (const event of events) {
-      const [name, data] = event.split("\n");
-      receive(name.replace("event: ", ""), JSON.parse(data.replace("data: ", "")));
-    }
-  }
-}
+// A browser is a slow consumer, which would stall the publishers of a busy subject.
+const MOST = 500;
 
 export class Messages {
-  // the main stream sends little with this one
-  static table = "log";
+  static needsLogin = true;
 
   constructor() {
-    const field = (name, label, type = "text") =>
-      h("input", { name, type, placeholder: label, "aria-label": label, autocomplete: "off", spellcheck: "false" });
+    this.number = 0;
+    this.subject = input("subject", { placeholder: "Subject, such as orders.>", "aria-label": "Subject", required: true });
     this.button = h("button", { class: "button main" }, "Subscribe");
-    this.form = h("form", { onsubmit: (event) => this.submit(event) },
-      field("subject", "Subject, such as orders.>"), field("user", "NATS user"),
-      field("pass", "Password", "password"), this.button);
     this.note = h("span", { class: "note", role: "status" });
+    this.problem = h("p", { class: "problem", role: "alert" });
     this.list = h("ol", { class: "messages" });
     this.element = h("section", { class: "panel" },
-      h("header", { class: "tools" }, this.form, this.note), this.list);
+      h("header", { class: "tools" }, h("form", { onsubmit: (event) => this.submit(event) }, this.subject, this.button), this.note,
+        h("span", { class: "buttons" }, action("Publish", publish), action("Request", sendRequest))),
+      this.problem, this.list);
   }
 
   submit(event) {
     event.preventDefault();
     if (this.running) this.close();
-    else this.subscribe(Object.fromEntries(new FormData(this.form)));
+    else this.subscribe();
   }
 
-  async subscribe({ subject, ...login }) {
-    this.running = new AbortController();
-    const { signal } = this.running;
+  subscribe() {
     this.list.replaceChildren();
     this.number = 0;
     setText(this.button, "Stop");
-    setText(this.note, "Connecting");
-    try {
-      const answer = await request("messages", { subject }, { headers: { "Nats-Login": encoded(login) }, signal });
-      if (answer.ok) await read(answer, (name, data) => this[name](data));
-      else setText(this.note, await answer.text());
-    } catch (error) {
-      if (!signal.aborted) setText(this.note, `The connection was lost: ${error.message}`);
-    }
-    if (signal === this.running?.signal) this.close();
-  }
-
-  subscribed({ most }) {
-    setText(this.note, `Waiting for messages, ${exact(most)} at most`);
-  }
-
-  refused(text) {
-    setText(this.note, text);
+    setText(this.problem, "");
+    this.running = client().subscribe(this.subject.value.trim(), (message) => this.message(message), MOST).then((unsubscribe) => {
+      if (this.running && !this.number) setText(this.note, `Waiting for messages, ${exact(MOST)} at most`);
+      return unsubscribe;
+    }, (error) => {
+      setText(this.problem, error.message);
+      this.close();
+    });
   }
 
   message(message) {
     this.number += 1;
-    setText(this.note, `${exact(this.number)} messages`);
-    this.list.prepend(h("li", {},
-      h("header", {}, h("b", {}, message.subject), h("span", {}, clock(Date.now())), h("span", {}, bytes(message.size)),
-        message.reply && h("span", {}, `reply to ${message.reply}`)),
-      message.headers && h("pre", { class: "headers" }, message.headers),
-      h("pre", {}, pretty(message.payload))));
+    setText(this.note, several(this.number, "message"));
+    this.list.prepend(messageItem(message));
     while (this.list.children.length > KEPT) this.list.lastChild.remove();
-  }
-
-  end() {
-    this.close();
+    if (this.number === MOST) this.close();
   }
 
   close() {
-    this.running?.abort();
+    this.running?.then((unsubscribe) => unsubscribe?.());
     this.running = null;
     setText(this.button, "Subscribe");
+    setText(this.note, this.number ? `Stopped after ${several(this.number, "message")}` : "");
   }
 }

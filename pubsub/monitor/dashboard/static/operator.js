@@ -15,16 +15,13 @@ export function address(name, parameters = {}) {
   return url;
 }
 
-// Sends a request, and returns the answer; options are those of fetch.
-export function request(name, parameters, { headers, ...options } = {}) {
-  // other sites cannot send this header
-  const all = { "X-Requested-With": "dashboard", ...headers };
-  return fetch(address(name, parameters), { method: "POST", headers: all, ...options });
-}
+// Other sites cannot send this header.
+export const request = (name, parameters) =>
+  fetch(address(name, parameters), { method: "POST", headers: { "X-Requested-With": "dashboard" } });
 
 export async function operate(name, parameters) {
   const answer = await request(name, parameters);
   if (!answer.ok) alert(`The server refused: ${await answer.text()}`);
 }
 
-export const button = (text, click) => h("button", { type: "button", class: "button", onclick: click }, text);
+export const button = (text, click) => h("button", { type: "button", class: "button danger", onclick: click }, text);

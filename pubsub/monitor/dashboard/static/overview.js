@@ -1,4 +1,4 @@
-// The first page: figures, plots, and the busiest connections.
+// The first page: figures, plots, and the busiest streams and connections.
 
 import { columns, mark } from "./connections.js";
 import { h, setText } from "./dom.js";
@@ -75,16 +75,17 @@ export class Overview {
     this.figures = figures();
     this.plots = plots();
     this.busiest = new Table(columns, { empty: "No client is connected" });
-    this.streams = new Table(streamColumns, { empty: "There are no streams" });
+    this.streams = new Table(streamColumns);
+    this.streamPanel = h("section", { class: "panel", hidden: true },
+      h("header", {}, h("h2", {}, "Busiest streams"), h("a", { class: "all", href: "#streams" }, "all")),
+      this.streams.element);
     this.element = h("div", { class: "overview" },
       h("div", { class: "figures" }, ...this.figures.map((each) => each.element)),
+      this.streamPanel,
       h("div", { class: "plots" }, ...this.plots.map((each) => each.element)),
       h("section", { class: "panel" },
         h("header", {}, h("h2", {}, "Busiest connections"), h("a", { class: "all", href: "#connections" }, "all")),
-        this.busiest.element),
-      h("section", { class: "panel" },
-        h("header", {}, h("h2", {}, "Busiest streams"), h("a", { class: "all", href: "#streams" }, "all")),
-        this.streams.element));
+        this.busiest.element));
   }
 
   samples(samples) {
@@ -93,6 +94,7 @@ export class Overview {
 
   table(data) {
     this.busiest.update(mark(data.connections));
+    this.streamPanel.hidden = !data.streams.length;
     this.streams.update(markStreams(data.streams));
     this.streams.element.classList.toggle("clustered", data.streams.some((row) => row.replicas));
   }

@@ -4,7 +4,7 @@ import { h, setText } from "./dom.js";
 import { exact } from "./format.js";
 import { Table } from "./table.js";
 
-const ROWS = 50;
+export const ROWS = 50;
 // so that not every letter is a request
 const TYPING = 300;
 

@@ -111,8 +111,9 @@ export class Consumers {
 
   constructor(change) {
     this.title = h("b");
+    this.contents = h("a", { hidden: !document.documentElement.dataset.login }, "Messages and details");
     this.view = new PagedTable(consumerColumns, {
-      change, order: "lag", search: "Name",
+      change, order: "lag", search: "Name", after: [this.contents],
       before: [h("span", { class: "path" }, h("a", { href: "#streams" }, "Streams"), " › ", this.title)],
     });
     this.element = this.view.element;
@@ -121,6 +122,7 @@ export class Consumers {
   show(parameters) {
     this.view.show(parameters);
     setText(this.title, parameters.stream ?? "");
+    this.contents.href = `#stream?${place({ account: parameters.account, name: parameters.stream })}`;
   }
 
   table(data) {

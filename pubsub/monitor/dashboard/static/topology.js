@@ -3,6 +3,7 @@
 
 import { h, setText, svg } from "./dom.js";
 import { bytes, exact, milliseconds, perSecond } from "./format.js";
+import { button, operate, operator } from "./operator.js";
 
 const WIDTH = 1160;
 const BOX = { width: 200, height: 54 };
@@ -16,8 +17,10 @@ export class Topology {
   constructor() {
     this.drawing = svg("svg", { class: "topology", role: "img", "aria-label": "This server and its neighbours" });
     this.note = h("span", { class: "note" });
+    const leave = () => confirm("Move all clients to other servers, and then stop this server?") && operate("lame-duck");
+    const actions = operator ? h("span", { class: "buttons" }, button("Lame duck mode", leave)) : null;
     this.element = h("section", { class: "panel" },
-      h("header", {}, h("h2", {}, "Topology"), this.note), h("div", { class: "rows" }, this.drawing));
+      h("header", {}, h("h2", {}, "Topology"), this.note, actions), h("div", { class: "rows" }, this.drawing));
   }
 
   table(data) {

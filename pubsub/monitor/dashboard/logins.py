@@ -1,0 +1,198 @@
+"""Turns a WebSocket from the page into an ordinary client of the server.
+
+The page speaks the client protocol itself. So there is no session or cookie that another site could
+use, a seed never leaves the browser, and no code here reads or changes a stream.
+"""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.protocol import Protocol, connectionDone
+from twisted.logger import Logger
+
+from pubsub.client.protocol import ClientProtocol
+from pubsub.connection.handshake_settings import TlsDetails
+from pubsub.connection.rate_limited_log import RateLimitedLog
+from pubsub.errors import AuthorizationViolation
+from pubsub.monitor.dashboard.admission import Visitor, login_refusal
+from pubsub.monitor.pages import Answer
+from pubsub.transport.websocket import WebSocketTransport
+from pubsub.wire.frames import FrameCodec
+from pubsub.wire.upgrade import Request, UpgradeRefused, UpgradeRules, check_request
+
+if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
+    from pubsub.client.context import ClientContext
+    from pubsub.errors import ClientFault
+    from pubsub.interfaces import Identity
+    from pubsub.monitor.pages import Caller
+
+__all__ = ["Logins"]
+
+#: Maximum bytes of a frame. The page cuts long messages into frames of half this size.
+_MAX_FRAME = 128 * 1024
+_PROXY_HEADERS = (
+    "forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip",
+)  # fmt: skip
+
+
+class Logins:
+    """The browsers that are clients of one server."""
+
+    _log = Logger()
+
+    def __init__(self, context: ClientContext) -> None:
+        self._context = context
+        self._clients: set[_BrowserClient] = set()
+        self._refusals = RateLimitedLog(context.clock.seconds, "refused dashboard logins")
+
+    def answer(self, request: Any, caller: Caller) -> Answer:
+        """Answer the request for a WebSocket. A POST only learns whether that would be accepted,
+        since browsers hide the reason of a failed handshake from the page."""
+        head = _head(request)
+        visitor = self._visitor(request, head, caller)
+        if refusal := login_refusal(visitor, self._context):
+            self._log_refusal(visitor, refusal)
+            return _plain(403, refusal)
+        if head.method == "POST":
+            needs = {"auth_required": self._context.required}
+            return Answer(200, [json.dumps(needs).encode()], "application/json")
+        try:
+            upgrade = check_request(head, UpgradeRules(), self._context.wall())
+        except UpgradeRefused as refused:
+            return _plain(400, refused.reason)
+        allow = self._context.allow_handshake
+        if visitor.tls.version and allow is not None and not allow():
+            return _plain(429, "connection_rate_limit is reached")
+        return Answer(101, (), "", write=partial(self._connect, visitor, upgrade.answer))
+
+    def _visitor(self, request: Any, head: Request, caller: Caller) -> Visitor:
+        context, transport = self._context, request.channel.transport
+        return Visitor(
+            peer=transport.getPeer().host,
+            reached=transport.getHost().host,
+            origin=head.first("origin"),
+            host=head.first("host"),
+            forwarded=any(name in head.headers for name in _PROXY_HEADERS),
+            operator=caller.operator,
+            tls=context.tls_details(transport) if context.options.https_port else TlsDetails(),
+        )
+
+    def _connect(self, visitor: Visitor, acceptance: bytes, request: Any) -> None:
+        client = _BrowserClient(self._context, visitor)
+        request.channel.transport.switch_protocol(_BrowserSocket(client, acceptance, self._clients))
+
+    def _log_refusal(self, visitor: Visitor, refusal: str) -> None:
+        if self._refusals.admits(visitor.peer):
+            self._log.warn(
+                "dashboard: no login for {host}: {refusal}", host=visitor.peer, refusal=refusal
+            )
+
+    def check(self) -> None:
+        """Close the clients that the options would refuse after a reload."""
+        for client in list(self._clients):
+            if refusal := login_refusal(client.visitor, self._context):
+                self._log_refusal(client.visitor, refusal)
+                client.fault(AuthorizationViolation())
+
+    def disconnect(self) -> None:
+        """Close all clients, since ``http_users`` has changed."""
+        for client in list(self._clients):
+            client.fault(AuthorizationViolation())
+
+
+class _BrowserClient(ClientProtocol):
+    """The client of one page.
+
+    Its type is STANDARD, because it has passed the checks of the client port. A user that is
+    restricted to WEBSOCKET may rely on the TLS and the origins of the ``websocket`` block.
+    """
+
+    __slots__ = ("visitor",)
+
+    def __init__(self, context: ClientContext, visitor: Visitor) -> None:
+        super().__init__(context)
+        self.visitor = visitor
+        self.tls = visitor.tls
+
+    def preamble_settings(self) -> None:
+        """Return ``None``: TLS is complete."""
+
+    def apply_identity(self, identity: Identity) -> ClientFault | None:
+        """Register the client, if the browser may have this identity."""
+        if not self._may_be(identity):
+            return AuthorizationViolation()
+        return super().apply_identity(identity)
+
+    def reapply_identity(self, identity: Identity) -> None:
+        """The same after a reload."""
+        if self._may_be(identity):
+            super().reapply_identity(identity)
+        else:
+            self.fault(AuthorizationViolation())
+
+    def _may_be(self, identity: Identity) -> bool:
+        """Only the network guards an identity that needs no secret. To have sent a secret proves
+        nothing, since authenticators ignore those that they do not need."""
+        if self.visitor.trusted:
+            return True
+        options, sent = self.context.options, self.connect.fields()
+        listed = self.context.users.find(identity.user)
+        return not (
+            not self.context.required
+            or not any(sent.get(name) for name in ("pass", "auth_token", "jwt", "sig"))
+            or (listed is not None and not (listed.password or listed.nkey))
+            or (options.no_auth_user and identity.user == options.no_auth_user)
+            or (options.default_sentinel and identity.jwt == options.default_sentinel)
+        )
+
+
+class _BrowserSocket(Protocol):
+    """The connection after the HTTP request.
+
+    :param clients: contains the client while it is connected.
+    """
+
+    transport: Any
+
+    def __init__(
+        self, client: _BrowserClient, acceptance: bytes, clients: set[_BrowserClient]
+    ) -> None:
+        self._client = client
+        self._acceptance = acceptance
+        self._clients = clients
+
+    def connectionMade(self) -> None:
+        """Answer the request, and let the client begin."""
+        client, codec = self._client, FrameCodec(_MAX_FRAME, 0)
+        self.transport.write(self._acceptance)
+        self._frames = WebSocketTransport(
+            self.transport, client, codec, client.context.clock, lambda _: _MAX_FRAME
+        )
+        self._clients.add(client)
+        client.makeConnection(self._frames)  # type: ignore[no-untyped-call]
+
+    def dataReceived(self, data: bytes) -> None:
+        """Receive frames."""
+        self._frames.received(data)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """Notify the client."""
+        self._clients.discard(self._client)
+        self._frames.lost(reason)
+
+
+def _head(request: Any) -> Request:
+    headers = {
+        name.decode("latin-1").lower(): [value.decode("latin-1") for value in values]
+        for name, values in request.requestHeaders.getAllRawHeaders()
+    }
+    return Request(request.method.decode("ascii"), "", False, headers)
+
+
+def _plain(code: int, text: str) -> Answer:
+    return Answer(code, [f"{text}\n".encode()], "text/plain; charset=utf-8")

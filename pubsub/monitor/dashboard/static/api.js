@@ -1,0 +1,42 @@
+// Requests to JetStream, as the user who has logged in.
+
+import { decode, encode } from "./bytes.js";
+import { checkSubject } from "./client.js";
+import { parse, stringify } from "./json.js";
+import { session } from "./login.js";
+
+export function client() {
+  if (!session.client) throw new Error(session.ended);
+  return session.client;
+}
+
+// Names also come from links and messages. A dot or a wildcard would change what a request means.
+export function checkName(name) {
+  if (!name || /[\0- .*>]/.test(name)) throw new Error(`"${name ?? ""}" is not a valid name: it must not be empty, or contain a space, ".", "*" or ">"`);
+  return name;
+}
+
+function read({ payload }) {
+  const answer = parse(decode(payload));
+  const { error } = answer;
+  if (error) throw Object.assign(new Error(`${error.description} (${error.err_code ?? error.code})`), { code: error.err_code });
+  return answer;
+}
+
+// api("CONSUMER.INFO", [stream, consumer]); filter: further tokens of the subject
+export async function api(operation, names = [], body = null, filter = "") {
+  const subject = ["$JS.API", operation, ...names.map(checkName), filter].filter(Boolean).join(".");
+  return read(await client().request(subject, encode(body ? stringify(body) : "")));
+}
+
+// Publishes a message, and returns the acknowledgement of its stream.
+export async function store(subject, payload, headers) {
+  const answer = await client().request(checkSubject(subject), payload, headers);
+  if (!/^\{.*"(stream|error)":/s.test(decode(answer.payload))) throw new Error(`The message was sent, but the answer on ${subject} is not from a stream`);
+  return read(answer);
+}
+
+export const describeAck = ({ stream, seq, duplicate }) => `${duplicate ? "Already stored" : "Stored"} in ${stream} as sequence ${seq}`;
+
+// The address of a section. It names the account, since others may have a stream of the same name.
+export const place = (section, parameters = {}) => `#${section}?${new URLSearchParams({ account: session.account, ...parameters })}`;

@@ -1,0 +1,108 @@
+// One consumer: its details, the messages that it is not done with, and its dead letters.
+
+import { api, place } from "./api.js";
+import { Details } from "./details.js";
+import { confirmLoss, dialog, field, input, notify } from "./dialog.js";
+import { h, setText } from "./dom.js";
+import { DEAD_LETTERS, DURATION, editConsumer, filtersOf } from "./editor.js";
+import { exact, moment, several } from "./format.js";
+import { MessagePages, bounds } from "./pages.js";
+import { Reader } from "./reader.js";
+import { deadLetter, storedItem } from "./stored.js";
+import { View, link, tabs } from "./view.js";
+
+const TABS = { details: "Details", delivered: "In flight", pending: "Pending", dead: "Dead letters" };
+
+const pause = (names) => dialog(`Pause ${names[1]}`, [field(`For how long, ${DURATION.hint}`, input("duration", { value: "1h", required: true }))], {
+  verb: "Pause",
+  async run({ duration }) {
+    // by the server's clock
+    const { ts } = await api("CONSUMER.INFO", names);
+    const until = new Date(Date.parse(ts) + Number(DURATION.read(duration.trim())) / 1e6);
+    await api("CONSUMER.PAUSE", names, { pause_until: until.toISOString() });
+    return `Paused until ${moment(until)}`;
+  },
+});
+
+async function resume(names) {
+  await api("CONSUMER.PAUSE", names);
+  notify(`Resumed ${names[1]}`);
+  return true;
+}
+
+async function deleteConsumer([stream, name]) {
+  const info = await api("CONSUMER.INFO", [stream, name]);
+  // the user may have permissions only for the consumer
+  const retention = await api("STREAM.INFO", [stream]).then(({ config }) => config.retention, () => "interest");
+  const loss = `This removes the consumer ${name} and its position, with ${exact(info.num_pending)} pending and ${exact(info.num_ack_pending)} unacknowledged messages. ${
+    retention === "interest" ? `With interest retention, ${stream} removes those that no other consumer waits for.` : `They stay in ${stream}.`}`;
+  return confirmLoss(`Delete ${name}?`, loss, "Delete", async () => {
+    await api("CONSUMER.DELETE", [stream, name]);
+    location.hash = place("stream", { stream, tab: "consumers" });
+    return `Deleted ${name}`;
+  });
+}
+
+const position = ({ stream_seq: seq, consumer_seq: delivery }) => `sequence ${seq}, delivery ${delivery}`;
+
+const facts = (info) => [
+  info.paused && ["Paused until", moment(info.config.pause_until)],
+  ["Last delivered", position(info.delivered)], ["Acknowledgement floor", position(info.ack_floor)],
+  ["Pending", exact(info.num_pending)], ["Unacknowledged", exact(info.num_ack_pending)], ["Redelivered", exact(info.num_redelivered)],
+  info.config.deliver_subject ? ["Has a subscriber", info.push_bound ? "yes" : "no"] : ["Waiting requests", exact(info.num_waiting)],
+  info.waiting_keys && ["Waiting keys", exact(info.waiting_keys.num_keys)], ["Created", moment(info.created)],
+];
+
+export class ConsumerView extends View {
+  constructor(_, parameters) {
+    const { stream, consumer, tab = "details" } = parameters;
+    super(parameters, [link("Streams", "data"), link(stream, "stream", { stream, tab: "consumers" }), h("b", {}, consumer)]);
+    const names = [stream, consumer];
+    this.heading.after(tabs(Object.entries(TABS).map(([key, title]) => [title, place("consumer", { stream, consumer, tab: key }), key === tab])));
+    this.resume = this.action("Resume", () => resume(names));
+    this.resume.hidden = true;
+    this.buttons.append(this.resume, this.action("Pause", () => pause(names)), this.action("Edit", () => editConsumer(...names)),
+      this.action("Delete consumer", () => deleteConsumer(names), "danger"));
+    this.live = true;
+    this.note = h("p", { class: "note" });
+    const item = (message) => storedItem(this, this.reader.config.name, message);
+    // consumers can share a subject for dead letters
+    const keep = (message) => deadLetter(message, "Stream") === stream && deadLetter(message, "Consumer") === consumer;
+    if (tab === "details") this.details = new Details(this, "CONSUMER", names, { pending: "lag", unacknowledged: "in", redelivered: "cpu" });
+    else this.pages = new MessagePages(this, tab === "dead" ? { item, keep, empty: "No dead letters" } : { item, oldest: true, empty: "No messages" });
+    this.element.append(this.note, (this.details ?? this.pages).element);
+  }
+
+  async load() {
+    const { stream, consumer, tab } = this.parameters;
+    const info = await api("CONSUMER.INFO", [stream, consumer]);
+    this.resume.hidden = !info.paused;
+    const [floor, delivered] = [info.ack_floor, info.delivered].map((each) => BigInt(each.stream_seq));
+    if (this.details) {
+      this.details.update(info, facts(info));
+      this.details.sample(info.num_pending, info.num_ack_pending, info.num_redelivered);
+    } else if (tab === "dead") await this.deadLetters(info.config.metadata?.[DEAD_LETTERS]);
+    else if (tab === "pending") {
+      setText(this.note, `${several(info.num_pending, "message")} to deliver after sequence ${delivered}.`);
+      await this.list(stream, filtersOf(info.config), delivered + 1n);
+    } else {
+      setText(this.note, `The messages between the floor and the last delivery. Of these, ${exact(info.num_ack_pending)} are unacknowledged, and ${exact(info.num_redelivered)} were redelivered.`);
+      await this.list(stream, filtersOf(info.config), floor + 1n, info.num_ack_pending ? delivered : floor);
+    }
+  }
+
+  async deadLetters(subject) {
+    const holder = subject && (await api("STREAM.NAMES", [], { subject })).streams?.[0];
+    this.pages.element.hidden = !holder;
+    setText(this.note, holder ? `Dead letters go to ${subject}, in the stream ${holder}.`
+      : subject ? `No stream stores ${subject}, so dead letters are not kept.` : "This consumer has no subject for dead letters. Edit sets one.");
+    if (holder) await this.list(holder, [subject]);
+  }
+
+  async list(stream, filters, low, high) {
+    const { config, state } = await api("STREAM.INFO", [stream]);
+    const [first, last] = bounds(state);
+    this.reader = this.reader?.config.name === stream ? this.reader.of(filters) : new Reader(config, filters);
+    await this.pages.load(this.reader, low ?? first, high ?? last);
+  }
+}

@@ -1,0 +1,129 @@
+// One stream: its messages, its consumers and its details.
+
+import { api, place } from "./api.js";
+import { checkSubject, isDenied } from "./client.js";
+import { Details } from "./details.js";
+import { confirmLoss } from "./dialog.js";
+import { h } from "./dom.js";
+import { createConsumer, editStream, filtersOf } from "./editor.js";
+import { bytes, exact, moment, several } from "./format.js";
+import { PagedTable, ROWS } from "./paged.js";
+import { MessagePages, bounds } from "./pages.js";
+import { publishToStream } from "./publish.js";
+import { Reader } from "./reader.js";
+import { storedItem } from "./stored.js";
+import { twoLines } from "./table.js";
+import { View, link, tabs } from "./view.js";
+
+const TABS = { messages: "Messages", consumers: "Consumers", details: "Details" };
+// The messages of a wildcard are counted only among so many subjects, since the answer names each.
+const COUNTED = 10000;
+
+async function purge(stream, filter) {
+  let { state } = await api("STREAM.INFO", [stream]);
+  if (!state.messages) throw new Error(`${stream} has no messages`);
+  let loss = `${several(state.messages, "message")} (${bytes(state.bytes)})`;
+  if (filter && /[*>]/.test(checkSubject(filter, { wildcards: true })) && state.num_subjects > COUNTED) {
+    loss = `all messages on ${filter}, at most ${exact(state.messages)},`;
+  } else if (filter) {
+    ({ state } = await api("STREAM.INFO", [stream], { subjects_filter: filter }));
+    loss = `${several(Object.values(state.subjects ?? {}).reduce((sum, each) => sum + each, 0), "message")} on ${filter}`;
+  }
+  return confirmLoss(`Purge ${stream}?`, `This removes ${loss} from ${stream}. Messages after sequence ${state.last_seq} stay.`, "Purge", async () => {
+    const { purged } = await api("STREAM.PURGE", [stream], { filter, seq: BigInt(state.last_seq) + 1n });
+    return `Purged ${several(purged, "message")}`;
+  });
+}
+
+export async function deleteStream(stream, kind = "streams") {
+  const { state } = await api("STREAM.INFO", [stream]);
+  const loss = `This removes the stream ${stream} with ${several(state.messages, "message")} (${bytes(state.bytes)}) and ${several(state.consumer_count, "consumer")}.`;
+  return confirmLoss(`Delete ${stream}?`, loss, "Delete", async () => {
+    await api("STREAM.DELETE", [stream]);
+    location.hash = place("data", { kind });
+    return `Deleted ${stream}`;
+  });
+}
+
+const consumerColumns = (stream) => [
+  { title: "Consumer", class: "name", show: twoLines((row) => row.name,
+    (row) => [row.paused && "paused", row.config.deliver_subject ? "push" : "pull", filtersOf(row.config)?.join(", ")].filter(Boolean).join(" · "),
+    (row) => place("consumer", { stream, consumer: row.name })) },
+  { title: "Pending", text: (row) => exact(row.num_pending), numeric: true },
+  { title: "Unacknowledged", text: (row) => exact(row.num_ack_pending), numeric: true, minor: true },
+  { title: "Redelivered", text: (row) => exact(row.num_redelivered), numeric: true },
+  { title: "Floor", text: (row) => String(row.ack_floor.stream_seq), numeric: true, minor: true },
+];
+
+function facts({ state, created, mirror, sources = [] }) {
+  const at = (seq, time) => (state.messages ? `${seq} at ${moment(time)}` : seq);
+  const origin = (kind, { name, lag, error }) => [`${kind} ${name}`, error?.description ?? `${several(lag, "message")} behind`];
+  return [
+    ["Messages", exact(state.messages)], ["Size", bytes(state.bytes)],
+    ["First sequence", at(state.first_seq, state.first_ts)], ["Last sequence", at(state.last_seq, state.last_ts)],
+    ["Deleted in between", exact(state.num_deleted ?? 0)], state.lost && ["Lost", several(state.lost.msgs?.length ?? 0, "message")],
+    ["Subjects", exact(state.num_subjects ?? 0)], ["Consumers", exact(state.consumer_count)], ["Created", moment(created)],
+    mirror && origin("Mirror of", mirror), ...sources.map((each) => origin("Source", each)),
+  ];
+}
+
+export class StreamView extends View {
+  constructor(_, parameters) {
+    const { stream, tab = "messages", search } = parameters;
+    super(parameters, [link("Streams", "data"), h("b", {}, stream)]);
+    this.heading.after(tabs(Object.entries(TABS).map(([key, title]) => [title, place("stream", { stream, tab: key }), key === tab])));
+    this.buttons.append(
+      this.action("Publish", async () => publishToStream((await api("STREAM.INFO", [stream])).config)),
+      this.action("New consumer", () => createConsumer(stream)), this.action("Edit", () => editStream(stream)),
+      this.action(search ? "Purge subject" : "Purge", () => purge(stream, search), "danger"),
+      this.action("Delete stream", () => deleteStream(stream), "danger"));
+    this.live = true;
+    if (tab === "details") this.details = new Details(this, "STREAM", [stream], { "slowest consumer": "lag" });
+    else if (tab === "consumers") {
+      this.list = new PagedTable(consumerColumns(stream), { change: (changes) => this.go(changes), empty: "This stream has no consumers" });
+      this.list.show(parameters);
+    } else {
+      this.pages = new MessagePages(this, {
+        item: (message) => storedItem(this, stream, message), empty: "No messages", search: "Subject, such as orders.*", positions: true,
+      });
+    }
+    this.element.append((this.details ?? this.list ?? this.pages).element);
+  }
+
+  async load() {
+    const { stream, search } = this.parameters;
+    if (this.list) {
+      const { total, offset, consumers, missing } = await api("CONSUMER.LIST", [stream], { offset: Number(this.parameters.offset ?? 0) });
+      this.list.update({ total, offset, rows: consumers.slice(0, ROWS) });
+      if (missing?.length) throw new Error(`These consumers do not answer: ${missing.join(", ")}`);
+      return;
+    }
+    const info = await api("STREAM.INFO", [stream]);
+    if (this.pages) await this.pages.load(this.reader ??= new Reader(info.config, [search || ">"]), ...bounds(info.state));
+    else {
+      this.details.update(info, facts(info));
+      if (!this.isLagDenied) await this.sampleLag(info.state.consumer_count);
+    }
+  }
+
+  // The other details go on for a user who may not list consumers.
+  async sampleLag(total) {
+    try {
+      this.details.sample(await this.lag(total));
+    } catch (error) {
+      if (!isDenied(error)) throw error;
+      this.isLagDenied = true;
+      this.details.plot.canvas.replaceWith(h("p", { class: "problem" }, error.message));
+    }
+  }
+
+  async lag(total) {
+    let most = 0;
+    for (let offset = 0; offset < total && !this.closed;) {
+      const { consumers, limit } = await api("CONSUMER.LIST", [this.parameters.stream], { offset });
+      most = Math.max(most, ...consumers.map((each) => each.num_pending));
+      offset += limit || total;
+    }
+    return most;
+  }
+}
