@@ -24,7 +24,6 @@ from itertools import permutations
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar
-from urllib.parse import urlsplit
 
 from pubsub.consensus.library import missing
 from pubsub.testing.child import OWN_COMMAND, START_TIMEOUT, ChildServer, ServerFailed
@@ -53,11 +52,17 @@ class ClusterServer(ChildServer):
     _forks_at_once = True
 
     def __init__(
-        self, directory: Path, config: str, args: Sequence[str], command: Sequence[str]
+        self,
+        directory: Path,
+        config: str,
+        args: Sequence[str],
+        command: Sequence[str],
+        http_port: int,
     ) -> None:
         directory.mkdir(exist_ok=True)
         self.name = directory.name
-        args = ["-n", self.name, *args]
+        args = ["-n", self.name, "-m", str(http_port), *args]
+        self._http_port = http_port
         super().__init__(directory, _completed(config), args, command, jetstream=True)
 
     def __repr__(self) -> str:
@@ -68,10 +73,9 @@ class ClusterServer(ChildServer):
         super().reload(_completed(config))
 
     def _page(self, path: str) -> Any:
-        url = urlsplit(self.http_url)
         try:
             # not urllib, which would use the proxy of the environment
-            with closing(HTTPConnection(url.netloc, timeout=_PAGE_TIMEOUT)) as connection:
+            with closing(HTTPConnection(self.host, self._http_port, _PAGE_TIMEOUT)) as connection:
                 connection.request("GET", path)
                 answer = connection.getresponse()
                 body = answer.read()
@@ -232,14 +236,22 @@ class ChildCluster:
                 wanted = self._size - 1 if group is catalog else len(replicas)
                 if leader == server.name and current < wanted:
                     raise _NotYet(f"a replica of {key} has not caught up")
-            # each account uses one connection of the pool, and the catalog none of them
-            pool = max(server._page("/varz")["cluster"].get("pool_size", 1), 1)
-            routes = sum(not each.get("account") for each in server._page("/routez")["routes"])
-            if routes < pool * (self._size - 1):
-                raise _NotYet(f"{server.name} lacks routes")
+        self._check_routes()
         # last, since each failure is a warning in the log
         for server in self.servers:
             server._page("/healthz")
+
+    def _check_routes(self) -> None:
+        __tracebackhide__ = True
+        for server in self.servers:
+            if not server.running:
+                raise server._failure("has ended")
+        for server in self.servers:
+            # each account uses one connection of the pool, and the catalog none of them
+            pool = max(server._page("/varz").get("cluster", {}).get("pool_size", 1), 1)
+            routes = sum(not each.get("account") for each in server._page("/routez")["routes"])
+            if routes < pool * (self._size - 1):
+                raise _NotYet(f"{server.name} lacks routes")
 
     # start and end
 
@@ -256,9 +268,12 @@ class ChildCluster:
         if tuple(self._command) == OWN_COMMAND and (problem := missing()):
             raise ServerFailed(problem)
         try:
-            self._create_servers()
-            for server in self.servers:
-                server._begin_start()
+            self._relays = self._resources.enter_context(closing(RouteRelays()))
+            self._create_servers(self._relays)
+            with self._relays.one_way():
+                for server in self.servers:
+                    server._begin_start()
+                self._wait(self._check_routes, START_TIMEOUT, "the servers are not connected")
             for server in self.servers:
                 server._await_start()
             self.wait_until_ready()
@@ -267,20 +282,20 @@ class ChildCluster:
             raise
         return self
 
-    def _create_servers(self) -> None:
-        relays = self._relays = self._resources.enter_context(closing(RouteRelays()))
+    def _create_servers(self, relays: RouteRelays) -> None:
         # The servers announce a port that refuses connections, so that no route avoids the relays.
         common = ["--cluster_name", "test", "--cluster_advertise", f"127.0.0.1:{self._reserve()}"]
         ports = [self._reserve() for _ in range(self._size)]
         self.servers = []
         for own, port in enumerate(ports):
             others = [relays.relay(own, *other) for other in enumerate(ports) if other[0] != own]
-            args = [*common, "-p", str(self._reserve()), "-m", str(self._reserve())]
+            args = [*common, "-p", str(self._reserve())]
             args += ["--cluster", f"nats://127.0.0.1:{port}"]
             args += ["--routes", ",".join(f"nats://127.0.0.1:{each}" for each in others)]
             directory = self._directory / f"n{own + 1}"
-            self.servers.append(ClusterServer(directory, self._config, args, self._command))
-            self._resources.callback(self.servers[-1].kill)
+            server = ClusterServer(directory, self._config, args, self._command, self._reserve())
+            self.servers.append(server)
+            self._resources.callback(server.kill)
 
     def _reserve(self) -> int:
         """Return a free port. Linux gives it to no other test, even while its server is down."""

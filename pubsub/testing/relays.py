@@ -6,8 +6,8 @@ They do the work of a firewall without needing root.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Collection, Coroutine, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from threading import Thread
 from typing import Any, TypeVar
@@ -21,9 +21,6 @@ _Pair = tuple[int, int]
 _CHUNK = 1 << 18
 #: seconds between two attempts to reach a server that is starting
 _AGAIN = 0.01
-#: Seconds by which one server of a pair connects first. When two routes cross, both servers close
-#: one as a duplicate, and they have none for a second.
-_HEAD_START = 0.1
 
 
 class RouteRelays:
@@ -37,7 +34,7 @@ class RouteRelays:
         self._reached: set[int] = set()
         #: from which server to which one nothing arrives, and whether connections are closed
         self._blocked: Collection[_Pair] = ()
-        self._closes = self._is_closed = False
+        self._closes = self._is_closed = self._is_one_way = False
         self._changed = asyncio.Event()
         self._thread = Thread(target=self._loop.run_forever, name="pubsub relays", daemon=True)
         self._thread.start()
@@ -61,6 +58,20 @@ class RouteRelays:
             self._notify()
 
         self._run(change())
+
+    @contextmanager
+    def one_way(self) -> Iterator[None]:
+        """Let only one server of each pair connect meanwhile; the connections of the other wait.
+
+        When two routes cross, each server closes another one as a duplicate, and both are missing
+        for a second.
+        """
+        self._is_one_way = True
+        try:
+            yield
+        finally:
+            self._is_one_way = False
+            self._loop.call_soon_threadsafe(self._notify)
 
     def close(self) -> None:
         """Close all ports and connections, and end the thread."""
@@ -112,6 +123,8 @@ class RouteRelays:
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
     ) -> None:
+        while self._is_one_way and source < target and not self._is_closed:
+            await self._changed.wait()
         try:
             if self._closes and (source, target) in self._blocked:
                 raise ConnectionRefusedError
@@ -119,8 +132,6 @@ class RouteRelays:
         except OSError:
             writer.transport.abort()
             return
-        if source < target:
-            await asyncio.sleep(_HEAD_START)
         await asyncio.gather(
             self._copy(reader, far_writer, (source, target)),
             self._copy(far_reader, writer, (target, source)),
