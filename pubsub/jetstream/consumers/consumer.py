@@ -308,13 +308,14 @@ class Consumer:
             delay = ack.delay / _SECOND
         self._postpone([each[0] for each in deliveries], delay)
 
-    def postponed_all(self, deliveries: list[tuple[int, int, int]], payload: bytes) -> None:
-        """Handle the same ``-NAK`` or ``+WPI``, without confirmations, for several messages.
+    def postponed_all(self, groups: list[tuple[bytes, list[tuple[int, int, int]]]]) -> None:
+        """Handle several ``-NAK`` or ``+WPI`` without confirmations.
 
-        :param deliveries: the fields of a ``Delivery`` for each.
+        :param groups: payloads, each with the fields of the deliveries that got it.
         """
         self._inactivity.used()
-        self._keep_pending(deliveries, read_ack(payload))
+        for payload, deliveries in groups:
+            self._keep_pending(deliveries, read_ack(payload))
         self.wake()
 
     def _done(self, seq: int, consumer_seq: int) -> None:

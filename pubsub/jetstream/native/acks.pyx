@@ -3,7 +3,7 @@
 
 Plain acknowledgements only confirm that a message is processed. They are collected for each
 consumer until the end of the turn, or until a message arrives that Python code has to handle. So are
-those that postpone messages (``-NAK``, ``+WPI``), as long as their payloads are the same.
+those that postpone messages (``-NAK``, ``+WPI``) without a confirmation; these are applied first.
 """
 
 from twisted.logger import Logger
@@ -27,6 +27,10 @@ cdef enum:
     TOGETHER = 256
     # The most messages that are postponed at once: each may need an advisory and a dead letter.
     POSTPONED = 64
+    # The longest payload of these, since many long delays would take long to parse.
+    LONGEST = 64
+    # a result of ``take``
+    POSTPONING = 2
 
 
 cdef inline int read_number(const char** at, const char* end, uint64_t* number) noexcept nogil:
@@ -49,7 +53,7 @@ cdef inline bint postpones(const char* payload, int length) noexcept:
     """Whether a payload is ``+WPI``, or ``-NAK`` with or without a delay."""
     if length == 4 and memcmp(payload, b"+WPI", 4) == 0:
         return True
-    return length >= 4 and memcmp(payload, b"-NAK", 4) == 0
+    return 4 <= length <= LONGEST and memcmp(payload, b"-NAK", 4) == 0
 
 
 cdef class CompiledAcks:
@@ -67,8 +71,8 @@ cdef class CompiledAcks:
     cdef int start
     # only set while acknowledgements are collected
     cdef list seqs
-    # the payload if they postpone messages; then ``seqs`` has the fields of each ``Delivery``
-    cdef bytes postponing
+    # the argument of ``Consumer.postponed_all``, or None
+    cdef list postponed
     cdef PackedAnswers confirmations
     # Messages below this sequence were delivered; 0 if Python has to handle everything.
     cdef uint64_t first_ahead
@@ -90,7 +94,6 @@ cdef class CompiledAcks:
         config = self.consumer.config
         self.seqs = []
         self.confirmations = None
-        self.postponing = None
         self.first_ahead = 0
         if config.ack_policy == ACK_EXPLICIT and not config.sample_freq:
             self.first_ahead = self.consumer.sender.cursor.seq
@@ -98,8 +101,8 @@ cdef class CompiledAcks:
         self.pending = None if keys is None else keys.deliveries
         return 0
 
-    cdef bint take(self, Entry* entry) except -1:
-        """Collect an acknowledgement if possible; return whether it was."""
+    cdef int take(self, Entry* entry) except -1:
+        """Collect an acknowledgement if possible; return false, true or ``POSTPONING``."""
         cdef const char* subject = text_of(entry) + entry.sid_len
         cdef const char* reply = subject + entry.slen
         cdef const char* payload = reply + entry.rlen + entry.hlen
@@ -110,11 +113,6 @@ cdef class CompiledAcks:
         cdef bint is_plain = not entry.plen or (entry.plen == 4 and not memcmp(payload, b"+ACK", 4))
         if not is_plain and (entry.rlen or not postpones(payload, entry.plen)):
             return False
-        cdef bytes postponing = None if is_plain else payload[:entry.plen]
-        if postponing is not self.postponing and postponing != self.postponing:
-            if self.seqs:
-                return False
-            self.postponing = postponing
         if not (
             read_number(&at, reply, &count) and read_number(&at, reply, &seq)
             and read_number(&at, reply, &consumer_seq)
@@ -125,25 +123,39 @@ cdef class CompiledAcks:
         cdef object number = seq
         if self.pending is not None and number not in self.pending:
             return False
-        self.seqs.append(number if is_plain else (number, consumer_seq, count))
+        if not is_plain:
+            return self.postpone(payload[:entry.plen], (number, consumer_seq, count))
+        self.seqs.append(number)
         if entry.rlen:
             if self.confirmations is None:
                 self.confirmations = PackedAnswers(self.outlet, self.link, b"")
             self.confirmations.add(reply, entry.rlen, 0, NULL, 0)
         return True
 
+    cdef int postpone(self, bytes payload, tuple delivery) except -1:
+        """The rest of ``take`` for a ``-NAK`` or ``+WPI``."""
+        # it must not overtake an acknowledgement of the same message
+        if len(self.seqs) > TOGETHER or delivery[0] in self.seqs:
+            return False
+        if self.postponed is None:
+            self.postponed = []
+        if not self.postponed or self.postponed[len(self.postponed) - 1][0] != payload:
+            self.postponed.append((payload, []))
+        self.postponed[len(self.postponed) - 1][1].append(delivery)
+        return POSTPONING
+
     cdef int end(self) except -1:
         """Pass the collected acknowledgements to the consumer."""
         cdef list seqs = self.seqs
-        self.seqs = self.pending = None
-        if seqs:
-            try:
-                if self.postponing is None:
-                    self.consumer.acknowledged_all(seqs, self.confirmations)
-                else:
-                    self.consumer.postponed_all(seqs, self.postponing)
-            except Exception:
-                _log.failure("A consumer failed on acknowledgements")
+        cdef list postponed = self.postponed
+        self.seqs = self.postponed = self.pending = None
+        try:
+            if postponed:
+                self.consumer.postponed_all(postponed)
+            if seqs:
+                self.consumer.acknowledged_all(seqs, self.confirmations)
+        except Exception:
+            _log.failure("A consumer failed on acknowledgements")
         return 0
 
 
@@ -160,6 +172,7 @@ def dispatch(
     cdef Entry* entry
     cdef int plain = 0
     cdef int postponed = 0
+    cdef int taken
     cdef bytes sid = None
     cdef CompiledAcks acks = None
     cdef list collecting = []
@@ -176,15 +189,16 @@ def dispatch(
             if acks.seqs is None:
                 acks.begin()
                 collecting.append(acks)
-            if acks.take(entry):
-                if acks.postponing is not None:
-                    postponed += 1
-                    if postponed % POSTPONED == 0:
-                        end_all(collecting)
-                        sid = None
-                        if seconds() >= end:
-                            break
-                    continue
+            taken = acks.take(entry)
+            if taken == POSTPONING:
+                postponed += 1
+                if postponed % POSTPONED == 0:
+                    end_all(collecting)
+                    sid = None
+                    if seconds() >= end:
+                        break
+                continue
+            if taken:
                 plain += 1
                 if plain % TOGETHER == 0 and seconds() >= end:
                     break

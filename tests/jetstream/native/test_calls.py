@@ -82,6 +82,21 @@ def test_different_answers_keep_their_order(
     assert len(client.replies()) == _PENDING * (2 if payloads[1] == "-NAK" else 1)
 
 
+def test_nak_after_the_acknowledgement_has_no_effect(world: World, client: Client) -> None:
+    advisories = world.listen("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.S.c")
+    client.pull("in", batch=_PENDING)
+    answer_all(client, "+ACK", "-NAK")()
+    world.advance(1)
+    assert (advisories, len(client.replies())) == ([], _PENDING)
+
+
+def test_naks_between_acknowledgements_are_handled_together(world: World, client: Client) -> None:
+    answers = zip(client.replies(), ["+ACK", "-NAK"] * (_PENDING // 2), strict=True)
+    lines = "".join(f"PUB {reply} 4\r\n{payload}\r\n" for reply, payload in answers)
+    assert calls_for_each(world, lambda: client.link.feed(lines.encode())) < 4
+    assert standing(world)["num_ack_pending"] == _PENDING // 2
+
+
 def test_overdue_messages_are_delivered_together(world: World, client: Client) -> None:
     client.pull("in", batch=_PENDING)
     assert calls_for_each(world, lambda: world.advance(3601)) < 4
