@@ -72,7 +72,8 @@ class HttpUsers:
             return None
         if user is not None:
             accept = request.getHeader("Accept") or ""
-            return Caller(accept, user.name, not user.options.read_only)
+            login = request.getHeader("Nats-Login") or ""
+            return Caller(accept, user.name, not user.options.read_only, login)
         if authorization and self._refusals.admits(host):
             self._log.warn("monitoring: wrong credentials from {host}", host=host)
         return None

@@ -77,6 +77,8 @@ class Caller:
     name: str = ""
     #: whether it may close connections and stop the server
     operator: bool = False
+    #: the header ``Nats-Login``, see :func:`pubsub.monitor.dashboard.inspector.read_login`
+    login: str = field(default="", repr=False)
 
 
 #: Without ``http_users``, all callers may look at everything, and change nothing.

@@ -48,7 +48,9 @@ class Visitor:
         another site, which lets it resolve to this machine (DNS rebinding)."""
         page = _origin(self.origin)
         named = page is not None and (page.host == "localhost" or _is_loopback(page.host))
-        return named and self.same_origin and _is_loopback(self.peer) and not self.forwarded
+        # the sidecar of a service mesh connects from loopback to the address of its pod
+        is_here = _is_loopback(self.peer) and _is_loopback(self.reached)
+        return named and self.same_origin and is_here and not self.forwarded
 
     @property
     def same_origin(self) -> bool:

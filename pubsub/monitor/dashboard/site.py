@@ -19,6 +19,7 @@ from twisted.logger import Logger
 
 from pubsub._version import VERSION
 from pubsub.client.control import kick
+from pubsub.monitor.dashboard.inspector import Inspector, read_login, read_subject
 from pubsub.monitor.dashboard.samples import Sampler
 from pubsub.monitor.dashboard.session import Session, View
 from pubsub.monitor.dashboard.tables import Tables
@@ -28,7 +29,7 @@ from pubsub.monitor.pages import Answer, not_found
 from pubsub.steps import Slices
 
 if TYPE_CHECKING:
-    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime, ITransport
 
     from pubsub.client.context import ClientContext
     from pubsub.monitor.pages import Caller
@@ -81,6 +82,8 @@ class Dashboard:
         self._clock = clock
         self._slices = Slices(clock)
         self._sessions: set[Session] = set()
+        #: the clients that show messages, by the viewer
+        self._inspected: dict[Viewer, ITransport] = {}
         self._end: IDelayedCall | None = None
         self._sampler = Sampler(state, clock, self._slices, self._sampled)
         self._tables = Tables(state, clock)
@@ -133,8 +136,8 @@ class Dashboard:
         return Answer(200, [path.read_bytes()], _TYPES[path.suffix], _HEADERS)
 
     def operate(self, name: str, query: Query, caller: Caller) -> Steps[Answer]:
-        """Perform an action of an operator: ``kick`` closes the connection ``cid``, and
-        ``lame-duck`` starts the end of the server."""
+        """Perform an action of an operator: ``kick`` closes the connection ``cid``, ``lame-duck``
+        starts the end of the server, and ``messages`` subscribes to ``subject``."""
         control, workers = self._state.control, self._state.workers
         if name == "kick":
             cid = query.integer("cid")
@@ -154,14 +157,31 @@ class Dashboard:
                 os.kill(workers.pid, signal.SIGUSR2)
             else:
                 control.enter_lame_duck()
+        elif name == "messages":
+            return self._messages(query.text("subject"), caller)
         else:
             return not_found()
         return Answer(200, [b"ok\n"], _TEXT, _HEADERS)
 
+    def _messages(self, subject: str, caller: Caller) -> Answer:
+        if len(self._inspected) >= MAX_VIEWERS:
+            return _TOO_MANY
+        login, subject = read_login(caller.login), read_subject(subject)
+
+        def begin(request: Any) -> None:
+            viewer = Viewer(request, self._clock)
+            client = self._state.connect_in_process(Inspector(login, subject, viewer.send))
+            self._inspected[viewer] = client
+            request.notifyFinish().addErrback(
+                lambda _: self._inspected.pop(viewer).loseConnection()
+            )
+
+        return Answer(200, (), "text/event-stream", _HEADERS, begin)
+
     def disconnect(self) -> None:
         """Disconnect all viewers. They connect again if they still may."""
-        for session in list(self._sessions):
-            session.viewer.abort()
+        for viewer in [*(session.viewer for session in self._sessions), *self._inspected]:
+            viewer.abort()
 
     def _events(self, query: Query) -> Answer:
         view = self._tables.view(query)

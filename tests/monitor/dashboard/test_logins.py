@@ -53,6 +53,7 @@ OPERATOR = {**REMOTE, "operator": True}
         ({**LOCAL, "origin": "null", "host": ""}, {}, "http_login_origins"),
         ({**LOCAL, "origin": "http://n", "host": "n"}, {}, "http_login_origins"),
         ({**LOCAL, "peer": "192.0.2.9"}, {}, "http_login_origins"),
+        ({**LOCAL, "peer": "127.0.0.6", "reached": "192.0.2.1"}, {}, "http_login_origins"),
         (REMOTE, {}, "http_login_origins"),
         (LISTED, {}, ""),
         (LISTED, {"required": False}, "has no users"),

@@ -182,3 +182,27 @@ def test_viewers_are_disconnected_when_the_users_change(dashboard: Dashboard) ->
     page = view(dashboard)
     dashboard.disconnect()
     assert page.aborted
+
+
+def test_operator_sees_messages(busy: FakeServer, dashboard: Dashboard) -> None:
+    answer = finished(dashboard.operate("messages", Query(b"subject=a"), OPERATOR))
+    assert answer.write is not None
+    page = OpenPage()
+    answer.write(page)
+    (client,) = busy.clients
+    client.dataReceived(b"MSG a 1 2\r\nhi\r\n")
+    assert page.events("message")[0]["payload"] == "hi"
+    page.close()
+    assert not client.transport.connected
+
+
+def test_number_of_subscriptions_is_limited(dashboard: Dashboard) -> None:
+    pages = []
+    for _ in range(MAX_VIEWERS):
+        answer = finished(dashboard.operate("messages", Query(b"subject=a"), OPERATOR))
+        assert answer.write is not None
+        pages.append(OpenPage())
+        answer.write(pages[-1])
+    assert finished(dashboard.operate("messages", Query(b"subject=a"), OPERATOR)).code == 503
+    dashboard.disconnect()
+    assert all(page.aborted for page in pages)
