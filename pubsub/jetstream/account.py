@@ -25,7 +25,6 @@ from pubsub.jetstream.interfaces import IStreamAccount
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.jetstream.origins.stream import StreamOrigins
-from pubsub.jetstream.streams.commit_queue import CommitQueue
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.streams.subject_pages import SubjectPages
@@ -147,7 +146,6 @@ class JetStreamAccount:
         }
         self._server = server
         self.subject_pages = SubjectPages(clock, slices)
-        self.commit_queue = CommitQueue(clock)
         self.open_batches = server.open_batches
         self._router = router
         self._inbox = ConsumerInbox(router, name, clock, slices)
@@ -419,7 +417,6 @@ class JetStreamAccount:
     def leave(self) -> None:
         """Stop publishing, after all streams are closed."""
         self.subject_pages.close()
-        self.commit_queue.close()
         self._inbox.close()
         self.client.close()
 

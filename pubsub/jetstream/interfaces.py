@@ -134,7 +134,6 @@ class IStreamAccount(Interface):
     faults = Attribute("RateLimitedLog: limits the log lines about all streams of the server")
     advisories = Attribute("IAdvisories")
     catalog = Attribute("IStreamCatalog")
-    commit_queue = Attribute("CommitQueue: commits messages that need no acknowledgement")
     open_batches = Attribute("OpenBatches: those of all streams of the server")
 
     def selecting(subject: str) -> set[str]:

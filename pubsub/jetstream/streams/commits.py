@@ -91,8 +91,6 @@ class Commits:
         self._changed = False
         self._touched = 0
         self._held = False
-        #: how often the next commit was postponed
-        self._postponed = 0
         self._collecting: list[_Waiting] = []
         self._under_way: deque[list[_Waiting]] = deque()
         self._due = DueCalls(slices, clock)
@@ -127,34 +125,12 @@ class Commits:
         """Schedule nothing until :meth:`flush`, which has to follow in this turn."""
         self._held = True
 
-    def postpone(self) -> bool:
-        """End :meth:`hold` without a commit, unless more waits for that than the call that makes
-        new messages visible; return whether it did. :meth:`resume` has to follow then."""
-        if self._commit is not None or len(self._collecting) != self._postponed + 1:
-            return False
-        self._held = False
-        self._postponed += 1
-        return True
-
-    def resume(self) -> None:
-        """Make a postponed commit, unless it was made in the meantime."""
-        if self._postponed:
-            self.flush()
-
     def changed(self) -> None:
         """Schedule a commit for the end of this turn."""
         if not self._changed:
             self._changed = True
             if not self._held:
                 self._soon.plan()
-        elif self._postponed:
-            self._hurry()
-
-    def _hurry(self) -> None:
-        """Make a postponed commit at the end of this turn, as it has more than messages now."""
-        if not self._held:
-            self._postponed = 0
-            self._soon.plan()
 
     def touched(self, count: int = 1) -> None:
         """Schedule a commit after a short delay, as no client waits for the change.
@@ -198,8 +174,6 @@ class Commits:
             self._due.add([partial(failed, failure)])
         elif self._changed:
             self._collecting.append((callback, failed))
-            if self._postponed:
-                self._hurry()
         elif self._commit is not None and confirmed:
             # a commit that is under way shows only who led before the request arrived
             self.changed()
@@ -246,7 +220,7 @@ class Commits:
 
     def flush(self) -> None:
         """Commit the changes now."""
-        self._held, self._postponed = False, 0
+        self._held = False
         if self._soon.is_planned:
             self._soon.cancel()
         if not self._changed and not self._touched:
@@ -346,7 +320,6 @@ class Commits:
 
     def stop(self) -> None:
         """Cancel all callbacks that wait for a commit."""
-        self._postponed = 0
         self._soon.cancel()
         if self._later is not None:
             self._later.cancel()

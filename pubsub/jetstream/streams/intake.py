@@ -182,16 +182,12 @@ class Intake:
             return self._wait(stream.replication)
         if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
             return self._ids.read()
-        before, answers = stream.store.last_seq, None
+        before = stream.store.last_seq
         stream.commits.hold()
         try:
-            answers = (self.compiled or self).store_all(batch, now, end)
-            self._confirm(answers, before)
+            self._confirm((self.compiled or self).store_all(batch, now, end), before)
         finally:
-            if answers:
-                stream.commits.flush()
-            else:
-                stream.account.commit_queue.flush(stream.commits, stream.store)
+            stream.commits.flush()
             if not stream.closed:
                 # after the commit has begun, so that the disk works meanwhile
                 stream.count()
