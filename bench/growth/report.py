@@ -66,10 +66,12 @@ class Result:
         """Return the misses, or else whether this server is ahead at the judged sizes."""
         if missed := self.misses():
             return f"**{', '.join(missed)}**"
+        if not self.theirs:
+            return "not compared"
         ahead = [
             ratio > 1 if self.row.unit == RATE else ratio < 1 for ratio in self._judged().values()
         ]
-        return "ahead" if ahead and all(ahead) else "met"
+        return "ahead" if all(ahead) else "met"
 
 
 def results(found: Rounds) -> list[Result]:

@@ -48,6 +48,7 @@ def measured(row: str, ours: tuple[float, ...], theirs: tuple[float, ...]) -> Ro
         ("single", (900,), (1000,), "**slower**"),
         ("single", (2500,), (1000,), "ahead"),
         ("wake", (), (1, 1), "**failed**"),
+        ("wake", (1, 1), (), "not compared"),
     ],
 )
 def test_row_is_judged_by_its_growth_and_by_the_peer(
