@@ -186,3 +186,10 @@ def test_operators_see_and_delete_sessions(start: Start) -> None:
         assert system.request("$SYS.REQ.SERVER.PING.MQTT_DELETE", {"client_id": client_id})[field]
     assert device.end() == 0x98
     assert system.request("$SYS.REQ.SERVER.PING.MQTTZ")["data"]["accounts"][0]["sessions"] == 0
+
+
+def test_connack_is_one_that_the_client_can_read(site: Site) -> None:
+    site.offline("old", "a", version=3)
+    assert not site.session("old", 3).present, "MQTT 3.1 has no such flag"
+    assert site.session("old", 4).present
+    site.device("small", 5, code=0x95, properties=b"\x27\0\0\0\x08")

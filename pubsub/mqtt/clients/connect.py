@@ -9,6 +9,7 @@ from pubsub.mqtt.channel import FOREVER, WillMessage
 from pubsub.router.mqtt_interfaces import MqttSettings
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
 from pubsub.wire.mqtt.headers import to_headers
+from pubsub.wire.mqtt.packets import connack
 from pubsub.wire.mqtt.properties import Properties, Property
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
 from pubsub.wire.mqtt.topics import to_subject
@@ -37,7 +38,7 @@ NKEY = b"nkey"
 _BASE = DEFAULT_CONNECT.updated(b'{"verbose":false,"pedantic":false,"headers":true}')
 
 
-def check_connect(request: Connect, options: MqttOptions) -> None:
+def check_connect(request: Connect, options: MqttOptions, client_id: bytes) -> None:
     """Check what needs no identity.
 
     :raises MqttFault: the client is refused.
@@ -46,6 +47,9 @@ def check_connect(request: Connect, options: MqttOptions) -> None:
         raise MqttFault(Reason.CLIENT_IDENTIFIER_NOT_VALID, "the client id is empty")
     if request.will is not None and request.will.qos == 2 and options.reject_qos2_publish:
         raise MqttFault(Reason.QOS_NOT_SUPPORTED, "the will has QoS 2 (reject_qos2_publish)")
+    most = request.properties.get(Property.MAXIMUM_PACKET_SIZE)
+    if most and most < len(connack(5, 0, False, announced(request, options, client_id, 1))):
+        raise MqttFault(Reason.PACKET_TOO_LARGE, f"CONNACK does not fit into {most} bytes")
     if request.properties.get(Property.AUTHENTICATION_METHOD, NKEY) != NKEY:
         raise MqttFault(
             Reason.BAD_AUTHENTICATION_METHOD, 'the only authentication method is "nkey"'

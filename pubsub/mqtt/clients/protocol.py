@@ -188,10 +188,11 @@ class MqttProtocol(ClientProtocol):
     def _connect(self, body: bytes) -> None:
         self.version = packets.connect_version(body)
         self.request = request = packets.parse_connect(body)
+        self.version = request.version
         self.last_connect = self.context.wall()
         client_id = request.client_id or os.urandom(11).hex().encode()
         self.connect = connect.connect_options(request, client_id)
-        connect.check_connect(request, self.context.options.mqtt)
+        connect.check_connect(request, self.context.options.mqtt, client_id)
         if Property.AUTHENTICATION_METHOD in request.properties:
             self._send_challenge()
         else:

@@ -263,7 +263,7 @@ cdef int send_to_mqtt(Conn* origin, Conn* dest, Sub* sub, Message* m) except -1:
         ):
             sub.delivered -= 1
             return 0
-        return send_granted(client, origin, &grant, m)
+        return send_granted(client, origin, &grant, sub, m)
     finally:
         close_buffer(&grant.identifiers)
 
@@ -279,7 +279,9 @@ cdef inline int qos_of(Span headers) noexcept:
     return -1
 
 
-cdef inline int send_granted(MqttOutput client, Conn* origin, Grant* grant, Message* m) except -1:
+cdef inline int send_granted(
+    MqttOutput client, Conn* origin, Grant* grant, Sub* sub, Message* m
+) except -1:
     cdef Conn* dest = client.conn
     cdef Core* core = dest.core
     cdef int source = 0 if origin == NULL else origin.capabilities
@@ -315,7 +317,8 @@ cdef inline int send_granted(MqttOutput client, Conn* origin, Grant* grant, Mess
     message.subject = span(m.subject, m.slen)
     message.identifiers = span(grant.identifiers.data, grant.identifiers.size)
     message.block = m.block
-    return offer(client, &message, 0, 0) >= 0
+    # A dropped message counts as delivered, unless another member of a group can have it.
+    return offer(client, &message, 0, 0) >= 0 or not sub.queue_len
 
 
 # --- PUBLISH ----------------------------------------------------------------------------

@@ -142,7 +142,8 @@ class MqttOutput:
             track_request(link, message.subject, reply)
         flags = qos << 1 | (grant.retain_as_published and is_retained(headers))
         outgoing = _Outgoing(message.subject, reply, data, len(headers), flags, grant.identifiers)
-        return self._offer(outgoing, 0, 0) >= 0
+        # A dropped message counts as delivered, unless another member of a group can have it.
+        return self._offer(outgoing, 0, 0) >= 0 or not sub.queue
 
     def _sids_for(self, sub: Subscription, subject: bytes, is_own: bool) -> list[bytes]:
         """The subscriptions for which this one writes a PUBLISH."""
