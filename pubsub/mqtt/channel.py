@@ -8,9 +8,8 @@ leader of its replicas, or on a hub. A server opens a *channel* to it, and *atta
 each client. Both ends send lists of *operations*, usually one list in a turn.
 
 The lists of a channel are numbered, and are never repeated. A missing number, silence, a failed
-commit or a new leader ends the channel. Then the server opens another one. It closes the clients
-that receive from the store, because MQTT recovers from just that: they connect again, and the store
-repeats what they have not acknowledged. Other clients stay, and are attached again.
+commit or a new leader ends the channel. Then the server opens another one, and attaches its clients
+again: see :mod:`pubsub.mqtt.clients.session`.
 
 An operation is its name, the id of a connection, and arguments. The store ignores those of a
 connection that has lost its session to another one. It sends nothing before the changes that it
@@ -128,6 +127,6 @@ FROM_STORE = (
 #: Requests retained messages: the subjects of filters, the sequence at which to go on with the
 #: first one, and the last sequence (0 for the present one).
 TO_RETAINED = ([bytes], int, int)
-#: The messages, each after the position of its filter; the number of completed filters; and both
-#: sequences for the next request.
-FROM_RETAINED = ([(int, *_MESSAGE)], int, int, int)
+#: The position of a filter, and the packed subjects, headers and payloads for it; the number of
+#: completed filters; and both sequences for the next request.
+FROM_RETAINED = (int, (bytes, bytes), int, int, int)

@@ -8,10 +8,20 @@ from __future__ import annotations
 
 import json
 import struct
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from itertools import accumulate, pairwise
 from typing import Any
 
-__all__ = ["VERSION", "conforms", "decode", "encode", "pack_ids", "unpack_ids"]
+__all__ = [
+    "VERSION",
+    "conforms",
+    "decode",
+    "encode",
+    "pack_ids",
+    "pack_texts",
+    "unpack_ids",
+    "unpack_texts",
+]
 
 VERSION = 1
 _FIRST = bytes((VERSION,))
@@ -71,6 +81,17 @@ def conforms(value: Any, shape: Any) -> bool:
         return all(map(conforms, value, shape * len(value)))
     is_named = bool(value) and type(value[0]) is str and value[0] in shape
     return is_named and conforms(value[1:], shape[value[0]])
+
+
+def pack_texts(texts: Sequence[bytes]) -> tuple[bytes, bytes]:
+    """Pack many short texts as their ends and their bytes, in less time than a list of them."""
+    return struct.pack(f">{len(texts)}I", *accumulate(map(len, texts))), b"".join(texts)
+
+
+def unpack_texts(ends: bytes, data: bytes) -> list[bytes]:
+    """Reverse :func:`pack_texts`."""
+    places = (0, *struct.unpack_from(f">{len(ends) // 4}I", ends))
+    return [data[start:end] for start, end in pairwise(places)]
 
 
 def pack_ids(packet_ids: Collection[int]) -> bytes:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.mqtt.conftest import Site, Start
-from tests.mqtt.device import LastWill
+from tests.mqtt.device import PUBACK, PUBREC, PUBREL, SUBACK, LastWill
 from tests.patience import wait_for
 
 
@@ -51,6 +51,30 @@ def test_a_cluster_is_one_broker_and_outlives_its_servers(cluster: list[Site]) -
     assert (sender.publish("t"), sender.publish("live", qos=0)) == (0x80, 0)
     assert watcher.receive().topic == "live"
     assert "$G" in second.page("mqttz")["unavailable"]
+
+
+def test_a_device_stays_connected_while_its_store_restarts(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    hub = _hub(start, port := free_port())
+    leaf = start(_remote(port), "js_domain: hub", jetstream=False)
+    device, member = leaf.session("a"), leaf.device(version=5)
+    assert device.subscribe("t", options=2) + member.subscribe("$share/g/t") == [2, 1]
+    for qos in (1, 2):
+        hub.device().publish("t", b"%d" % qos, qos)
+    first, second = (device.receive(acknowledge=False) for _ in range(2))
+    hub.server.kill()
+    assert member.end() == 0x89
+    device.answer(PUBACK, first.packet_id)
+    device.answer(PUBREC, second.packet_id)
+    device.send(0x82, b"\x00\x01\x00\x01u\x01")
+    hub.server.start()
+    release = device.expect(PUBREL)
+    assert device.expect(SUBACK) == b"\x00\x01\x01"
+    hub.device().publish("u", b"next")
+    assert device.unread() == 0, "its window has a packet id of the earlier store"
+    device.send(0x70, release)
+    assert (device.payloads(1), device.unread()) == ([b"next"], 0)
 
 
 def _hub(start: Start, port: int, **more: object) -> Site:

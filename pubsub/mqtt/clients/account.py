@@ -72,14 +72,16 @@ class MqttAccount:
         self.idle = 0 if self.sessions else self.idle + 1
         self._since_expiry += 1
         if self._since_expiry >= self._context.options.mqtt.js_api_timeout:
-            self._since_expiry = 0
             self._expire()
         self.channel.tick()
 
-    def _expire(self) -> None:
-        if self.tickets.expire():
-            self._since_expiry = 0
-            self._context.deadlines.add(0.0, MqttAccount._expire, self)
+    def _expire(self, rounds: int = 1) -> None:
+        """Fail the messages that were unanswered at the last call; with two rounds, all."""
+        self._since_expiry = 0
+        while rounds and not self.tickets.expire():
+            rounds -= 1
+        if rounds:
+            self._context.deadlines.add(0.0, self._expire, rounds)
         self.publisher.flush_later()
 
     def close(self) -> None:
@@ -122,6 +124,9 @@ class MqttAccount:
     def _lost(self, was_open: bool) -> None:
         self._named, self._is_in_use = StreamSubjects(), False
         self.update_copies()
+        if was_open:
+            # their copies may be lost, and the next store must not get later ones before them
+            self._expire(2)
         if was_open or self.channel.is_refused:
             self._context.deadlines.spread(lambda each: each.check(), [*self.sessions.values()])
 

@@ -80,3 +80,4 @@ class MqttContext(ListenerContext):
         # each connection reads these often, and they never change
         self.router, self.registry, self.accounts = shared.router, shared.registry, shared.accounts
         self.deadlines, self.wall, self.slices = shared.deadlines, shared.wall, shared.slices
+        self.next_cid, self.clock, self.users = shared.next_cid, shared.clock, shared.users

@@ -146,6 +146,10 @@ class Deliveries:
             wait = max(min(due for due, _ in unanswered.values()) - now, self._ack_wait / 8)
             self._deadline = deadlines.add(wait, Deliveries._repeat, self)
 
+    def interrupt(self) -> None:
+        """The channel has ended. The next one brings again what was not written."""
+        self._waiting = None
+
     def stop(self) -> None:
         """The connection has ended."""
         self._session.client.context.deadlines.cancel(self._deadline)

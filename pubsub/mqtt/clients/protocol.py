@@ -175,8 +175,8 @@ class MqttProtocol(ClientProtocol):
 
     def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
         """Pass acknowledgements to the store."""
-        if self.session is not None and self.session.deliveries is not None:
-            self.session.deliveries.acknowledged(events)
+        if self.session is not None:
+            self.session.acknowledged(events)
 
     def released(self, packet_ids: list[int]) -> None:
         """Pass PUBRELs to the store."""

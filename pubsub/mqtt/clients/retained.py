@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import LogLevel
 
 from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES
-from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.encoding import decode, encode, unpack_texts
 from pubsub.wire.mqtt.headers import qos_of
 from pubsub.wire.mqtt.packets import RETAIN
 
@@ -88,12 +88,25 @@ class RetainedReader:
         if self._answer():
             self._session.go_on()
 
+    def _write(self, page: list[bytes], options: int, identifier: int) -> bool:
+        """Send the messages of a page; return whether some go through the session store."""
+        session, texts, is_stored = self._session, iter(page), False
+        qos, identifiers = options & 3, (identifier,) if identifier else ()
+        for subject, headers, payload in zip(texts, texts, texts, strict=False):
+            flags = min(qos, qos_of(headers)) << 1 | RETAIN if qos else RETAIN
+            if session.name and flags != RETAIN:
+                is_stored = True
+                session.send("put", subject, headers, payload, flags, identifier)
+            else:
+                session.mqtt.send(subject, headers, payload, flags, identifiers)
+        return is_stored
+
     def _send(self, answer: bytes) -> None:
         session, filters = self._session, self._filters
         if session.is_closed:
             return
         try:
-            page, done, self._seq, self._last = decode(answer, FROM_RETAINED)
+            position, page, done, self._seq, self._last = decode(answer, FROM_RETAINED)
         except ValueError:
             if self._suback:
                 session.client.log(
@@ -103,18 +116,8 @@ class RetainedReader:
             self._wait()
             return
         is_first, is_stored, self._pause = self._answer(), False, _FIRST_PAUSE
-        for position, subject, headers, payload in page:
-            if position >= len(filters) or not self._is_current(filters[position]):
-                continue
-            options, identifier = filters[position][1]
-            flags = min(options & 3, qos_of(headers)) << 1 | RETAIN
-            if session.name and flags != RETAIN:
-                is_stored = True
-                session.send("put", subject, headers, payload, flags, identifier)
-            else:
-                session.mqtt.send(
-                    subject, headers, payload, flags, (identifier,) * bool(identifier)
-                )
+        if position < len(filters) and self._is_current(filters[position]):
+            is_stored = self._write(unpack_texts(*page), *filters[position][1])
         for _ in range(min(done, len(filters))):
             filters.popleft()
 

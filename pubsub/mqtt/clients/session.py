@@ -1,4 +1,9 @@
-"""The session of a connected client, as its own server has it."""
+"""The session of a connected client, as its own server has it.
+
+A persistent session outlives its channel. The operations for which the client waits are sent again
+on the next one, which changes nothing if they were committed. The new store may lack the latest
+packet ids with QoS 1, so it starts to send only when the client has acknowledged all it has.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ from pubsub.wire.mqtt.reasons import Reason
 
 if TYPE_CHECKING:
     from pubsub.connection.deadlines import Deadline
-    from pubsub.mqtt.channel import WillMessage
+    from pubsub.mqtt.channel import Operation, WillMessage
     from pubsub.mqtt.clients.account import MqttAccount
     from pubsub.mqtt.clients.protocol import MqttProtocol
     from pubsub.wire.mqtt.packets import Connect
@@ -28,6 +33,11 @@ __all__ = ["ClientSession"]
 #: The bytes that the store sends without an acknowledgement: enough for 300 Mbit/s over a round
 #: trip of 100 ms. A backlog of large messages must not make its client a slow consumer.
 _WINDOW_BYTES = 4 * 1024 * 1024
+#: A ``sync`` follows each of these operations.
+_CONFIRMED = frozenset({"subscribe", "unsubscribe", "put", "received", "released", "sync"})
+#: A persistent session waits for the next store so many times ``js_api_timeout``: the first request
+#: may go to the dead leader, and the next leader has to read the stream.
+_PATIENCE = 4
 
 
 class ClientSession:
@@ -44,6 +54,7 @@ class ClientSession:
         "_deadline",
         "_is_clean",
         "_syncs",
+        "_unconfirmed",
         "_window",
         "account",
         "cid",
@@ -81,6 +92,8 @@ class ClientSession:
         self._channel = 0
         self._deadline: Deadline | None = None
         self._syncs: list[Callable[[], object]] = []
+        #: the operations of a persistent session that the next channel has to get
+        self._unconfirmed: list[Operation] = []
 
     @property
     def is_attached(self) -> bool:
@@ -90,8 +103,11 @@ class ClientSession:
 
     def send(self, name: str, *arguments: object) -> None:
         """Send an operation to the store."""
-        if self.is_attached:
-            self.account.channel.send((name, self.cid, *arguments))
+        operation, is_attached = (name, self.cid, *arguments), self.is_attached
+        if self.name and (name in _CONFIRMED or (name == "acknowledged" and not is_attached)):
+            self._unconfirmed.append(operation)
+        if is_attached:
+            self.account.channel.send(operation)
 
     def sync(self, then: Callable[[], object]) -> None:
         """Call a function when the operations so far are committed. If they may not be, the
@@ -103,6 +119,13 @@ class ClientSession:
         """Receive from the store from now on."""
         if self.deliveries is None:
             self.deliveries = Deliveries(self)
+            self._start()
+
+    def _start(self) -> None:
+        """Let the store send, unless an earlier one's messages are still unacknowledged."""
+        if self._deadline is None or (self.is_attached and self.mqtt.room == self._window):
+            self.client.context.deadlines.cancel(self._deadline)
+            self._deadline = None
             self.send("start")
 
     # attaching
@@ -126,7 +149,7 @@ class ClientSession:
         request = Attach(
             self.client_id,
             client.identity.user,
-            self._is_clean or client.is_accepted,
+            not self.name if client.is_accepted else self._is_clean,
             self.expiry,
             self._window,
             min(_WINDOW_BYTES, options.max_pending // 4),
@@ -136,17 +159,31 @@ class ClientSession:
             client.is_accepted,
         )
         self.send("attach", request)
+        unconfirmed, self._unconfirmed = self._unconfirmed, []
+        for name, _, *arguments in unconfirmed:
+            self.send(name, *arguments)
 
     def check(self) -> None:
-        """Close a client that cannot go on without the channel that it has had."""
+        """Wait for the next channel if this one has ended, or close a client that cannot."""
         if self.is_closed or self.is_attached:
             return
-        if self.name or self.deliveries is not None:
-            self.client.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
+        if self.name and self.deliveries is not None:
+            self.deliveries.interrupt()
+            if self._deadline is None:
+                context = self.client.context
+                seconds = _PATIENCE * context.options.mqtt.js_api_timeout
+                self._deadline = context.deadlines.add(seconds, ClientSession._give_up, self)
+        elif self.name or self.deliveries is not None:
+            # it was still resuming; or its groups may have ended, since no record has them
+            self._give_up()
         elif self.account.channel.is_refused and not self.client.is_accepted:
             self._refuse()
 
+    def _give_up(self) -> None:
+        self.client.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
+
     def _stop_waiting(self) -> None:
+        self._deadline = None
         if self._is_clean and not self.expiry:
             self.client.accept(self, is_present=False)
             self.go_on()
@@ -172,6 +209,10 @@ class ClientSession:
         if will is not None and (will.delay or not self.account.channel.is_nearby):
             self.send("will", will)
         if client.is_accepted:
+            if name != self.name:
+                self._give_up()
+            elif name and self._deadline is not None:
+                self._start()
             return
         client.context.deadlines.cancel(self._deadline)
         self._deadline, self.name = None, name
@@ -192,7 +233,7 @@ class ClientSession:
             client.log(LogLevel.warn, "Replaced by a new connection with the same client id")
         elif reason == Reason.ADMINISTRATIVE_ACTION:
             state = ClosedState.KICKED
-        else:
+        elif reason != Reason.SERVER_BUSY:
             reason = Reason.QUOTA_EXCEEDED
             client.log(LogLevel.error, "The session exceeds max_sessions or the space of JetStream")
         client.close(state, reason)
@@ -205,9 +246,18 @@ class ClientSession:
     def synced(self) -> None:
         """The oldest :meth:`sync` has ended."""
         if self._syncs:
+            if self.name:
+                del self._unconfirmed[: self._unconfirmed.index(("sync", self.cid)) + 1]
             self._syncs.pop(0)()
 
     # the client
+
+    def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
+        """Process the acknowledgements for messages of the store."""
+        if self.deliveries is not None:
+            self.deliveries.acknowledged(events)
+            if self._deadline is not None:
+                self._start()
 
     def released(self, packet_ids: list[int]) -> None:
         """Answer PUBRELs when they are committed."""

@@ -156,6 +156,8 @@ class StoreChannel:
 
     def tick(self) -> None:
         """Exchange a sign of life with a store in another process."""
+        if self._outgoing:
+            self._work.plan()
         if self.is_open and not self.is_nearby:
             self._silence += 1
             if self._silence > max(self._context.options.mqtt.js_api_timeout, _LEAST_SILENCE):
@@ -179,9 +181,14 @@ class StoreChannel:
             self._outgoing.append(operation)
             self._work.plan()
 
+    @property
+    def _may_send(self) -> bool:
+        """Wills wait for the next store as long as clients do, so that sessions get them."""
+        return self.is_open or self._is_stopped or not self.patience
+
     def flush(self, end: float = inf) -> None:
         """Send now, until a time of the reactor's clock."""
-        while outgoing := self._outgoing:
+        while (outgoing := self._outgoing) and self._may_send:
             operations: list[Operation] = []
             while (
                 outgoing and len(operations) < _OPERATIONS and type(outgoing[0]) is not WillMessage
@@ -239,7 +246,7 @@ class StoreChannel:
                 self._received(operation)
             self.flush(seconds() + TURN / 2)
         finally:
-            if incoming or self._outgoing:
+            if incoming or (self._outgoing and self._may_send):
                 context.deadlines.cancel(self._rest)
                 self._rest = context.deadlines.add(0.0, StoreChannel._do_work, self)
         context.router.flush()

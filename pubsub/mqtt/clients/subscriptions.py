@@ -74,7 +74,7 @@ def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) 
     size = session.filter_bytes + is_new * (len(wanted.subject) + len(wanted.queue))
     if is_stored and (len(session.filters) + is_new > MAX_FILTERS or size > _MAX_FILTER_BYTES):
         reason = Reason.QUOTA_EXCEEDED
-    elif is_stored and not session.is_attached:
+    elif is_stored and not (session.name or session.is_attached):
         reason = Reason.UNSPECIFIED_ERROR
     else:
         # the store chooses among all members of a group, also those with QoS 0

@@ -12,8 +12,7 @@ subject                     content
 =========================== =======================================================================
 
 ``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. The last
-three kinds have the format of :mod:`pubsub.mqtt.encoding`, with its version, and a record replaces
-the earlier ones with its subject.
+three kinds begin with the version of their format, and replace earlier records with their subject.
 """
 
 from __future__ import annotations
@@ -36,15 +35,17 @@ if TYPE_CHECKING:
 
 __all__ = ["Records", "new_name", "read_group", "read_progress", "read_session"]
 
-_SESSION = (
-    bytes,
-    str,
-    int,
-    int,
-    [(bytes, bytes, int, int, int)],
-    [(bytes, bytes, bytes, int, int)],
-)
-_PROGRESS = (int, bytes, bytes, int, int, int)
+#: the first byte of each record
+_VERSION = 1
+#: expiry, ``max_queued``; the sizes of the client id, the user and the will, which follow
+_SESSION = struct.Struct(">BQQIII")
+#: each filter after that: options, subscription id, last sequence before it, sizes of subject and
+#: queue group
+_FILTER = struct.Struct(">BIQII")
+_WILL = (bytes, bytes, bytes, int, int)
+#: cursor, running number, offline since, last connection, dropped; the size of the flights, after
+#: which the held packet ids follow
+_PROGRESS = struct.Struct(">BQQQQQI")
 _GROUP = (bytes, bytes, int, [int])
 #: packet id, sequence, flags, subscription id
 _FLIGHT = struct.Struct(">HQBI")
@@ -58,25 +59,39 @@ def new_name() -> bytes:
     return os.urandom(10).hex().encode()
 
 
+def _head(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
+    if not data or data[0] != _VERSION:
+        raise ValueError(f"its format has version {sum(data[:1])}, this server reads {_VERSION}")
+    return layout.unpack_from(data)
+
+
 def read_session(name: bytes, data: bytes) -> StoredSession:
-    """Read ``s.NAME``. Like the next two functions, this one may raise ValueError."""
-    client_id, user, expiry, max_queued, filters, wills = decode(data, _SESSION)
-    session = StoredSession(name, client_id, 0)
-    session.user, session.expiry, session.max_queued = sys.intern(user), expiry, max_queued
-    session.filters = {(each[0], each[1]): (each[2], each[3], each[4]) for each in filters}
-    session.will = WillMessage(*wills[0]) if wills else None
+    """Read ``s.NAME``. This function and the next two may raise ValueError or ``struct.error``."""
+    _, expiry, max_queued, id_size, user_size, will_size = _head(_SESSION, data)
+    user = _SESSION.size + id_size
+    will = user + user_size
+    session, at = StoredSession(name, data[_SESSION.size : user], 0), will + will_size
+    session.user = sys.intern(data[user:will].decode("utf-8", "surrogatepass"))
+    session.expiry, session.max_queued = expiry, max_queued
+    if will_size:
+        session.will = WillMessage(*decode(data[will:at], _WILL))
+    while at != len(data):
+        options, identifier, since, subject_size, queue_size = _FILTER.unpack_from(data, at)
+        subject = at + _FILTER.size
+        queue = subject + subject_size
+        at = queue + queue_size
+        session.filters[data[subject:queue], data[queue:at]] = options, identifier, since
     return session
 
 
 def read_progress(session: StoredSession, data: bytes) -> None:
     """Read ``p.NAME`` into its session."""
-    session.cursor, flights, held, *numbers = decode(data, _PROGRESS)
-    session.number, session.offline_since, session.dropped = numbers
-    if len(flights) % _FLIGHT.size:
-        raise ValueError("it is malformed")
-    for packet_id, seq, flags, identifier in _FLIGHT.iter_unpack(flights):
+    _, session.cursor, *numbers, size = _head(_PROGRESS, data)
+    session.number, session.offline_since, session.since, session.dropped = numbers
+    end = _PROGRESS.size + size
+    for packet_id, seq, flags, identifier in _FLIGHT.iter_unpack(data[_PROGRESS.size : end]):
         session.flights[packet_id] = seq, flags, identifier, 0, None
-    session.held = set(unpack_ids(held)) if held else None
+    session.held = set(unpack_ids(data[end:])) if len(data) > end else None
 
 
 def read_group(name: bytes, data: bytes) -> Group:
@@ -93,15 +108,18 @@ def _progress(session: StoredSession) -> bytes:
         for packet_id, (seq, flags, identifier, _, group) in session.flights.items()
         if group is None
     ]
-    numbers = session.number, session.offline_since, session.dropped
-    return encode((session.cursor, b"".join(flights), pack_ids(session.held or ()), *numbers))
+    numbers = session.cursor, session.number, session.offline_since, session.since, session.dropped
+    head = _PROGRESS.pack(_VERSION, *numbers, len(flights) * _FLIGHT.size)
+    return b"".join((head, *flights, pack_ids(session.held) if session.held else b""))
 
 
 def _session(session: StoredSession) -> bytes:
-    filters = [(*key, *subscription) for key, subscription in session.filters.items()]
-    wills = [session.will] if session.will is not None and session.will.delay else []
-    fields = session.client_id, session.user, session.expiry, session.max_queued
-    return encode((*fields, filters, wills))
+    will = encode(session.will) if session.will is not None and session.will.delay else b""
+    parts = [session.client_id, session.user.encode("utf-8", "surrogatepass"), will]
+    head = _SESSION.pack(_VERSION, session.expiry, session.max_queued, *map(len, parts))
+    for (subject, queue), subscription in session.filters.items():
+        parts += _FILTER.pack(*subscription, len(subject), len(queue)), subject, queue
+    return head + b"".join(parts)
 
 
 class Records:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import struct
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
@@ -11,15 +12,15 @@ from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.streams.fetching import fetched, is_unavailable
 from pubsub.mqtt.store.records import read_group, read_progress, read_session
 from pubsub.steps import for_each
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.mqtt.store.sessions import SessionStore
-    from pubsub.mqtt.store.state import Queue
+    from pubsub.mqtt.store.state import Queue, Subscription
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["parts", "recover"]
+__all__ = ["fetcher", "parts", "recover"]
 
 _log = Logger()
 
@@ -35,18 +36,25 @@ def parts(store: IStreamStore, *patterns: bytes, seq: int = 1) -> Iterator[Seque
         yield found
 
 
+def fetcher(store: IStreamStore) -> Callable[[int], object]:
+    """Return a fast test of whether a message has to be fetched before it is loaded."""
+    return store.fetch if IFetchingStreamStore.providedBy(store) else lambda seq: None
+
+
 def recover(state: SessionStore) -> Steps[None]:
     """Fill a new store, in steps. The stream is not changed before all records are read.
 
     :raises StoreFailed: a record has a later version, or cannot be read at present.
     """
     store = state.stream.store
+    is_far = fetcher(store)
     #: what a crash has left, the oldest first: a later record must not go before an earlier one
     stale: list[int] = []
     for kind in (b"s.*", b"p.*", b"g.*"):
         for part in parts(store, kind):
             for seq in part:
-                yield from fetched(store, seq)
+                if is_far(seq):
+                    yield from fetched(store, seq)
                 if replaced := _read(state, seq):
                     stale.append(replaced)
             yield
@@ -55,11 +63,14 @@ def recover(state: SessionStore) -> Steps[None]:
     def count(seq: int) -> None:
         counts[seq] = counts.get(seq, 0) + 1
 
-    for number, session in enumerate(state.named.values()):
-        yield from for_each(session.filters, lambda key: state.index(session, key))  # noqa: B023
-        yield from for_each((each[0] for each in session.flights.values() if each[0]), count)
-        if number % _PART == 0:
-            yield
+    work = 0
+    for session in state.named.values():
+        for key in session.filters:
+            state.index(session, key)
+            if (work := work + 1) % _PART == 0:
+                yield
+        if session.flights:
+            yield from for_each((each[0] for each in session.flights.values() if each[0]), count)
     for group in [*state.groups.values()]:
         if group.members:
             yield from for_each(group.returned, count)
@@ -101,7 +112,7 @@ def _read(state: SessionStore, seq: int) -> int:
         session.flights.clear()
         read_progress(session, message.payload)
         replaced, session.progress_seq = session.progress_seq, seq
-    except ValueError as error:
+    except (struct.error, ValueError) as error:
         raise StoreFailed(f"record {seq} of the MQTT sessions cannot be read: {error}") from None
     return replaced
 
@@ -112,21 +123,19 @@ def _fill_queues(state: SessionStore) -> Steps[None]:
     for part in parts(store, b"m.>", b"d.>"):
         for seq in part:
             subject = store.subject_of(seq)
-            found: dict[Queue, None] = {}
+            tables: list[dict[Queue, Subscription]] = []
             if subject.startswith(b"m."):
-                for table in queues.index.match(subject[2:]):
-                    work += len(table)
-                    for queue, (_, _, since) in table.items():
-                        if since < seq > queue.cursor:
-                            found[queue] = None
+                tables = queues.index.match(subject[2:])
             elif subject and (session := state.named.get(subject.split(b".", 2)[1])) is not None:
-                found = {session: None} if seq > session.cursor else {}
-            if found:
-                counts[seq] = counts.get(seq, 0) + len(found)
-                queues.add(seq, found)
-            elif seq not in counts:
+                tables = [{session: (0, 0, 0)}]
+            for table in tables:
+                for queue, (_, _, since) in table.items():
+                    if since < seq > (queue.waiting[-1] if queue.waiting else queue.cursor):
+                        counts[seq] = counts.get(seq, 0) + 1
+                        queues.add(seq, (queue,))
+                    # nothing else changes the tables during recovery
+                    if (work := work + 1) % _ENTRIES == 0:
+                        yield
+            if seq not in counts:
                 state.records.garbage.append(seq)
-            if work > _ENTRIES:
-                work = 0
-                yield
         yield

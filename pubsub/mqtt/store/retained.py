@@ -19,8 +19,9 @@ from pubsub.jetstream.interfaces import IStreamService
 from pubsub.jetstream.streams.fetching import fetched, is_unavailable
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import MOST_BYTES, TO_RETAINED
-from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.encoding import decode, encode, pack_texts
 from pubsub.mqtt.store.base import StreamService
+from pubsub.mqtt.store.recovery import fetcher
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_header
 from pubsub.wire.mqtt.headers import expires_at, to_headers
@@ -105,12 +106,13 @@ class RetainedService(StreamService):
             last = stream.store.last_seq
             if not stream.commits.idle or stream.commits.is_in_doubt:
                 yield stream.commits.outcome().addErrback(lambda _: None)
-        page: list[tuple[int, bytes, bytes, bytes]] = []
-        done = size = 0
+        page: list[bytes] = []
+        position = done = size = 0
+        is_far = fetcher(stream.store)
         for _ in range(_SEARCHES):
             if done == len(filters) or page:
                 break
-            wanted = Filter(filters[done], b"")
+            position, wanted = done, Filter(filters[done], b"")
             selected = SubjectFilter([names.RETAINED + each for each in wanted.subjects])
             found, seq = stream.store.search(selected, max(seq, 1), _PAGE)
             for each in found:
@@ -118,8 +120,9 @@ class RetainedService(StreamService):
                     seq = each
                     break
                 try:
-                    yield from fetched(stream.store, each)
-                    size += self._add(page, done, wanted, each)
+                    if is_far(each):
+                        yield from fetched(stream.store, each)
+                    size += self._add(page, wanted, each)
                 except StoreFailed as error:
                     if stream.may_log():
                         self._log.error("A retained message is unreadable: {e}", e=str(error))
@@ -131,16 +134,14 @@ class RetainedService(StreamService):
             # no step between reading and sending: a later message would arrive before its page
             if not page and done < len(filters):
                 yield
-        self._client.publish_long(reply, encode((page, done, seq, last)))
+        self._client.publish_long(reply, encode((position, pack_texts(page), done, seq, last)))
 
-    def _add(
-        self, page: list[tuple[int, bytes, bytes, bytes]], position: int, wanted: Filter, seq: int
-    ) -> int:
+    def _add(self, page: list[bytes], wanted: Filter, seq: int) -> int:
         """Add a message to a page if the filter receives it; return its size."""
         message = self.stream.store.load(seq)
         if message is None:
             return 0
         subject, (headers, payload) = message.subject[len(names.RETAINED) :], _contents(message)
         if payload and not (subject.startswith(b"$") and wanted.skips_dollar):
-            page.append((position, subject, headers, payload))
+            page += subject, headers, payload
         return len(headers) + len(payload)

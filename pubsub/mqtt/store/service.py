@@ -26,7 +26,7 @@ from pubsub.mqtt.store.conversion import convert
 from pubsub.mqtt.store.intake import SessionIntake
 from pubsub.mqtt.store.recovery import recover
 from pubsub.mqtt.store.sessions import SessionStore
-from pubsub.mqtt.store.state import ClientServer
+from pubsub.mqtt.store.state import ClientServer, StoredSession
 from pubsub.mqtt.store.streams import StreamWatch
 from pubsub.router.internal import MessageSink
 from pubsub.router.subjects import is_publishable
@@ -111,9 +111,7 @@ class SessionService(StreamService):
         self.state, self._intake, self.problem = state, SessionIntake(state), ""
         self._listen((names.MESSAGES + b">", self.address))
         # only now, since a will that is due needs the store
-        offline = (each for each in [*state.named.values()] if not each.ended)
-        unplanned = (each for each in offline if not (each.attachment or each.deadline))
-        self._run_change(for_each(unplanned, state.go_offline))
+        self._run_change(for_each([*state.named.values()], partial(_continue_times, state)))
 
     def _listen(self, subjects: Sequence[bytes]) -> None:
         self.subjects = subjects
@@ -351,6 +349,11 @@ class SessionService(StreamService):
 
     def _reset(self, subject: bytes) -> None:
         self._publisher.publish(subject, encode((0, [])))
+
+
+def _continue_times(state: SessionStore, session: StoredSession) -> None:
+    if not (session.ended or session.attachment or session.deadline):
+        state.go_offline(session)
 
 
 def _short_lists(operations: list[Operation]) -> Iterator[list[Operation]]:

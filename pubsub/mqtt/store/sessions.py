@@ -105,18 +105,20 @@ class SessionStore:
         session.attachment = server.attachments[cid] = Attachment(server, cid, session, request)
         if session.name:
             self._resume(session, request)
-        session.max_queued = request.max_queued
-        filters = [(*key, *each[:2]) for key, each in session.filters.items()]
+        session.max_queued, session.since = request.max_queued, request.since
+        known_filters = () if request.again else session.filters.items()
+        filters = [(*key, *each[:2]) for key, each in known_filters]
         held = pack_ids(session.held or ())
         answer = "attached", cid, session is known, session.name, filters, held, session.number
         is_stored = session.name or (known is not None and known.name)
         (self.queues.output[server] if is_stored else server.prompt).append(answer)
 
     def _refusal(self, known: StoredSession | None, request: Attach) -> int:
-        if known is not None and request.again:
-            other = known.attachment
-            if (other.since if other else known.offline_since * 1000) > request.since:
-                return Reason.SESSION_TAKEN_OVER
+        if request.again and known is not None and known.since > request.since:
+            return Reason.SESSION_TAKEN_OVER
+        if request.again and not request.clean and not (known is not None and known.name):
+            # the client has to learn from a CONNACK that its session is gone
+            return Reason.SERVER_BUSY
         if request.expiry and not (known is not None and known.name):
             is_full = 0 < request.max_sessions <= len(self.named)
             if is_full or not self.has_space(_RECORDS + len(request.client_id)):
@@ -128,8 +130,7 @@ class SessionStore:
         stored = session.user, session.expiry, session.max_queued, session.will
         if stored != (request.user, request.expiry, request.max_queued, None):
             self.records.changed[session] = self.records.urgent[session] = None
-        if session.offline_since:
-            self.records.moved[session] = None
+        self.records.moved[session] = None
         session.user, session.expiry = sys.intern(request.user), request.expiry
         session.will, session.deadline, session.offline_since = None, None, 0
 
@@ -264,6 +265,7 @@ class SessionStore:
         """Begin to send: the client has its CONNACK, and forbidden filters are removed."""
         attachment.started = True
         session = attachment.session
+        attachment.repeats = [*reversed(session.flights)]
         attachment.groups = {self.groups[key]: None for key in session.filters if key[1]}
         self.queues.ready[session] = None
 
@@ -278,7 +280,7 @@ class SessionStore:
             since = known[2] if known and known[0] & 3 else self.stream.store.last_seq
             if known and known[:2] == (options, identifier):
                 continue
-            session.filters[key] = options, identifier % BY_FILTERS, since
+            session.filters[key] = options & 0xF, identifier % BY_FILTERS, since
             self.records.changed[session] = None
             if not (known and queue):
                 self.index(session, key)

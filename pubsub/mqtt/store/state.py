@@ -69,6 +69,7 @@ class StoredSession(Queue):
         "number",
         "offline_since",
         "record_seq",
+        "since",
         "user",
         "will",
     )
@@ -80,6 +81,8 @@ class StoredSession(Queue):
         self.expiry = self.record_seq = 0
         #: milliseconds since 1970; 0 while it is attached
         self.offline_since = 0
+        #: when its last client has connected, in microseconds
+        self.since = 0
         self.filters: dict[tuple[bytes, bytes], Subscription] = {}
         #: by packet id, in the order in which they were sent
         self.flights: dict[int, Flight] = {}
@@ -133,7 +136,6 @@ class Attachment:
         "room",
         "server",
         "session",
-        "since",
         "started",
         "window",
     )
@@ -144,14 +146,13 @@ class Attachment:
         self.server = server
         self.cid = cid
         self.session = session
-        self.since = request.since
         self.window = min(request.window, 0xFFFF)
         #: the bytes that may still be sent without an acknowledgement
         self.room = request.window_bytes - sum(flight[3] for flight in session.flights.values())
         self.last_id = next(reversed(session.flights), 0)
         self.started = False
         #: the packet ids of an earlier connection that were not sent again yet, the next one last
-        self.repeats = [*reversed(session.flights)]
+        self.repeats: list[int] = []
         #: the groups that have found it without room
         self.groups: dict[Group, None] = {}
 
