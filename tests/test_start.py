@@ -97,6 +97,8 @@ UNUSED = (
     "pubsub.auth.passwords",
     "pubsub.auth.tlsmap",
     "pubsub.monitor.server",
+    "pubsub.mqtt",
+    "pubsub.wire.mqtt",
     "pubsub.ocsp",
     "pubsub.transport.tls",
     "service_identity",

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Steps
 
-__all__ = ["account_figures", "delete_session", "mqtt_block", "mqttz"]
+__all__ = ["account_figures", "delete_session", "mqtt_block", "mqttz", "session_service"]
 
 #: the sessions of each account on a page, as for ``/connz``
 _LIMIT = 1024
@@ -45,7 +45,8 @@ def mqtt_block(state: IServerState) -> dict[str, Any]:
     )
 
 
-def _service(state: IServerState, name: str) -> SessionService | None:
+def session_service(state: IServerState, name: str) -> SessionService | None:
+    """The session store of an account, if it runs on this server."""
     account = state.jetstream.accounts.get(name) if state.jetstream is not None else None
     hosted = account.streams.get("$MQTT_state") if account is not None else None
     return cast("SessionService | None", hosted and hosted.service)
@@ -55,7 +56,7 @@ def account_figures(state: IServerState) -> Iterator[dict[str, Any]]:
     """The numbers of each account that has one of the streams of MQTT on this server."""
     accounts = state.jetstream.accounts if state.jetstream is not None else {}
     for name, account in sorted(each for each in accounts.items() if each[1].serviced):
-        service, retained = _service(state, name), account.streams.get("$MQTT_rmsgs")
+        service, retained = session_service(state, name), account.streams.get("$MQTT_rmsgs")
         figures = service.figures() if service is not None else {}
         if retained is not None:
             figures["retained"] = retained.stream.store.messages
@@ -75,7 +76,7 @@ def mqttz(
     found = yield from collect(account_figures(state))
     shown = [each for each in found if account in ("", each["account"])]
     for figures in shown if sessions or client_id else ():
-        service = _service(state, figures["account"])
+        service = session_service(state, figures["account"])
         if service is None or service.state is None:
             continue
         from pubsub.mqtt.store.describe import describe_session
@@ -102,7 +103,7 @@ def delete_session(state: IServerState, account: str, client_id: str) -> Steps[d
 
     :raises BadMonitorQuery: this server does not have it, or the commit has failed.
     """
-    service = _service(state, account)
+    service = session_service(state, account)
     committed = service.delete(client_id.encode(errors="replace")) if service else None
     if committed is None:
         raise BadMonitorQuery("this server stores no such session")

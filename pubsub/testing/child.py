@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -71,6 +72,7 @@ class ChildServer:
     :param args: further command line flags.
     :param jetstream: switch JetStream on. Its streams are in ``directory``, so they survive
         :meth:`restart` and :meth:`kill`.
+    :param mqtt: add an ``mqtt`` block with a free port, and JetStream. Not for nats-server.
     :param command: the program, :data:`OWN_COMMAND` by default. nats-server works too, since it has
         the same flags.
     """
@@ -86,17 +88,22 @@ class ChildServer:
         command: Sequence[str] = OWN_COMMAND,
         *,
         jetstream: bool = False,
+        mqtt: bool = False,
     ) -> None:
         self.directory = Path(directory)
         self.log_path = self.directory / "server.log"
         self._command = command
         self._foreign = tuple(command) != OWN_COMMAND
         self._args = list(args)
-        if config is not None:
-            path = self.directory / "server.conf"
-            path.write_text(config, encoding="utf-8")
-            self._args = ["-c", str(path), *self._args]
-        if jetstream:
+        if mqtt and re.search(r"(?im)^\s*mqtt\b", config or ""):
+            raise ValueError("mqtt=True would replace the mqtt block of the configuration")
+        self._mqtt = mqtt
+        if config is not None or mqtt:
+            self._write_config(config or "")
+            self._args = ["-c", str(self.directory / "server.conf"), *self._args]
+        if mqtt:
+            self._write_mqtt(-1)
+        if jetstream or mqtt:
             self._args += ["-js", "-sd", str(self.directory / "jetstream")]
         self._ports: dict[str, list[str]] = {}
         self._port = -1
@@ -107,6 +114,14 @@ class ChildServer:
         #: whether it ends by itself, in lame duck mode
         self._leaving = False
         self._paused = False
+
+    def _write_config(self, config: str) -> None:
+        text = f"{config}\ninclude mqtt.conf\n" if self._mqtt else config
+        (self.directory / "server.conf").write_text(text, encoding="utf-8")
+
+    def _write_mqtt(self, port: int) -> None:
+        text = f'mqtt {{ listen: "127.0.0.1:{port}" }}\n'
+        (self.directory / "mqtt.conf").write_text(text, encoding="utf-8")
 
     # addresses and state
 
@@ -130,6 +145,16 @@ class ChildServer:
     def http_url(self) -> str:
         """The URL of the monitoring pages, with ``-m -1`` or ``http: -1``."""
         return self._listener("monitoring")
+
+    @property
+    def mqtt_url(self) -> str:
+        """``mqtt://127.0.0.1:PORT``, with ``mqtt=True`` or an ``mqtt`` block of your own."""
+        return self._listener("mqtt")
+
+    @property
+    def mqtt_port(self) -> int:
+        """The port of :attr:`mqtt_url`."""
+        return int(urlsplit(self.mqtt_url).port or 0)
 
     @property
     def pid(self) -> int:
@@ -204,6 +229,8 @@ class ChildServer:
                 raise self._failure(f"was not ready after {START_TIMEOUT:g} s")
             time.sleep(POLL_INTERVAL)
         self._port = self.port
+        if self._mqtt:
+            self._write_mqtt(self.mqtt_port)
 
     def stop(self) -> None:
         """End the server with SIGTERM. No effect if the test has already ended it.
@@ -293,7 +320,7 @@ class ChildServer:
         """
         if "-c" not in self._args:
             raise ServerFailed("the server was started without a configuration to replace")
-        (self.directory / "server.conf").write_text(config, encoding="utf-8")
+        self._write_config(config)
         before = len(self.log)
         self._signal(signal.SIGHUP)
         deadline = time.monotonic() + STOP_TIMEOUT

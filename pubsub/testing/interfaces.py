@@ -16,7 +16,12 @@ class ServerFactory(Protocol):
     """The fixture ``pubsub_server_factory``."""
 
     def __call__(
-        self, config: str | None = None, args: Sequence[str] = (), *, jetstream: bool = False
+        self,
+        config: str | None = None,
+        args: Sequence[str] = (),
+        *,
+        jetstream: bool = False,
+        mqtt: bool = False,
     ) -> ChildServer:
         """Start a server; it is stopped and checked at the end of the test."""
 

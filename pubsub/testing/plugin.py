@@ -84,12 +84,17 @@ def pubsub_server_factory(
     with ExitStack() as stack:
 
         def start(
-            config: str | None = None, args: Sequence[str] = (), *, jetstream: bool = False
+            config: str | None = None,
+            args: Sequence[str] = (),
+            *,
+            jetstream: bool = False,
+            mqtt: bool = False,
         ) -> ChildServer:
             # a failure shows the line of the test, not these
             __tracebackhide__ = True
             directory = tmp_path_factory.mktemp("pubsub", numbered=True)
-            server = ChildServer(directory, config, args, command, jetstream=jetstream).start()
+            server = ChildServer(directory, config, args, command, jetstream=jetstream, mqtt=mqtt)
+            server.start()
             stack.callback(server.stop)
             return server
 

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import struct
 import time
 
 import pytest
 
 from pubsub.monitor.metrics.mqtt import MQTT
+from pubsub.testing.interfaces import ServerFactory
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import CONNACK, PUBACK, SUBACK, LastWill, sized, text
-from tests.patience import wait_for
 
 
 @pytest.mark.parametrize("router", ["auto", "python"])
@@ -161,10 +159,19 @@ def test_sparkplug_births_are_retained_and_deaths_get_their_time(site: Site) -> 
 def test_lame_duck_mode_sends_clients_to_another_server(start: Start) -> None:
     site = start("lame_duck_grace_period: 10ms, lame_duck_duration: 30s")
     device = site.device(version=5)
-    os.kill(site.server.pid, signal.SIGUSR2)
+    site.server.lame_duck()
     assert device.end() == 0x9C
-    wait_for(lambda: not site.server.running, "the end of the server")
-    site.server.kill()
+    site.server.wait()
+
+
+def test_the_fixture_keeps_its_mqtt_port(pubsub_server_factory: ServerFactory) -> None:
+    server = pubsub_server_factory(mqtt=True)
+    url = server.mqtt_url
+    server.reload("max_payload: 1000")
+    server.restart()
+    assert server.mqtt_url == url == f"mqtt://127.0.0.1:{server.mqtt_port}"
+    with pytest.raises(ValueError, match="would replace"):
+        pubsub_server_factory("mqtt { port: -1 }", mqtt=True)
 
 
 def test_operators_see_and_delete_sessions(start: Start) -> None:

@@ -134,7 +134,15 @@ class ConnectionTables:
 
 def _found(search: str, info: ConnectionInfo) -> bool:
     """Whether a connection matches the text in lower case."""
-    texts = (info.name, info.ip, info.account, info.user, info.lang, str(info.cid))
+    texts = (
+        info.name,
+        info.mqtt_client,
+        info.ip,
+        info.account,
+        info.user,
+        info.lang,
+        str(info.cid),
+    )
     return any(search in text.lower() for text in texts)
 
 
@@ -143,7 +151,7 @@ def _described(info: ConnectionInfo) -> dict[str, Any]:
     counters = info.counters
     return {
         "cid": info.cid,
-        "name": info.name,
+        "name": info.name or info.mqtt_client,
         "library": " ".join(filter(None, (info.lang, info.version))),
         "address": f"{info.ip}:{info.port}" if info.port else info.ip,
         "account": info.account,

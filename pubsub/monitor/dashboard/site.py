@@ -116,6 +116,7 @@ class Dashboard:
             "login": "yes" if self._state.options.http_login else "",
             "about": escape(f"pubsub {VERSION}, compatible with nats-server {info.version}"),
             "links": links,
+            "mqtt": "1" if self._state.mqtt is not None else "",
             "operator": escape(caller.name) if caller.operator else "",
         }
         text = (_STATIC / "index.html").read_text(encoding="utf-8")

@@ -8,6 +8,7 @@ from pubsub.monitor.dashboard.accounts import AccountRates, AccountTable
 from pubsub.monitor.dashboard.connections import ConnectionTables
 from pubsub.monitor.dashboard.links import LinkRates, Links
 from pubsub.monitor.dashboard.log import LogTail, NewLines
+from pubsub.monitor.dashboard.mqtt import SessionRates, SessionTable
 from pubsub.monitor.dashboard.overview import Overview
 from pubsub.monitor.dashboard.streams import ConsumerTable, StreamRates, StreamTable
 from pubsub.monitor.dashboard.subjects import SubjectTree
@@ -37,7 +38,8 @@ class Tables:
         streams, accounts = StreamRates(state, clock), AccountRates(state, clock)
         links, self._connections = LinkRates(state, clock), ConnectionTables(state, clock)
         lags = StreamRates(state, clock, lags=True)
-        self._meters: tuple[RateMeter[Any, Any], ...] = (streams, lags, accounts, links)
+        sessions = SessionRates(state, clock)
+        self._meters: tuple[RateMeter[Any, Any], ...] = (streams, lags, accounts, links, sessions)
 
         def connections(name: str) -> Callable[[Query], View]:
             if state.workers is None:
@@ -57,6 +59,7 @@ class Tables:
             "consumers": lambda query: ConsumerTable(state, clock, query).update,
             "accounts": lambda query: AccountTable(state, accounts, query).update,
             "subjects": lambda query: SubjectTree(state, clock, query).update,
+            "mqtt": lambda query: SessionTable(state, sessions, query).update,
             "topology": lambda query: Links(state, links).update,
             "log": lambda query: NewLines(self._tail).update,
         }

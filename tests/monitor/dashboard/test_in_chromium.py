@@ -6,6 +6,7 @@ import json
 import socket
 from base64 import b64encode
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ import pytest
 from pubsub.testing.child import ChildServer
 from tests.chromium import Chromium
 from tests.monitor.dashboard.page import Page
+from tests.mqtt.device import Device
 from tests.patience import wait_for
 
 MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>'
@@ -111,6 +113,21 @@ def test_subjects_with_markup_are_a_tree(server: ChildServer, browser: Chromium)
     path = "Accounts › $G › <b>orders</b>"
     assert browser.run("document.querySelector('.path').textContent") == path
     client.close()
+
+
+def test_mqtt_session_with_markup_is_text(tmp_path: Path, chromium: Chromium) -> None:
+    with (
+        ChildServer(tmp_path, args=["-m", "-1"], mqtt=True) as server,
+        closing(Device(server.mqtt_port).connect(MARKUP, clean=False)) as device,
+    ):
+        device.subscribe("t")
+        device.publish("t")
+        chromium.open(server.http_url)
+        chromium.wait("document.querySelector('.dot.live')")
+        chromium.run("document.querySelector('a[href=\"#mqtt\"]').click()")
+        chromium.wait("document.querySelector('tbody')?.textContent.endsWith('connected0010')")
+        assert names(chromium) == [MARKUP]
+        chromium.open("about:blank")
 
 
 def test_waiting_key_with_markup_is_text(tmp_path: Path, chromium: Chromium) -> None:

@@ -29,6 +29,7 @@ def _no_accounts(names: None, unused: bool) -> Steps[list[Any]]:
         ("accounts", {"total", "offset", "rows"}),
         ("subjects", {"total", "offset", "rows"}),
         ("topology", {"server", "cluster", "members", "clusters", "hubs", "leafs", "missing"}),
+        ("mqtt", {"total", "offset", "rows"}),
         ("log", {"lines"}),
     ],
 )

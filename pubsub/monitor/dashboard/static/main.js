@@ -14,6 +14,7 @@ import { LoginNeeded, logIn, logOut, session } from "./login.js";
 import { Messages } from "./messages.js";
 import { Objects } from "./objects.js";
 import { operator } from "./operator.js";
+import { MqttSessions } from "./mqtt.js";
 import { Overview } from "./overview.js";
 import { Stream } from "./stream.js";
 import { Consumers, Streams } from "./streams.js";
@@ -22,11 +23,12 @@ import { Topology } from "./topology.js";
 
 const SECTIONS = {
   overview: Overview, connections: Connections, closed: ClosedConnections, streams: Streams,
-  consumers: Consumers, accounts: Accounts, subjects: Subjects, topology: Topology, log: Log,
+  consumers: Consumers, accounts: Accounts, subjects: Subjects, topology: Topology, log: Log, mqtt: MqttSessions,
   messages: Messages, data: Catalog, stream: StreamView, consumer: ConsumerView, keys: Keys, objects: Objects,
 };
 const MENU = [["overview", "Overview"], ["connections", "Connections"], ["streams", "Streams"],
-  ["accounts", "Accounts"], ["topology", "Topology"], ["log", "Log"], ["messages", "Messages"], ["data", "Data"]];
+  ["accounts", "Accounts"], ...(document.documentElement.dataset.mqtt ? [["mqtt", "MQTT"]] : []),
+  ["topology", "Topology"], ["log", "Log"], ["messages", "Messages"], ["data", "Data"]];
 // sections that belong to another one of the menu
 const PARTS = {
   closed: "connections", consumers: "streams", subjects: "accounts", stream: "data", consumer: "data", keys: "data", objects: "data",

@@ -1,0 +1,35 @@
+// The table of persistent MQTT sessions.
+
+import { duration, exact } from "./format.js";
+import { PagedTable } from "./paged.js";
+import { twoLines } from "./table.js";
+
+const about = (row) => `${row.account} · ${exact(row.filters)} ${row.filters === 1 ? "filter" : "filters"}`;
+
+const columns = [
+  { title: "Session", class: "name", tip: (row) => row.client_id, show: twoLines((row) => row.client_id, about) },
+  { title: "Offline", text: (row) => (row.offline === null ? "connected" : duration(row.offline)), sort: "offline", numeric: true },
+  { title: "Queued", text: (row) => exact(row.queued), sort: "queued", numeric: true },
+  { title: "Growth/s", text: (row) => exact(Math.round(row.growth) || 0), sort: "growth", numeric: true, minor: true },
+  { title: "In flight", text: (row) => exact(row.in_flight), sort: "in_flight", numeric: true, minor: true },
+  { title: "Dropped", text: (row) => exact(row.dropped), sort: "dropped", numeric: true, minor: true, class: "waiting",
+    tip: () => "Messages lost because of max_queued" },
+];
+
+export class MqttSessions {
+  static table = "mqtt";
+
+  constructor(change) {
+    this.view = new PagedTable(columns,
+      { change, order: "queued", search: "Client id or account", empty: "This server stores no such session" });
+    this.element = this.view.element;
+  }
+
+  show(parameters) {
+    this.view.show(parameters);
+  }
+
+  table(data) {
+    this.view.update({ ...data, rows: data.rows.map((row) => ({ ...row, warning: row.dropped > 0 })) });
+  }
+}

@@ -1,0 +1,200 @@
+"""The session store from inside: its formats, bad input, and what it leaves behind."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+from zope.interface.verify import verifyObject
+
+from pubsub.embed import serve
+from pubsub.interfaces import ConnectionAttempt, Identity, Permissions
+from pubsub.jetstream.interfaces import IStreamService
+from pubsub.mqtt.channel import TO_STORE
+from pubsub.mqtt.clients.protocol import MqttProtocol
+from pubsub.mqtt.encoding import encode
+from pubsub.mqtt.pieces import Pieces, cut
+from pubsub.mqtt.store import sweeper
+from pubsub.router.mqtt_interfaces import IMqttHandler
+from pubsub.server_interfaces import IMqttState
+from tests.mqtt.device import PUBREC, PUBREL, Device, LastWill, Nats
+from tests.patience import PATIENCE, wait_for
+
+_ONE, _TWO = b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n", b"NATS/1.0\r\nNmqtt-Pub:2\r\n\r\n"
+
+#: Version 1, which later servers have to read. The session ``a`` has the filters ``t`` and
+#: ``$share/g/u``, message 1 in flight as packet 5, packet 6 released, and holds packet 9.
+_STORED = [
+    (b"m.t", _TWO, b"in flight"),
+    (b"m.t", _ONE, b"queued"),
+    (b"d.n.3.0.r", _ONE, b"retained"),
+    (b"m.u", _ONE, b"returned"),
+    (
+        b"s.n",
+        b"",
+        bytes.fromhex(
+            "01 00000000ffffffff 0000000000000000 00000001 00000000 00000000 61"
+            "02 00000000 0000000000000000 00000001 00000000 74"
+            "01 00000000 0000000000000000 00000001 00000003 75 672f75"
+        ),
+    ),
+    (
+        b"p.n",
+        b"",
+        bytes.fromhex(
+            "01 0000000000000001 0000000000000001 0000000000000001 0000000000000001"
+            "0000000000000000 0000001e"
+            "0005 0000000000000001 04 10000000  0006 0000000000000000 00 00000000  0009"
+        ),
+    ),
+    (b"g.m", b"", b'\x01[{"":1},{"":3},4,[4]]\nug/u'),
+]
+
+
+class Inside:
+    """A server in a thread of this process."""
+
+    def __init__(self, server: Any) -> None:
+        self.server = server
+        self.port = int(server.listeners["mqtt"][0].rpartition(":")[2])
+
+    def call(self, function: Callable[[Any], Any]) -> Any:
+        return self.server.submit(function).result(PATIENCE)
+
+    def stream(self, name: str = "state") -> Any:
+        return self.call(lambda server: server.jetstream.accounts["$G"].streams[f"$MQTT_{name}"])
+
+    def device(self, client_id: str = "a", version: int = 4, **fields: Any) -> closing[Device]:
+        return closing(Device(self.port, version).connect(client_id, **fields))
+
+
+@contextmanager
+def _running(directory: Path, **more: Any) -> Iterator[Inside]:
+    mqtt = {"listen": "127.0.0.1:-1", "js_api_timeout": "30s"}
+    with serve(jetstream={"store_dir": str(directory)}, mqtt=mqtt, **more) as server:
+        yield Inside(server)
+
+
+def _write(directory: Path, records: list[tuple[bytes, bytes, bytes]]) -> None:
+    with _running(directory) as inside, inside.device():
+        store = inside.stream().stream.store
+        inside.call(lambda server: [store.append(1, *each) for each in records])
+
+
+def test_records_of_version_1_are_read(tmp_path: Path) -> None:
+    _write(tmp_path, _STORED)
+    with _running(tmp_path) as inside, inside.device(clean=False) as device:
+        assert device.expect(PUBREL) == b"\x00\x06"
+        assert device.receive()[:6] == ("t", b"in flight", 2, False, True, 5)
+        assert device.payloads(3) == [b"queued", b"retained", b"returned"]
+        device.offer("t", b"repeated", 12, 9)
+        assert (device.expect(PUBREC), device.unread()) == (b"\x00\x09", 0)
+
+
+def test_records_of_a_later_version_are_refused_untouched(tmp_path: Path) -> None:
+    _write(tmp_path, [*_STORED, (b"s.n", b"", b"\x02")])
+    with _running(tmp_path) as inside:
+        wait_for(lambda: inside.stream().service.problem)
+        (problem,) = inside.call(lambda server: server.jetstream_problems())
+        assert "has version 2, this server reads 1" in problem.text
+        store = inside.stream().stream.store
+        assert store.messages == store.last_seq == len(_STORED) + 1
+
+
+def _random(chance: Random, shape: Any) -> Any:
+    if isinstance(shape, dict):
+        name = chance.choice([each for each in shape if each != "bye"])
+        return name, chance.randrange(3), *_random(chance, shape[name][1:])
+    if isinstance(shape, (tuple, list)):
+        count = 1 if isinstance(shape, tuple) else chance.randrange(4)
+        return [_random(chance, each) for each in shape * count]
+    texts = [b"", b"", b"t", b"t", b">", b"\x00\x01", b"\x00\x02\x00\x03", b"\xff .", _TWO]
+    values = {int: [0, 1, 2, 3, 5, 1 << 62], bytes: texts, str: ["", "\ud800"], bool: [False, True]}
+    return chance.choice(values[shape])
+
+
+def test_nonsense_on_the_subjects_of_the_store_harms_no_session(tmp_path: Path) -> None:
+    chance = Random(1)
+    with (
+        _running(tmp_path) as inside,
+        inside.device(clean=False) as device,
+        closing(Nats(inside.server.port)) as nats,
+    ):
+        device.subscribe("own")
+        store, retained = (
+            inside.stream(name).service.address.decode() for name in ("state", "rmsgs")
+        )
+        for number in range(1, 2000):
+            data = encode((b"$MQTT.JSA.x", number, _random(chance, TO_STORE[2])))
+            nats.publish(store, data)
+            nats.publish(chance.choice([store, retained]), data[: chance.randrange(len(data))], "r")
+            nats.publish("$MQTT.msgs.t", b"", headers=f"Nmqtt-Pub:{number % 4}\r\nNmqtt-Session:x")
+        assert nats.request("$MQTT.pub.own", 1)["seq"]
+    with _running(tmp_path) as inside, inside.device(clean=False) as device:
+        assert device.payloads(1) == [b"1"]
+
+
+def test_expired_messages_and_deletions_leave_the_streams(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sweeper, "_PAUSE", 0)
+    with _running(tmp_path) as inside, inside.device(version=5, clean=False) as device:
+        device.subscribe("brief")
+        device.publish("brief", retain=True, properties=b"\x02\x00\x00\x00\x3c")
+        device.publish("deleted", b"", retain=True)
+        device.publish("kept", retain=True)
+        state, retained = (inside.stream(name).stream.context for name in ("state", "rmsgs"))
+        later = state.now() + 100 * 10**9
+        state.now = retained.now = lambda: later
+        wait_for(lambda: (state.store.messages, retained.store.messages) == (2, 1))
+        assert retained.store.subject_state(b"$MQTT.rmsgs.kept")
+
+
+def test_authenticators_see_the_client_id_and_hooks_the_will(tmp_path: Path) -> None:
+    async def own_topics(attempt: ConnectionAttempt) -> Identity:
+        return Identity(permissions=Permissions((f"{attempt.connect['client_id']}.>",)))
+
+    def is_polite(link: object, subject: bytes, reply: bytes, head: bytes, payload: bytes) -> bool:
+        return payload != b"rude"
+
+    with _running(tmp_path, authenticators=[own_topics], hooks=[is_polite]) as inside:
+        with inside.device("a", 5, will=LastWill("a/will", b"rude")) as device:
+            assert device.code == 0x87
+        with inside.device("a", 5, will=LastWill("a/will")) as device:
+            codes = device.publish("a/1"), device.publish("b/1"), device.publish("a/1", b"rude")
+            assert codes == (0, 0x87, 0x87)
+
+
+def test_closed_clients_are_freed_without_the_garbage_collector(tmp_path: Path) -> None:
+    def alive() -> int:
+        return sum(type(each) is MqttProtocol for each in gc.get_objects())
+
+    gc.collect()
+    gc.disable()
+    try:
+        before = alive()
+        with _running(tmp_path) as inside:
+            with inside.device(version=5, clean=False, keepalive=60, will=LastWill("t")) as device:
+                device.publish("t", qos=2, retain=True)
+                device.subscribe("t", "$share/g/t")
+                server = inside.call(lambda server: server)
+                assert verifyObject(IMqttHandler, *server.registry.open.values())
+                assert verifyObject(IMqttState, server.mqtt)
+                for name in ("state", "rmsgs"):
+                    assert verifyObject(IStreamService, inside.stream(name).service)
+            wait_for(lambda: alive() == before, "the end of the protocol")
+    finally:
+        gc.enable()
+
+
+def test_a_message_with_a_missing_piece_is_dropped() -> None:
+    data, pieces = bytes(range(1, 200)), Pieces()
+    whole, broken = cut(data, 100), cut(data, 100)
+    assert max(map(len, whole)) == 100
+    mixed = [broken[0], *whole[:2], *broken[2:], *whole[2:]]
+    assert [*filter(None, map(pieces.join, mixed))] == [data]
