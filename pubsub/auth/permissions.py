@@ -23,7 +23,7 @@ from typing import NamedTuple
 from pubsub.interfaces import Permissions, ResponsePermission
 from pubsub.router.subjects import has_empty_token, has_wildcard, is_valid
 
-__all__ = ["Predicates", "predicates"]
+__all__ = ["Predicates", "client_predicates", "predicates"]
 
 #: Maximum number of cached predicates: enough for the users of a server, or for the roles from
 #: templates in JWTs. Predicates beyond this number still work, but are not shared.
@@ -53,6 +53,38 @@ def predicates(permissions: Permissions | None) -> Predicates:
     Equal permissions have the same predicate objects, because routers cache results by predicate.
     """
     return _NOTHING_FORBIDDEN if permissions is None else _predicates(permissions)
+
+
+@lru_cache(maxsize=_KEPT)
+def client_predicates(permissions: Permissions | None) -> Predicates:
+    """The same for a client, which must not get around a deny list by the subjects of MQTT."""
+    plain = predicates(permissions)
+    if permissions is None or not (permissions.publish_deny or permissions.subscribe_deny):
+        return plain
+    may_publish, may_deliver = plain.publish, plain.deliver
+
+    def publish(subject: bytes) -> bool:
+        assert may_publish is not None
+        return may_publish(subject) and _allows_copy(subject, may_publish)
+
+    def deliver(subject: bytes, queue: bytes) -> bool:
+        assert may_deliver is not None
+        return may_deliver(subject, queue) and _allows_copy(subject, may_deliver, queue)
+
+    return plain._replace(
+        publish=publish if may_publish and permissions.publish_deny else may_publish,
+        deliver=deliver if may_deliver else None,
+    )
+
+
+def _allows_copy(subject: bytes, allows: Callable[..., bool], *more: bytes) -> bool:
+    if not subject.startswith(b"$MQTT."):
+        return True
+    _, kind, *rest = subject.split(b".", 2)
+    if rest and kind in (b"msgs", b"rmsgs", b"pub"):
+        return allows(*rest, *more)
+    # servers exchange messages of any subject there
+    return kind not in (b"store", b"JSA")
 
 
 _NOTHING_FORBIDDEN = Predicates(None, None, None)

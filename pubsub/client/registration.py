@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from twisted.logger import LogLevel
 from zope.interface import implementer
 
-from pubsub.auth.permissions import Predicates, predicates
+from pubsub.auth.permissions import Predicates, client_predicates
 from pubsub.client.context import ClientContext, link_options
 from pubsub.client.describe import (
     ConnectionFacts,
@@ -208,7 +208,7 @@ class RegisteredClient(Connection):
         return account.default_permissions if account is not None else None
 
     def _predicates(self) -> Predicates:
-        return predicates(self.permissions())
+        return client_predicates(self.permissions())
 
     def _check_subscriptions(self) -> None:
         """Remove the subscriptions that are no longer allowed, and send an error to the client for

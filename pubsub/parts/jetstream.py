@@ -274,7 +274,7 @@ class Streams(_JetStreamPart):
         from pubsub.mqtt.store.choose import create_service
 
         router, accounts = self._access.router, self._access.accounts
-        return create_service(account, hosted, router, accounts, lambda: self._options.max_payload)
+        return create_service(account, hosted, router, accounts, lambda: self._options)
 
     def _share(self, options: Options) -> SharedStreams | SharedShards | None:
         """Prepare for streams that other servers have, too; ``None`` if the store has none.

@@ -17,7 +17,7 @@ from tests.patience import wait_for
 
 _FILTERS = {
     "once": ("t", 2),
-    "often": ("#", 1),
+    "often": ("t/#", 1),
     "odd": ("$share/g/t", 2),
     "even": ("$share/g/t", 2),
 }
@@ -95,3 +95,18 @@ def test_devices_resume_on_other_servers_when_the_leader_dies(
         wait_for(leader.is_healthy, "the return of the server")
 
     assert _broken(cluster, [kill_leader] * deaths) == []
+
+
+@pytest.mark.slow
+def test_leaders_step_down_or_freeze_under_a_busy_fleet(cluster: list[Site]) -> None:
+    def step_down(fleet: Fleet) -> None:
+        subject = "$JS.API.STREAM.LEADER.STEPDOWN.$MQTT_state"
+        wait_for(lambda: cluster[0].nats().request(subject).get("success"), "a new leader")
+
+    def freeze(fleet: Fleet) -> None:
+        *others, leader = sorted(cluster, key=lambda site: "sessions" in site.figures())
+        leader.server.pause()
+        wait_for(lambda: any("sessions" in site.figures() for site in others), "a new leader")
+        leader.server.resume()
+
+    assert _broken(cluster, [step_down, freeze] * 3) == []

@@ -61,6 +61,22 @@ def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) ->
     assert (few.end(), sender.publish("t")) == (0x87, 0)
 
 
+def test_a_deny_list_of_a_nats_client_covers_the_copies(start: Start) -> None:
+    denied = "permissions: {publish: {deny: secret}, subscribe: {deny: secret}}"
+    users = f"[{{user: all, password: secret}}, {{user: most, password: secret, {denied}}}]"
+    site = start(f"authorization {{ users: {users} }}", mqtt="no_auth_user: all")
+    nats = site.nats("most")
+    nats.subscribe("$MQTT.>")
+    device = site.session("a")
+    device.publish("secret", retain=True)
+    device.subscribe("secret")
+    device.publish("open")
+    assert nats.receive()[0] == "$MQTT.msgs.open"
+    for subject in ("msgs.secret", "rmsgs.secret", "pub.secret", "store.x", "JSA.x.c.1"):
+        nats.publish(f"$MQTT.{subject}", b"")
+        assert nats.line().startswith(b"-ERR 'Permissions Violation")
+
+
 def test_accounts_have_their_own_sessions_and_imports_reach_them(start: Start) -> None:
     site = start("""accounts {
         A { jetstream: on, users: [{user: a, password: secret}], exports: [{stream: "t.*"}] }

@@ -77,6 +77,19 @@ def test_a_device_stays_connected_while_its_store_restarts(
     assert (device.payloads(1), device.unread()) == ([b"next"], 0)
 
 
+@pytest.mark.slow
+def test_a_gateway_leads_to_the_store(start: Start, free_port: Callable[[], int]) -> None:
+    ports = {"A": free_port(), "B": free_port()}
+    listed = ", ".join(f'{{name: {n}, url: "nats://127.0.0.1:{p}"}}' for n, p in ports.items())
+    config = "server_name: {0}, gateway {{ name: {0}, listen: 127.0.0.1:{1}, gateways: [{2}] }}"
+    sites = [
+        start(config.format(*each, listed), "js_api_timeout: 5s", jetstream=each[0] == "A")
+        for each in ports.items()
+    ]
+    wait_for(lambda: all(site.has_sessions() for site in sites), "the session store")
+    _check_one_broker(sites)
+
+
 def _hub(start: Start, port: int, **more: object) -> Site:
     return start(f"jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{port} }}", **more)
 

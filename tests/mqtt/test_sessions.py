@@ -120,6 +120,9 @@ def test_limits_refuse_or_report_what_exceeds_them(start: Start) -> None:
     assert b'"client_id":"a"' in nats.receive()[3]
     assert site.figures()["dropped"] == 3
     assert site.session("a").payloads(2) == [b"3", b"4"]
+    site.session("a").leave()
+    site.server.reload(site.config("jetstream { max_file_store: 100KB }", "session_expiry: 1s"))
+    wait_for(lambda: site.figures()["sessions"] == 0, "the expiry of an earlier session")
 
 
 def test_a_backlog_of_large_messages_makes_no_slow_consumer(start: Start) -> None:

@@ -78,9 +78,7 @@ def requested_expiry(request: Connect) -> int:
 
 def limited_expiry(seconds: int, options: MqttOptions) -> int:
     """The seconds for which it is kept."""
-    return min(
-        seconds, ceil(options.session_expiry or options.consumer_inactive_threshold) or FOREVER
-    )
+    return min(seconds, options.longest_session or FOREVER)
 
 
 def keepalive_of(request: Connect, options: MqttOptions) -> int:

@@ -12,6 +12,7 @@ from pubsub.mqtt.store.service import SessionService
 
 if TYPE_CHECKING:
     from pubsub.accounts.registry import Accounts
+    from pubsub.config.options import Options
     from pubsub.interfaces import IRouter
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.host import HostedStream
@@ -25,7 +26,7 @@ def create_service(
     hosted: HostedStream,
     router: IRouter,
     accounts: Accounts,
-    max_payload: Callable[[], int],
+    options: Callable[[], Options],
 ) -> IStreamService | None:
     """Return the service of a stream, if it has one."""
     config = hosted.stream.config
@@ -33,8 +34,8 @@ def create_service(
     if config.name not in (names.RETAINED_STREAM, names.STATE_STREAM) or config.mirror:
         return None
     publisher = Publisher(
-        router, accounts, account.name, account.clock, account.faults, max_payload
+        router, accounts, account.name, account.clock, account.faults, lambda: options().max_payload
     )
     if config.name == names.RETAINED_STREAM:
         return RetainedService(hosted, publisher)
-    return SessionService(hosted, account, router, publisher)
+    return SessionService(hosted, account, router, publisher, lambda: options().mqtt)

@@ -6,7 +6,7 @@ If a commit fails, all state in memory is dropped and read again, as after a cra
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -26,7 +26,7 @@ from pubsub.mqtt.store.conversion import convert
 from pubsub.mqtt.store.intake import SessionIntake
 from pubsub.mqtt.store.recovery import recover
 from pubsub.mqtt.store.sessions import SessionStore
-from pubsub.mqtt.store.state import ClientServer, StoredSession
+from pubsub.mqtt.store.state import ClientServer
 from pubsub.mqtt.store.streams import StreamWatch
 from pubsub.router.internal import MessageSink
 from pubsub.router.subjects import is_publishable
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IDelayedCall
 
+    from pubsub.config.options import MqttOptions
     from pubsub.interfaces import IRouter
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.host import HostedStream
@@ -60,17 +61,24 @@ _REFRESH = 10
 class SessionService(StreamService):
     """The service of ``$MQTT_state``.
 
+    :param options: returns the present options of this server.
     :ivar state: ``None`` until the stream is read.
     """
 
     def __init__(
-        self, hosted: HostedStream, account: JetStreamAccount, router: IRouter, publisher: Publisher
+        self,
+        hosted: HostedStream,
+        account: JetStreamAccount,
+        router: IRouter,
+        publisher: Publisher,
+        options: Callable[[], MqttOptions],
     ) -> None:
         super().__init__(hosted, lambda message: expires_at(message.headers))
         self.problem = ""
         self.subjects: Sequence[bytes] = ()
         self.state: SessionStore | None = None
         self._account, self._router, self._publisher = account, router, publisher
+        self._options = options
         self._opening: SessionStore | None = None
         self._servers: dict[bytes, ClientServer] = {}
         self._seconds = self._next_attempt = 0
@@ -111,7 +119,7 @@ class SessionService(StreamService):
         self.state, self._intake, self.problem = state, SessionIntake(state), ""
         self._listen((names.MESSAGES + b">", self.address))
         # only now, since a will that is due needs the store
-        self._run_change(for_each([*state.named.values()], partial(_continue_times, state)))
+        self._run_change(state.limit_offline(self._options()))
 
     def _listen(self, subjects: Sequence[bytes]) -> None:
         self.subjects = subjects
@@ -161,6 +169,8 @@ class SessionService(StreamService):
             server.silence += 1
             if server.silence > SILENCE and (id(self._router), server.subject) not in NEARBY:
                 self._drop(state, server, is_dead=True)
+        if state.options != self._options():
+            self._run_change(state.limit_offline(self._options()))
         if self._seconds % _REFRESH == 0:
             self.run(self._watch.refresh())
         queues = state.queues
@@ -349,11 +359,6 @@ class SessionService(StreamService):
 
     def _reset(self, subject: bytes) -> None:
         self._publisher.publish(subject, encode((0, [])))
-
-
-def _continue_times(state: SessionStore, session: StoredSession) -> None:
-    if not (session.ended or session.attachment or session.deadline):
-        state.go_offline(session)
 
 
 def _short_lists(operations: list[Operation]) -> Iterator[list[Operation]]:

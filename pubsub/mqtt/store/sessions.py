@@ -21,6 +21,7 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
+from pubsub.config.options import MqttOptions
 from pubsub.connection.deadlines import Deadlines
 from pubsub.jetstream.errors import ApiError
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, Attach, WillMessage
@@ -66,6 +67,7 @@ class SessionStore:
         self.named: dict[bytes, StoredSession] = {}
         self.groups: dict[tuple[bytes, bytes], Group] = {}
         self.deadlines = Deadlines(stream.clock)
+        self.options = MqttOptions()
         self._publisher = publisher
         self._run = run
         self._wake = wake
@@ -172,9 +174,24 @@ class SessionStore:
             self.records.changed[session] = self.records.urgent[session] = None
         self.go_offline(session)
 
+    def limit_offline(self, options: MqttOptions) -> Steps[None]:
+        """Plan the times of all offline sessions, within the limits of this server. An operator
+        sets these because of devices that will never connect again."""
+        self.options = options
+
+        def plan(session: StoredSession) -> None:
+            if not (session.ended or session.attachment):
+                self.deadlines.cancel(session.deadline)
+                self.go_offline(session)
+
+        return for_each([*self.named.values()], plan)
+
     def go_offline(self, session: StoredSession) -> None:
         """Begin or continue the times until the will and the expiry."""
-        now = self._milliseconds()
+        now, most = self._milliseconds(), self.options.max_queued
+        session.expiry = min(session.expiry, self.options.longest_session or FOREVER)
+        if most > 0:
+            session.max_queued = min(session.max_queued or most, most)
         if not session.offline_since:
             session.offline_since = now
             self.records.moved[session] = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from math import ceil
 
 from pubsub.config.blocks.tls.options import TlsOptions
 
@@ -42,6 +43,11 @@ class MqttOptions:
     receive_maximum: int = 1024
     #: no option: for workers, whose options have no routes
     default_replicas: int = field(default=1, compare=False)
+
+    @property
+    def longest_session(self) -> int:
+        """The most seconds for which a session is kept without a client; 0 for no limit."""
+        return max(ceil(self.session_expiry or self.consumer_inactive_threshold), 0)
 
     @property
     def has_credentials(self) -> bool:
