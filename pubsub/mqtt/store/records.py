@@ -125,8 +125,9 @@ def _session(session: StoredSession) -> bytes:
 class Records:
     """Collects the changes of sessions, and writes them.
 
-    :ivar changed: the sessions whose ``s.`` record is out of date.
-    :ivar moved: the sessions and groups whose progress is.
+    :ivar changed: the sessions whose ``s.`` record is out of date. It is written with ``moved`` or
+        ``urgent``, and so not again and again during a long SUBSCRIBE.
+    :ivar moved: the sessions and groups whose progress is out of date.
     :ivar urgent: those among them that the next :meth:`flush` writes, as a client waits for that.
     :ivar garbage: the sequences of messages that no queue has any more.
     """
@@ -152,6 +153,7 @@ class Records:
         self._replaced.append(queue.progress_seq)
         if isinstance(queue, StoredSession):
             self._replaced.append(queue.record_seq)
+            self.changed.pop(queue, None)
 
     def flush(self) -> None:
         """Write the urgent records, and begin a commit. Call it before the end of each step."""
@@ -198,12 +200,12 @@ class Records:
     @property
     def is_behind(self) -> bool:
         """Whether :meth:`catch_up` has work."""
-        return bool(self.moved or self.changed or self.garbage)
+        return bool(self.moved or self.garbage)
 
     def catch_up(self) -> Steps[None]:
         """Write and remove what no client waits for, in steps."""
         garbage, self.garbage = self.garbage, []
-        queues = [*self.changed, *self.moved]
+        queues = [*self.moved]
         for at in range(0, len(garbage), _REMOVED):
             self._remove(garbage[at : at + _REMOVED], awaited=False)
             yield

@@ -206,7 +206,7 @@ class SessionStore:
             self.end(session)
         else:
             self._publish_will(session)
-            self.records.changed[session] = None
+            self.records.changed[session] = self.records.moved[session] = None
             self.go_offline(session)
         self._wake()
 
@@ -277,6 +277,7 @@ class SessionStore:
             attachment.session.will = will
             if will.delay:
                 self.records.changed[attachment.session] = None
+                self.records.moved[attachment.session] = None
 
     def start(self, attachment: Attachment) -> None:
         """Begin to send: the client has its CONNACK, and forbidden filters are removed."""
@@ -298,7 +299,8 @@ class SessionStore:
             if known and known[:2] == (options, identifier):
                 continue
             session.filters[key] = options & 0xF, identifier % BY_FILTERS, since
-            self.records.changed[session] = None
+            if session.name:
+                self.records.changed[session] = None
             if not (known and queue):
                 self.index(session, key)
             if queue:
@@ -310,7 +312,8 @@ class SessionStore:
         for subject, queue in filters:
             if session.filters.pop((subject, queue), None) is not None:
                 self._unindex(session, (subject, queue))
-                self.records.changed[session] = None
+                if session.name:
+                    self.records.changed[session] = None
 
     def put(self, attachment: Attachment, *message: Any) -> None:
         """Queue a retained message."""
