@@ -65,7 +65,8 @@ def test_kind_and_type_of_the_connection_are_included() -> None:
     leaf = replace(ATTEMPT, kind=PeerKind.LEAF, connection_type="LEAFNODE_WS")
     info = claims(leaf)["nats"]["client_info"]
     assert (info["kind"], info["type"]) == ("Leafnode", "websocket")
-    mqtt = replace(ATTEMPT, connection_type="MQTT")
+    mqtt = replace(ATTEMPT, connection_type="MQTT", connect={"client_id": "valve"})
+    assert claims(mqtt)["nats"]["client_info"]["mqtt_id"] == "valve"
     assert claims(mqtt)["nats"]["client_info"]["type"] == "mqtt"
     inside = replace(ATTEMPT, connection_type="IN_PROCESS", host="")
     assert "host" not in claims(inside)["nats"]["client_info"]

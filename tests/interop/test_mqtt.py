@@ -13,6 +13,7 @@ import pytest
 from paho.mqtt import client as paho
 
 from pubsub.admin.main import main as admin
+from tests.certs import Authority
 from tests.interop.conftest import program
 from tests.mqtt.conftest import Site, Start, start  # noqa: F401  a fixture
 from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, LastWill
@@ -45,12 +46,16 @@ def _run(*command: str, **more: Any) -> str:
     return done.stdout
 
 
-def _exchange(port: int, protocol: Any, transport: Any) -> set[tuple[int, int]]:
+def _exchange(
+    port: int, protocol: Any, transport: Any, authority: str = ""
+) -> set[tuple[int, int]]:
     received: Queue[Any] = Queue()
     client = paho.Client(
         paho.CallbackAPIVersion.VERSION2, "p", protocol=protocol, transport=transport
     )
     client.on_message = lambda client, data, message: received.put(message)
+    if authority:
+        client.tls_set(authority)
     client.connect("127.0.0.1", port)
     client.loop_start()
     try:
@@ -71,6 +76,25 @@ def test_paho_works_with_each_version_and_transport(start: Start) -> None:
     for protocol in (paho.MQTTv31, paho.MQTTv311, paho.MQTTv5):
         for transport, port in ports.items():
             assert _exchange(port, protocol, transport) == {(0, 0), (1, 100_000), (2, 200_000)}
+
+
+def test_paho_works_with_tls(
+    start: Start, authority: Authority, tls_config: Callable[..., str]
+) -> None:
+    site = start(f"websocket {{ listen: 127.0.0.1:-1, {tls_config()} }}", tls_config())
+    ports = {"tcp": site.port, "websockets": site.page("varz")["websocket"]["port"]}
+    for transport, port in ports.items():
+        assert len(_exchange(port, paho.MQTTv5, transport, authority.cert_file)) == 3
+
+
+@pytest.mark.slow
+def test_a_backup_moves_sessions_to_an_encrypted_store(start: Start, tmp_path: Path) -> None:
+    tool, old, new = program("NATS_CLI", "nats"), start(), start("jetstream { key: secret }")
+    old.offline("a", "t")
+    old.device().publish("t", b"moved")
+    _run(tool, "-s", old.server.url, "stream", "backup", "$MQTT_state", str(tmp_path / "backup"))
+    _run(tool, "-s", new.server.url, "stream", "restore", str(tmp_path / "backup"))
+    assert new.session("a").payloads(1) == [b"moved"]
 
 
 def test_the_clients_of_mosquitto_resume_a_session(start: Start) -> None:

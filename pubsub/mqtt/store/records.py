@@ -17,6 +17,7 @@ three kinds begin with the version of their format, and replace earlier records 
 
 from __future__ import annotations
 
+import base64
 import os
 import struct
 import sys
@@ -56,7 +57,7 @@ _WRITTEN, _REMOVED = 32, 1024
 
 def new_name() -> bytes:
     """Return a name for a persistent session or a group."""
-    return os.urandom(10).hex().encode()
+    return base64.urlsafe_b64encode(os.urandom(9))
 
 
 def _head(layout: struct.Struct, data: bytes) -> tuple[int, ...]:

@@ -189,7 +189,8 @@ class SessionStore:
     def go_offline(self, session: StoredSession) -> None:
         """Begin or continue the times until the will and the expiry."""
         now, most = self._milliseconds(), self.options.max_queued
-        session.expiry = min(session.expiry, self.options.longest_session or FOREVER)
+        # of equal numbers, ``min`` returns the first: one object for all sessions
+        session.expiry = min(self.options.longest_session or FOREVER, session.expiry)
         if most > 0:
             session.max_queued = min(session.max_queued or most, most)
         if not session.offline_since:

@@ -161,28 +161,38 @@ class FilterIndex:
     """Finds the queues for a message."""
 
     def __init__(self) -> None:
-        self._tables: dict[bytes, dict[Queue, Subscription]] = {}
+        #: A pair stands for a filter's only subscriber, in a quarter of the memory.
+        self._tables: dict[bytes, dict[Queue, Subscription] | tuple[Queue, Subscription]] = {}
         self._patterns: PatternTree[bytes] = PatternTree()
         self._cache: dict[bytes, list[dict[Queue, Subscription]]] = {}
 
     def add(self, subject: bytes, queue: Queue, subscription: Subscription) -> None:
         """Add or replace the filter with a subject."""
-        if subject not in self._tables:
-            self._tables[subject] = {}
-            self._cache.clear()
+        table = self._tables.get(subject)
+        if isinstance(table, dict):
+            table[queue] = subscription
+            return
+        self._cache.clear()
+        if table is not None:
+            self._tables[subject] = dict((table, (queue, subscription)))
+        else:
+            self._tables[subject] = queue, subscription
             if has_wildcard(subject.removesuffix(b".>")):
                 for each in Filter(subject, b"").subjects:
                     self._patterns.add(each.decode("latin-1"), subject)
-        self._tables[subject][queue] = subscription
 
     def remove(self, subject: bytes, queue: Queue) -> None:
         """Remove a filter, if it exists."""
-        table = self._tables.get(subject)
-        if table is not None and table.pop(queue, None) is not None and not table:
+        table = self._table(subject) if subject in self._tables else {}
+        if table.pop(queue, None) is not None and not table:
             del self._tables[subject]
             self._cache.clear()
             for each in Filter(subject, b"").subjects:
                 self._patterns.remove(each.decode("latin-1"), subject)
+
+    def _table(self, subject: bytes) -> dict[Queue, Subscription]:
+        table = self._tables[subject]
+        return table if isinstance(table, dict) else {table[0]: table[1]}
 
     def match(self, subject: bytes) -> list[dict[Queue, Subscription]]:
         """The subscribers of each filter that matches."""
@@ -197,7 +207,7 @@ class FilterIndex:
             end = len(subject)
             while (end := subject.rfind(b".", 0, end)) > 0:
                 filters.append(subject[:end] + b".>")
-            found = [self._tables[each] for each in filters if each in self._tables]
+            found = [self._table(each) for each in filters if each in self._tables]
             if len(self._cache) >= _CACHED:
                 self._cache.clear()
             if len(subject) <= _LONGEST_CACHED:
