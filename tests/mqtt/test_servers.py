@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests import databases
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBACK, PUBREC, PUBREL, SUBACK, LastWill
 from tests.patience import wait_for
@@ -88,6 +89,19 @@ def test_a_gateway_leads_to_the_store(start: Start, free_port: Callable[[], int]
     ]
     wait_for(lambda: all(site.has_sessions() for site in sites), "the session store")
     _check_one_broker(sites)
+
+
+@pytest.mark.slow
+def test_sessions_move_with_the_streams_of_a_database(start: Start) -> None:
+    if reason := databases.missing():
+        pytest.skip(reason)
+    url = databases.database().url_of(databases.database().new_database())
+    config = f'jetstream {{ backend: postgresql, backend_options {{ url: "{url}" }} }}'
+    first, second = start(config), start(config)
+    first.offline("a", "t", options=2)
+    first.session("sender").publish("t", b"kept", 2)
+    first.server.kill()
+    assert second.session("a").payloads(1) == [b"kept"]
 
 
 def _hub(start: Start, port: int, **more: object) -> Site:
