@@ -28,6 +28,7 @@ __all__ = [
     "FROM_STORE",
     "MOST_BYTES",
     "NEARBY",
+    "SILENCE",
     "TO_RETAINED",
     "TO_STORE",
     "Attach",
@@ -41,6 +42,8 @@ Operation = tuple[Any, ...]
 FOREVER = 0xFFFF_FFFF
 #: In place of a subscription id, which is always lower: those of all filters that match.
 BY_FILTERS = 1 << 28
+#: Seconds without a sign of life after which a server is taken for dead. It sends one each second.
+SILENCE = 10
 #: Payloads of this size end a list of operations: it has to be a short message for a route.
 MOST_BYTES = 256 * 1024
 

@@ -104,6 +104,21 @@ def test_sessions_move_with_the_streams_of_a_database(start: Start) -> None:
     assert second.session("a").payloads(1) == [b"kept"]
 
 
+@pytest.mark.slow
+def test_a_clean_start_without_the_store_discards_later(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    hub = _hub(start, port := free_port())
+    hub.offline("a", "t")
+    hub.offline("b", "t")
+    hub.server.stop()
+    leaf = start(_remote(port), "js_domain: hub, js_api_timeout: 2s", jetstream=False)
+    leaf.device("a").leave()
+    hub.server.start()
+    wait_for(leaf.has_sessions, "the session store")
+    assert [leaf.session(each).present for each in "ab"] == [False, True]
+
+
 def _hub(start: Start, port: int, **more: object) -> Site:
     return start(f"jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{port} }}", **more)
 

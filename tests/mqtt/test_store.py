@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -15,7 +16,7 @@ from zope.interface.verify import verifyObject
 from pubsub.embed import serve
 from pubsub.interfaces import ConnectionAttempt, Identity, Permissions
 from pubsub.jetstream.interfaces import IStreamService
-from pubsub.mqtt.channel import TO_STORE
+from pubsub.mqtt.channel import TO_STORE, Attach
 from pubsub.mqtt.clients.protocol import MqttProtocol
 from pubsub.mqtt.encoding import encode
 from pubsub.mqtt.pieces import Pieces, cut
@@ -104,6 +105,19 @@ def test_records_of_a_later_version_are_refused_untouched(tmp_path: Path) -> Non
         assert "has version 2, this server reads 1" in problem.text
         store = inside.stream().stream.store
         assert store.messages == store.last_seq == len(_STORED) + 1
+
+
+@pytest.mark.parametrize(("age", "is_kept"), [(1, True), (3600, False)])
+def test_a_late_clean_start_spares_a_newer_session(tmp_path: Path, age: int, is_kept: bool) -> None:
+    """An hour is no delay, but the clock of the other server."""
+    with _running(tmp_path) as inside, closing(Nats(inside.server.port)) as nats:
+        request = Attach(b"a", "", True, 0, 1, 1, 0, 0, int((time.time() - age) * 1e6), False)
+        with inside.device(clean=False) as device:
+            device.subscribe("t")
+        address = inside.stream().service.address.decode()
+        nats.publish(address, encode((b"$MQTT.JSA.x", 1, [("attach", 1, request)])))
+        nats.request("$MQTT.pub.t")
+        assert is_kept == bool(inside.stream().service.state.named)
 
 
 def _random(chance: Random, shape: Any) -> Any:

@@ -15,11 +15,14 @@ from pubsub.wire.mqtt.topics import to_subject
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.interfaces import InternalMessage
-    from pubsub.mqtt.channel import Operation
+    from pubsub.mqtt.channel import Attach, Operation
     from pubsub.mqtt.clients.session import ClientSession
     from pubsub.router.mqtt_interfaces import IMqttRouter
 
 __all__ = ["MqttAccount"]
+
+#: Clean starts that are kept for the next channel: some megabytes, and milliseconds to queue them.
+_DISCARDS = 10_000
 
 
 class MqttAccount:
@@ -36,6 +39,7 @@ class MqttAccount:
         self._by_client_id: dict[bytes, ClientSession] = {}
         self._by_inbox: dict[bytes, ClientSession] = {}
         self._inboxes = b""
+        self._discards: dict[bytes, tuple[int, Attach]] = {}
         self._is_in_use = False
         #: the streams that a new channel names before its ``welcome``
         self._named = StreamSubjects()
@@ -66,6 +70,11 @@ class MqttAccount:
         """Remove a client that was closed."""
         del self.sessions[session.cid], self._by_client_id[session.client_id]
         self._by_inbox.pop(session.inbox, None)
+
+    def discard_later(self, cid: int, request: Attach) -> None:
+        """Tell the next store of a clean session that has come and gone without one."""
+        if len(self._discards) < _DISCARDS or request.client_id in self._discards:
+            self._discards[request.client_id] = cid, request
 
     def tick(self) -> None:
         """Do the work of each second."""
@@ -108,6 +117,10 @@ class MqttAccount:
             self.tickets.domain = self.channel.domain.encode()
             self._use_streams()
             self.update_copies()
+            while self._discards:
+                cid, request = self._discards.popitem()[1]
+                self.channel.send(("attach", cid, request))
+                self.channel.send(("detach", cid, 0, False))
             self._context.deadlines.spread(lambda each: each.attach(), [*self.sessions.values()])
 
     def _use_streams(self) -> None:

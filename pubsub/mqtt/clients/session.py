@@ -53,6 +53,7 @@ class ClientSession:
         "_channel",
         "_deadline",
         "_is_clean",
+        "_is_known",
         "_syncs",
         "_unconfirmed",
         "_window",
@@ -87,6 +88,8 @@ class ClientSession:
         self.deliveries: Deliveries | None = None
         self.is_closed = self.has_identifiers = False
         self._is_clean = request.clean or not request.client_id
+        #: whether a store has answered ``attach``
+        self._is_known = False
         self._window = connect.window_of(request, options)
         #: the number of the channel on which it has sent ``attach``
         self._channel = 0
@@ -142,11 +145,18 @@ class ClientSession:
     def attach(self) -> None:
         """Send ``attach``, once on each channel."""
         self.check()
-        client, channel = self.client, self.account.channel
+        channel = self.account.channel
         if self.is_closed or self.is_attached or not channel.is_open:
             return
-        options, self._channel = client.context.options, channel.number
-        request = Attach(
+        self._channel = channel.number
+        self.send("attach", self._request())
+        unconfirmed, self._unconfirmed = self._unconfirmed, []
+        for name, _, *arguments in unconfirmed:
+            self.send(name, *arguments)
+
+    def _request(self) -> Attach:
+        client, options = self.client, self.client.context.options
+        return Attach(
             self.client_id,
             client.identity.user,
             not self.name if client.is_accepted else self._is_clean,
@@ -158,10 +168,6 @@ class ClientSession:
             int(client.last_connect * 1e6),
             client.is_accepted,
         )
-        self.send("attach", request)
-        unconfirmed, self._unconfirmed = self._unconfirmed, []
-        for name, _, *arguments in unconfirmed:
-            self.send(name, *arguments)
 
     def check(self) -> None:
         """Wait for the next channel if this one has ended, or close a client that cannot."""
@@ -206,6 +212,7 @@ class ClientSession:
     ) -> None:
         """The client has its session."""
         client, will = self.client, self.will
+        self._is_known = True
         if will is not None and (will.delay or not self.account.channel.is_nearby):
             self.send("will", will)
         if client.is_accepted:
@@ -276,6 +283,8 @@ class ClientSession:
         self.send("detach", self.expiry, will is not None)
         if will is not None and not will.delay:
             self.account.channel.send(will)
+        if client.is_accepted and not self._is_known:
+            self.account.discard_later(self.cid, self._request())
         self.is_closed = True
         self.account.remove(self)
         client.context.deadlines.cancel(self._deadline)

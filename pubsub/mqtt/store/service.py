@@ -16,7 +16,7 @@ from zope.interface import implementer
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import MOST_BYTES, NEARBY, TO_STORE, Attach, Operation
+from pubsub.mqtt.channel import MOST_BYTES, NEARBY, SILENCE, TO_STORE, Attach, Operation
 from pubsub.mqtt.encoding import decode, encode
 from pubsub.mqtt.publisher import Publisher
 from pubsub.mqtt.sparkplug import BIRTHS
@@ -51,8 +51,6 @@ __all__ = ["SessionService"]
 
 #: Seconds until progress is written that no client waits for. A crash before causes repeats.
 _LATER = 0.05
-#: Seconds without a sign of life after which a server is taken for dead. It sends one each second.
-SILENCE = 10
 #: Seconds between two looks at all streams, and between two attempts to read an unusable store.
 _REFRESH = 10
 

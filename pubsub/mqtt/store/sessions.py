@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 from pubsub.config.options import MqttOptions
 from pubsub.connection.deadlines import Deadlines
 from pubsub.jetstream.errors import ApiError
-from pubsub.mqtt.channel import BY_FILTERS, FOREVER, Attach, WillMessage
+from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
 from pubsub.mqtt.store.queues import Queues
 from pubsub.mqtt.store.records import Records, new_name
@@ -116,7 +116,10 @@ class SessionStore:
         (self.queues.output[server] if is_stored else server.prompt).append(answer)
 
     def _refusal(self, known: StoredSession | None, request: Attach) -> int:
-        if request.again and known is not None and known.since > request.since:
+        # A request may have waited for a channel, and then on it, while its client has connected to
+        # another server. A greater difference is one of the clocks, and must not lock a client out.
+        behind = (known.since - request.since) / 1e6 if known is not None else 0.0
+        if behind > 0 and (request.again or behind <= self.options.js_api_timeout + SILENCE + 1):
             return Reason.SESSION_TAKEN_OVER
         if request.again and not request.clean and not (known is not None and known.name):
             # the client has to learn from a CONNACK that its session is gone
