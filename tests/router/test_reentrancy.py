@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from pubsub.interfaces import ILink, PeerKind
+import pytest
+from twisted.internet.task import Clock
+
+from pubsub.interfaces import ILink, IRouterBackend, PeerKind, RouterSettings
 from tests.router.recording import World
 
 HELLO = b"PUB foo 2\r\nhi\r\n"
@@ -202,3 +205,23 @@ def test_flush_within_a_flush_keeps_the_order_of_bytes(world: World) -> None:
     a.write(b"one")
     world.router.flush()
     assert world.peers["a"].writes == [b"one", b"two"]
+
+
+@pytest.mark.parametrize("cause", ["slow consumer", "trace"])
+def test_link_may_close_in_steps_while_one_subscription_ends(
+    backend: IRouterBackend, cause: str
+) -> None:
+    world, clock = World(backend, RouterSettings(max_pending=10)), Clock()
+    link = world.attach("a")
+    for n in range(50):
+        link.subscribe(b"s%d" % n, b"", b"%d" % n)
+    world.router.share_turns(clock, 0.0, 1)
+    if cause == "trace":
+        link.trace = True
+        world.peers["a"].on["traced"] = lambda *_: link.close()
+        link.unsubscribe(b"49")
+    else:
+        link.unsubscribe(b"49", 1)
+        world.router.publish("$G", b"s49", b"", b"", b"the last message")
+    clock.advance(0)
+    assert (link.closed, world.router.subscription_count("$G")) == (True, 0)

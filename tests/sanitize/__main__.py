@@ -100,6 +100,8 @@ def main(arguments: list[str]) -> int:
     }
     # `python -m pytest` would import the checkout, and pytest's faulthandler would hide reports.
     pytest = [str(Path(sys.executable).with_name("pytest")), "-p", "no:faulthandler"]
+    # Beside AddressSanitizer, GCC reports undefined behaviour on descriptor 2, not in log_path.
+    pytest.append("--capture=sys")
     if not any(Path(argument.partition("::")[0]).exists() for argument in arguments):
         arguments = [*arguments, *TESTS]
     status = subprocess.run([*pytest, *arguments], cwd=ROOT, env=environment).returncode

@@ -163,10 +163,18 @@ cdef int end_shadows(Sub* sub) except -1:
     return 0
 
 
+cdef inline bint is_taken(Sub* sub) noexcept:
+    """Whether a subscription is removed, or waits for that with all others of its link.
+
+    Then it is in no table of the link, and ``unsubscribe_all`` still points to it.
+    """
+    return sub.conn == NULL or (sub.conn.ending != NULL and not sub.ending)
+
+
 cdef int end_subscription(Sub* sub) except -1:
     """Remove a subscription, unless it is removed already, and notify the listeners."""
     cdef Core* core
-    if sub.conn == NULL:
+    if is_taken(sub):
         return 0
     core = sub.conn.core
     if not sub.conn.trace and not has_listeners(core) and core.pending_requests == 0:
@@ -186,7 +194,7 @@ cdef int end_with_notifications(Core* core, Sub* sub) except -1:
             (<object>conn.handler).traced("both", "DELSUB", <bytes>(sid_of(sub))[:sub.sid_len])
     finally:
         # also after an error, since the caller frees what the subscription points to
-        if sub.conn != NULL:
+        if not is_taken(sub):
             remove_and_notify(core, sub)
     return 0
 
@@ -200,7 +208,7 @@ cdef int remove_and_notify(Core* core, Sub* sub) except -1:
     if has_listeners(core):
         removed = describe_removed(sub)
         end_shadows(sub)
-        if sub.conn == NULL:
+        if is_taken(sub):
             return 0  # a listener has removed it already
     remove(sub)
     if removed is not None:
