@@ -157,7 +157,7 @@ def check_first_byte(first: int, body: bytes, version: int) -> None:
 
 def connect_version(body: bytes) -> int:
     """The version in which to answer a CONNECT, even an invalid one."""
-    return 5 if body.startswith(b"\0\4MQTT\5") else 4
+    return 5 if body.startswith(b"\0\4MQTT") and body[6:7] >= b"\5" else 4
 
 
 def parse_connect(body: bytes) -> Connect:

@@ -45,6 +45,14 @@ def test_an_invalid_connect_has_its_reason(rest: bytes, reason: int) -> None:
     assert raised.value.reason == reason
 
 
+def test_an_unknown_version_is_answered_in_the_nearest_one() -> None:
+    assert [packets.connect_version(b"\0\4MQTT" + level) for level in (b"", b"\2", b"\6")] == [
+        4,
+        4,
+        5,
+    ]
+
+
 def test_the_filters_of_a_packet_are_limited() -> None:
     body = b"\0\1" + prefixed(b"a") * packets.MAX_FILTERS
     assert len(packets.parse_unsubscribe(body, 4).filters) == packets.MAX_FILTERS
