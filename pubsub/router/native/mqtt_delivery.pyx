@@ -37,6 +37,8 @@ from pubsub.router.native.types cimport (
 
 cdef enum:
     LAST_ID = 0xFFFF
+    # Bytes of the first chunk for acknowledgements.
+    SOME_ACKS = 64
     # The memory of a message that waits for the window, besides its bytes.
     HELD = 192
     # The flags in the second digit of a sid.
@@ -511,7 +513,8 @@ cdef int acknowledge(MqttOutput client, int kind, int packet_id, int reason) exc
     cdef Conn* conn = client.conn
     if conn.closed:
         return 0
-    cdef char* at = reserve(conn, 5)
+    # One commit can answer thousands of devices, more than the pool has chunks.
+    cdef char* at = reserve_line(conn, SOME_ACKS) if conn.out_tail == NULL else reserve(conn, 5)
     at[0] = <char>(kind << 4 | (2 if kind == PUBREL else 0))
     at[1] = 3 if reason and client.version == 5 else 2
     write_short(at + 2, packet_id)
