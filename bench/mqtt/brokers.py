@@ -51,8 +51,8 @@ def build_generator(directory: Path) -> Path:
     :raises ValueError: that has failed.
     """
     source, program = Path(__file__).with_name("mqtt_load.c"), directory / "mqtt_load"
-    command = [*shlex.split(os.environ.get("CC", "cc")), "-O2", "-pthread", "-o", program, source]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    command = [*shlex.split(os.environ.get("CC", "cc")), "-O2", "-pthread", "-o", str(program)]
+    done = subprocess.run([*command, source], capture_output=True, text=True, check=False)
     if done.returncode:
         raise ValueError(f"{source.name} cannot be compiled: {done.stderr.strip()}")
     return program
@@ -79,7 +79,7 @@ class Broker:
         :raises Failure: something was lost, refused or late.
         """
         mode, *options = arguments.split()
-        command = [generator, mode, str(self.port), "-p", str(self.pid), *options]
+        command = [str(generator), mode, str(self.port), "-p", str(self.pid), *options]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
             raise Failure((done.stdout + done.stderr).strip())
