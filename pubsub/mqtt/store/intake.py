@@ -86,15 +86,17 @@ class SessionIntake:
         """Process a message. Return the work that the next one has to wait for, if any."""
         queues, outlet = self._state.queues, self._stream.outlet
         tables = queues.index.match(subject)
-        if tables:
-            size = self._stream.store.size_of(subject, headers, payload) + 2
-            if size > self._space:
-                if reply:
-                    error = ApiError(errors.INSUFFICIENT_RESOURCES)
-                    outlet.publish(reply, refusal(self._stream, error))
-                return None
-            self._space -= size
-        is_new = self._hold(headers) if headers.startswith(_QOS_2) else None
+        try:
+            if tables:
+                size = self._stream.store.size_of(subject, headers, payload) + 2
+                if size > self._space:
+                    raise ApiError(errors.INSUFFICIENT_RESOURCES)
+                self._space -= size
+            is_new = self._hold(headers) if headers.startswith(_QOS_2) else None
+        except ApiError as error:
+            if reply:
+                outlet.publish(reply, refusal(self._stream, error))
+            return None
         if not tables or is_new is False:
             if reply and is_new is None and not self._is_in_doubt:
                 outlet.publish(reply, self._unneeded)
@@ -113,7 +115,11 @@ class SessionIntake:
 
     def _hold(self, headers: bytes) -> bool | None:
         """Keep the packet id of a message with QoS 2, in one commit with the message. Return
-        whether it is new; ``None`` if it is of no persistent session here."""
+        whether it is new; ``None`` if it is of no persistent session here.
+
+        :raises ApiError: an earlier message is missing; or this one is from an earlier connection,
+            and its repetition was released already.
+        """
         try:
             name, *numbers = publisher_of(headers)
             packet_id, number = map(int, numbers)
@@ -125,8 +131,10 @@ class SessionIntake:
         session.held = session.held or set()
         if packet_id in session.held:
             return False
+        if number != session.number + 1:
+            raise ApiError(errors.STREAM_WRONG_LAST_SEQUENCE, session.number)
         session.held.add(packet_id)
-        session.number = max(session.number, number)
+        session.number = number
         records.together()
         records.moved[session] = records.urgent[session] = None
         return True

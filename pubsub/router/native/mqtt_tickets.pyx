@@ -77,7 +77,7 @@ cdef class Answer:
     cdef int64_t number
     # why the message was not stored
     cdef bytes failure
-    # whether the session store may have committed the packet id
+    # whether a keeper may have committed the packet id or the running number
     cdef bint is_held
 
 
@@ -192,6 +192,10 @@ cdef Answer keeper_answered(NativeTickets tickets, Span subject, Span text):
         return None
     if starts_with(text.data, <int>text.size, b'{"error":', 9):
         fail(answer, text.data[:text.size])
+        if keeper == STREAM and answer.is_held and answer.failure.startswith(b'{"code":400', 9):
+            # No repetition would be stored. The input has paused, so it is still the last number.
+            answer.is_held = False
+            answer.owner.number -= 1
     elif starts_with(text.data, <int>text.size, b'{"stream":', 10):
         if keeper == SESSIONS and memcmp(text.data + text.size - 8, b'"seq":0}', 8) != 0:
             answer.reason = 0
@@ -327,6 +331,7 @@ cdef int distribute(
     if answer.kind == PUBREC:
         client.received[answer.packet_id] = None
         client.number += 1
+        answer.is_held = len(client.session) > 0
     if keepers & STREAM:
         if not route_with_ticket(client, answer, sized, h):
             fail(answer, b"JetStream is not available")
@@ -439,7 +444,6 @@ cdef int copy_for_sessions(
                 answer, subject.data[:subject.size], out.data[:out.size], payload.data[:payload.size]
             )
             return 0
-        answer.is_held = is_held
         return publish_copy(client.tickets, answer, SESSIONS, &out, subject, payload)
     finally:
         close_buffer(&out)
@@ -454,7 +458,6 @@ cdef int publish_last_copy(MqttPublisher client) except -1:
     client.last_copy = None
     if not answer.keepers or client.conn.closed:
         return 0
-    answer.is_held = True
     open_buffer(&out)
     try:
         put_bytes(&out, headers)
@@ -525,7 +528,7 @@ cdef int write_answer(MqttPublisher client, Answer answer) except -1:
         client.released.append(packet_id)
         return 0
     if answer.failure is not None:
-        # After a reason code, the client would use the id again while the store may hold it.
+        # After a reason code, the client would use the id again while a keeper may hold it.
         fail_client(client, not_committed(answer.failure, client.version < 5 or answer.is_held))
         if answer.kind == PUBREC:
             client.received.pop(packet_id, None)

@@ -8,6 +8,10 @@ answered, and leaves in order. A full ring pauses the input.
 The session store commits the packet id of a persistent session's message with QoS 2, and from then
 on a repetition is answered without being published. So the store gets such a message last, when the
 other keepers have answered. The input pauses meanwhile, which keeps later messages behind it.
+
+These messages have running numbers without gaps, so a repetition on the next connection gets the
+same one. By that, a stream knows a duplicate, and the store a copy that is late or follows a lost
+one. So a failure ends the connection, unless the stream can never have stored the message.
 """
 
 from __future__ import annotations
@@ -44,6 +48,8 @@ _STREAM, _RETAINED, _SESSIONS = 1, 2, 4
 _EXPIRED_AT_ONCE = 64
 #: What the headers of a copy add at most, besides the texts that they repeat.
 _ADDED = 48
+#: The answer of a stream that no repetition would change: the message is too large, for example.
+_INVALID = b'{"error":{"code":400'
 
 
 @dataclass(slots=True)
@@ -59,7 +65,7 @@ class _Answer:
     number: int = 0
     #: why the message was not stored
     failure: bytes = b""
-    #: whether the session store may have committed the packet id
+    #: whether a keeper may have committed the packet id or the running number
     is_held: bool = False
 
 
@@ -115,6 +121,10 @@ class PythonTickets:
             if keeper != _STREAM and domain != self.domain:
                 continue
             if payload.startswith(b'{"error":'):
+                if keeper == _STREAM and answer.is_held and payload.startswith(_INVALID):
+                    # the input has paused, so it is still the last number
+                    answer.is_held = False
+                    answer.owner._number -= 1
                 self.fail(answer, payload)
             elif payload.startswith(b'{"stream":'):
                 if keeper == _SESSIONS and not payload.endswith(b'"seq":0}'):
@@ -227,7 +237,7 @@ class MqttPublisher(MqttOutput):
         if qos == 2:
             self._received.add(answer.packet_id)
             self._number += 1
-        is_held = qos == 2 and bool(session)
+        answer.is_held = is_held = qos == 2 and bool(session)
         if keepers & _STREAM:
             own = headers
             if is_held:
@@ -250,7 +260,6 @@ class MqttPublisher(MqttOutput):
             if is_held and keepers != _SESSIONS:
                 self._last_copy = (answer, subject, headers, payload)
             else:
-                answer.is_held = is_held
                 tickets.copy(answer, _SESSIONS, subject, headers, payload)
 
     def _release_received(self, packet_id: int) -> None:
@@ -269,7 +278,6 @@ class MqttPublisher(MqttOutput):
         if self._last_copy is not None and not self._last_copy[0].keepers & ~_SESSIONS:
             (answer, *fields), self._last_copy = self._last_copy, None
             if answer.keepers and not self.link.closed:
-                answer.is_held = True
                 self._tickets.copy(answer, _SESSIONS, *fields)
         while ring and not ring[0].keepers:
             self._answer(ring.popleft())
@@ -291,7 +299,7 @@ class MqttPublisher(MqttOutput):
                 self.complete(packet_id)
             return
         if answer.failure:
-            # After a reason code, the client would use the id again while the store may hold it.
+            # After a reason code, the client would use the id again while a keeper may hold it.
             self._fault(not_committed(answer.failure, self.settings.version < 5 or answer.is_held))
             if answer.kind == PUBREC:
                 self._received.discard(packet_id)
