@@ -2,6 +2,7 @@
 
     python -m tests.simulation --minutes 30
     python -m tests.simulation --seed 17 --log 300
+    python -m tests.simulation --mqtt --minutes 30
 
 A seed always gives the same history. Each finding is printed with the command that repeats it, and
 the search goes on. The exit status is 1 after a finding. ``simulation.py`` lists the invariants.
@@ -27,8 +28,11 @@ from twisted.logger import globalLogBeginner
 
 from tests.simulation.controls import CONTROLS
 from tests.simulation.model import Violation
+from tests.simulation.mqtt.controls import MQTT_CONTROLS
+from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.simulation import Simulation
 
+_CONTROLS = CONTROLS | MQTT_CONTROLS
 #: Seconds between two lines of progress.
 _PROGRESS = 30.0
 #: Seconds of CPU time after which a history counts as an endless loop.
@@ -56,11 +60,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--seed", type=int, help="the first seed; by default a random one")
     parser.add_argument("--minutes", type=float, default=0, help="go on with the next seeds")
+    parser.add_argument("--mqtt", action="store_true", help="the clients are MQTT devices")
     parser.add_argument("--first", action="store_true", help="stop at the first finding")
     parser.add_argument("--log", type=int, default=0, metavar="LINES", help="print the last lines")
     parser.add_argument("--details", action="store_true", help="log requests and entries, too")
-    parser.add_argument("--control", choices=CONTROLS, help="build a fault into the servers")
+    parser.add_argument("--control", choices=_CONTROLS, help="build a fault into the servers")
     options = parser.parse_args(arguments)
+    options.mqtt |= options.control in MQTT_CONTROLS
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False)
     first = random.randrange(10**9) if options.seed is None else options.seed
     totals: Counter[str] = Counter()
@@ -99,12 +105,13 @@ def _examine(
     seed: int, options: argparse.Namespace, totals: Counter[str], findings: dict[str, list[int]]
 ) -> None:
     """Run one history, and add its seed to the findings of its kind if it has one."""
-    simulation, text = Simulation(seed, details=options.details), ""
+    create = MqttSimulation if options.mqtt else Simulation
+    simulation, text = create(seed, details=options.details), ""
     signal.signal(signal.SIGVTALRM, _interrupt)
     signal.setitimer(signal.ITIMER_VIRTUAL, _ENDLESS, 1)
     try:
         with contextlib.redirect_stdout(io.StringIO()):
-            simulation.live(CONTROLS.get(options.control, id))
+            simulation.live(_CONTROLS.get(options.control, id))
     except Violation as violation:
         text = str(violation)
     except Exception:  # noqa: BLE001  the search goes on
@@ -119,10 +126,10 @@ def _examine(
         lines = text.strip().splitlines()
         line = lines[-1] if "Traceback" in text else lines[0]
         kind = re.sub(r"(?<!invariant )\b(\w*\d\w*|LOG|KV|QUEUE|INTEREST|ORIGIN)", "#", line)[:100]
-        control = f" --control {options.control}" if options.control else ""
+        flags = " --mqtt" * options.mqtt + f" --control {options.control}" * bool(options.control)
         _say(f"seed {seed}, at {simulation.now:.4f} s; {simulation}")
         _say(f"  as seed {findings[kind][0]}: {line}" if kind in findings else "\n".join(lines))
-        _say(f"  repeat: python -m tests.simulation --seed {seed} --log 200{control}\n")
+        _say(f"  repeat: python -m tests.simulation --seed {seed} --log 200{flags}\n")
         findings.setdefault(kind, []).append(seed)
 
 

@@ -28,10 +28,11 @@ if TYPE_CHECKING:
     from tests.simulation.hooks import Hooks
     from tests.simulation.simulation import Simulation
 
-__all__ = ["CONTROLS", "forget_votes"]
+__all__ = ["CONTROLS", "forget_votes", "only"]
 
 
-def _only(simulation: Simulation, *kinds: str) -> Hooks:
+def only(simulation: Simulation, *kinds: str) -> Hooks:
+    """Narrow the faults of a run to some kinds."""
     faults = simulation.faults
     faults.kinds, faults.interval = [getattr(faults, kind) for kind in kinds], 0.7
     return simulation.watch.hooks
@@ -41,7 +42,7 @@ def acknowledge_before_the_sync(simulation: Simulation) -> None:
     def confirm(host: RaftHost) -> None:
         host.clock.callLater(0, host._sync_ended, None, host._sync_number, host._written)
 
-    _only(simulation, "power_cut_of_all").before(RaftHost, "_sync", confirm)
+    only(simulation, "power_cut_of_all").before(RaftHost, "_sync", confirm)
 
 
 def forget_votes(hooks: Hooks) -> None:
@@ -51,7 +52,7 @@ def forget_votes(hooks: Hooks) -> None:
 
 def forget_a_vote(simulation: Simulation) -> None:
     """Random faults hardly ever expose this one; ``test_controls.py`` has a history that does."""
-    forget_votes(_only(simulation, "kill", "partition", "lossy_network"))
+    forget_votes(only(simulation, "kill", "partition", "lossy_network"))
 
 
 def keep_an_id_after_a_wipe(simulation: Simulation) -> None:
@@ -61,7 +62,7 @@ def keep_an_id_after_a_wipe(simulation: Simulation) -> None:
         return begin(log, group, ids.setdefault((group, server_of(replica)), replica), *position)
 
     simulation.faults.victim = simulation.cluster["n1"]
-    _only(simulation, "wipe").around(GroupLog, "begin", begin)
+    only(simulation, "wipe").around(GroupLog, "begin", begin)
 
 
 def serve_before_the_first_own_entry(simulation: Simulation) -> None:
@@ -70,11 +71,11 @@ def serve_before_the_first_own_entry(simulation: Simulation) -> None:
             group.leads, group._leading_term = True, group.term
             group._machine.lead()
 
-    _only(simulation, "kill").after(RaftGroup, "_review_role", lead)
+    only(simulation, "kill").after(RaftGroup, "_review_role", lead)
 
 
 def skip_the_read_barrier(simulation: Simulation) -> None:
-    hooks = _only(simulation, "unnoticed_isolation")
+    hooks = only(simulation, "unnoticed_isolation")
     simulation.faults.interval = 3.0
     hooks.around(Leadership, "_confirm", lambda _, leadership, done: leadership._confirmed(done))
 
@@ -103,11 +104,11 @@ def propose_during_a_change_of_members(simulation: Simulation) -> None:
     """This needs a process of its own, which has not loaded the real engine."""
     simulation.cluster.patch.setattr(library, "_PATH", _eager_engine()[0])
     simulation.faults.victim = simulation.cluster["n1"]
-    _only(simulation, "wipe")
+    only(simulation, "wipe")
 
 
 def write_before_the_commit(simulation: Simulation) -> None:
-    hooks = _only(simulation, "isolation")
+    hooks = only(simulation, "isolation")
     hooks.after(HeldWrites, "hold", lambda held: held.release(held.commit, None))
 
 
@@ -116,7 +117,7 @@ def answer_an_unknown_outcome_with_an_error(simulation: Simulation) -> None:
         for failed in [each for group in commits._under_way for call, each in group if call]:
             failed(StoreFailed("the leadership has ended"))
 
-    hooks = _only(simulation, "deafness")
+    hooks = only(simulation, "deafness")
     simulation.faults.interval = 3.0
     hooks.before(Commits, "abandon", refuse)
 

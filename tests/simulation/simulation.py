@@ -13,7 +13,7 @@
 9. Memory and the Raft log are bounded, whatever a follower does.
 
 No server may log an exception either. ``workloads`` and ``model`` check what clients see, and
-``watch`` what happens inside the servers.
+``watch`` what happens inside the servers. ``mqtt.simulation`` has further invariants for devices.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from tests.jetstream.store.interleavings import use_small_segments
 from tests.simulation.client import Connection
 from tests.simulation.cluster import Cluster
 from tests.simulation.faults import Faults
@@ -34,7 +35,7 @@ from tests.simulation.lifetimes import Lifetimes
 from tests.simulation.model import Violation, require
 from tests.simulation.sizes import use_small_sizes
 from tests.simulation.watch import Watch
-from tests.simulation.workloads import WORKLOADS
+from tests.simulation.workloads import WORKLOADS, Workload
 
 if TYPE_CHECKING:
     from tests.jetstream.world import Received
@@ -55,6 +56,10 @@ class Simulation:
     :ivar sent: all published messages by their tokens.
     """
 
+    #: the sizes of clusters to choose from, and the actions of clients in a second
+    _SERVERS = (3,) * 7 + (4, 4, 4, 5, 5, 5, 7)
+    _PACE = 40
+
     def __init__(self, seed: int, *, details: bool = False) -> None:
         self.chance = chance = Random(seed)
         self.totals: Counter[str] = Counter()
@@ -64,7 +69,7 @@ class Simulation:
         self.has_porcupine = shutil.which("go") is not None
         self.is_encrypted = chance.random() < 0.2
         key = 'encryption_key: "a key that is long enough"' if self.is_encrypted else ""
-        size = chance.choice((3,) * 7 + (4, 4, 4, 5, 5, 5, 7))
+        size = chance.choice(self._SERVERS)
         self._has_python_router = chance.random() < 0.15
         router = "router: python" if self._has_python_router else ""
         more = f"lame_duck_grace_period: 500ms\n{router}"
@@ -75,19 +80,24 @@ class Simulation:
         self.thread_delay = chance.choice((0.0002, 0.001, 0.005))
         self.seconds = chance.choice((5, 10, 15))
         self.faults = Faults(self)
-        self.workloads = [
-            kind(self, chance.choice(("file",) * 4 + ("memory",)), chance.choice(self._sizes(size)))
-            for kind in chance.sample(WORKLOADS, chance.choice((1, 1, 2, 2, 3)))
-        ]
+        self.workloads = self._choose_workloads(self._sizes(size))
         self.lifetimes = Lifetimes(self)
         self.watch = Watch(self)
         self._details = details
+        self._has_small_segments = True
         self._clients = [*self.workloads, *[self.lifetimes] * (chance.random() < 0.4)]
         self._connections: dict[tuple[Process, str], Connection] = {}
         self._subscriptions: dict[str, Callable[[Received], object]] = {}
 
     def _sizes(self, size: int) -> Sequence[int]:
         return [3, 3, *[5] * (size >= 5), *[1] * self.faults.scales_to_one]
+
+    def _choose_workloads(self, sizes: Sequence[int]) -> list[Workload]:
+        chance = self.chance
+        return [
+            kind(self, chance.choice(("file",) * 4 + ("memory",)), chance.choice(sizes))
+            for kind in chance.sample(WORKLOADS, chance.choice((1, 1, 2, 2, 3)))
+        ]
 
     def __str__(self) -> str:
         streams = (
@@ -118,20 +128,15 @@ class Simulation:
         :raises Violation: an invariant does not hold.
         """
         with self.cluster as cluster:
-            self.watch.install(
-                *use_small_sizes(cluster.patch, self.chance, self._has_python_router)
-            )
+            if self._has_small_segments:
+                use_small_segments(cluster.patch, self._has_python_router)
+            self.watch.install(*use_small_sizes(cluster.patch, self.chance))
             prepare(self)
             for machine in cluster:
                 self.faults.start(machine)
             self.wait(cluster.is_settled, "the cluster is founded")
-            for workload in self.workloads:
-                workload.create()
-            self.faults.begin()
-            self._act()
-            self.run(self.seconds)
-            self.faults.end()
-            self._recover()
+            self._create()
+            self._disturb()
             self._finish()
             cluster.note(f"THE END; digest of all answers and times: {self._trace.hexdigest()}")
 
@@ -154,13 +159,24 @@ class Simulation:
                 raise Violation(8, "\n".join([text, *self.watch.describe()]))
             self.run(0.1)
 
+    def _create(self) -> None:
+        for workload in self.workloads:
+            workload.create()
+
+    def _disturb(self) -> None:
+        self.faults.begin()
+        self._act()
+        self.run(self.seconds)
+        self.faults.end()
+        self._recover()
+
     def _act(self) -> None:
         if self.faults.is_active:
             if self.chance.random() < 0.03:
                 self.burst()
             self.chance.choice(self.chance.choice(self._clients).actions())()
             # in a long silence, groups fall asleep
-            pause = 4.0 if self.chance.random() < 0.002 else self.chance.expovariate(40)
+            pause = 4.0 if self.chance.random() < 0.002 else self.chance.expovariate(self._PACE)
             self.after(pause, self._act)
 
     def burst(self) -> None:
@@ -197,13 +213,16 @@ class Simulation:
 
         self.wait(is_acknowledged, f"{workload.name} acknowledges a message")
 
-    def _finish(self) -> None:
+    def _check_workloads(self) -> None:
         workloads = [each for each in self.workloads if not each.is_excused]
         for drained in (False, True):
             self.watch.compare_replicas()
             for workload in workloads:
                 workload.model.check_messages(self.leader_store(workload.name), "the last leader")
                 workload.finish() if drained else workload.drain()
+
+    def _finish(self) -> None:
+        self._check_workloads()
         if self.chance.random() < 0.3:
             self.cluster.note("A LAST POWER CUT OF ALL")
             self.faults.power_cut_of_all(self.cluster["n1"])

@@ -11,7 +11,6 @@ from pubsub.consensus.log import LogSizes
 from pubsub.jetstream.catalog import meta
 from pubsub.jetstream.consumers import push
 from pubsub.jetstream.replicas import leadership, pieces, raft_log, source, transfer
-from tests.jetstream.store.interleavings import use_small_segments
 
 if TYPE_CHECKING:
     import pytest
@@ -21,11 +20,8 @@ __all__ = ["use_small_sizes"]
 _KIB = 1024
 
 
-def use_small_sizes(
-    patch: pytest.MonkeyPatch, chance: Random, small_blocks: bool
-) -> tuple[HostLimits, LogSizes]:
+def use_small_sizes(patch: pytest.MonkeyPatch, chance: Random) -> tuple[HostLimits, LogSizes]:
     """Choose the limits of one run, and return those of consensus."""
-    use_small_segments(patch, small_blocks)
     limits = HostLimits(
         frame=chance.choice((1, 8)) * _KIB,
         window=64 * _KIB,

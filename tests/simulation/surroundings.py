@@ -17,8 +17,8 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.parts import gateways, leafnodes, routes, stores
-from pubsub.transport.listen import BoundAddress
+from pubsub.parts import gateways, leafnodes, mqtt, routes, stores
+from pubsub.transport.listen import BoundAddress, Listeners
 from tests.jetstream.store.disk import TestDisk
 
 if TYPE_CHECKING:
@@ -91,6 +91,18 @@ def _bind_tcp(process: Any, option: str, host: str, port: int, factory: Any, *_:
     return listening, BoundAddress(option, host, port)
 
 
+class _Listeners(Listeners):
+    """Listens on the simulated network."""
+
+    def reserve(self) -> None:
+        pass
+
+    def _listen_tcp(self, option: str, host: str, port: int) -> None:
+        listening, address = _bind_tcp(self._reactor, option, host, port, self._factory)
+        self._ports.append(listening)
+        self.addresses.append(address)
+
+
 def _connect_tcp(process: Any, host: str, port: int, factory: Any, **_: Any) -> Any:
     return process.machine.network.connect(process, process.machine.address, host, port, factory)
 
@@ -107,7 +119,7 @@ def _functions() -> Iterator[FunctionType]:
 def _with_real_defaults() -> list[FunctionType]:
     """The functions of the server with default arguments such as ``time.time``."""
     # Modules that are imported later would take the stand-ins, but draw from the seed as they load.
-    for package in ("accounts", "cluster", "consensus", "parts", "system"):
+    for package in ("accounts", "cluster", "consensus", "mqtt.store", "parts", "system"):
         path = importlib.import_module(f"pubsub.{package}").__path__
         for module in pkgutil.walk_packages(path, f"pubsub.{package}."):
             importlib.import_module(module.name)
@@ -140,6 +152,7 @@ def surround(scheduler: Scheduler, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Disk, "__init__", _init_disk)
     patch.setattr(stores, "_make_directory", _make_directory)
     patch.setattr(stores, "check_other_stores", lambda options: None)
+    patch.setattr(mqtt, "Listeners", _Listeners)
     for part in (routes, gateways, leafnodes):
         patch.setattr(part, "bind_tcp", _bind_tcp)
         patch.setattr(part, "connect_tcp", _connect_tcp)

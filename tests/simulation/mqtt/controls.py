@@ -1,0 +1,124 @@
+"""Faults that the test builds into MQTT, with the random faults that expose them soon."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from pubsub.mqtt.clients import connect
+from pubsub.mqtt.publisher import StreamSubjects
+from pubsub.mqtt.store.intake import SessionIntake
+from pubsub.mqtt.store.retained import RetainedService
+from pubsub.mqtt.store.sessions import SessionStore
+from tests.simulation.controls import only
+
+if TYPE_CHECKING:
+    from pubsub.mqtt.store.state import Attachment, StoredSession
+    from tests.simulation.hooks import Hooks
+    from tests.simulation.mqtt.simulation import MqttSimulation
+
+__all__ = ["MQTT_CONTROLS"]
+
+
+def _roaming(simulation: MqttSimulation) -> Hooks:
+    simulation.qualities = (2,)
+    simulation.actions += [simulation.move, simulation.sleep] * 5
+    return only(simulation, "step_down")
+
+
+def puback_before_the_commit(simulation: MqttSimulation) -> None:
+    def send(intake: SessionIntake) -> None:
+        for answers in filter(None, (intake._answers, intake._packed)):
+            answers.send()
+
+    simulation.qualities = (1,)
+    only(simulation, "isolation", "power_cut").before(SessionIntake, "confirm", send)
+
+
+def puback_without_the_stream(simulation: MqttSimulation) -> None:
+    only(simulation, "step_down", "kill").around(StreamSubjects, "listens", lambda *_: False)
+
+
+def forget_retained_messages(simulation: MqttSimulation) -> None:
+    def start(service: Any) -> None:
+        service.inherited = service.stream.store.last_seq
+
+    def add(add: Any, service: Any, page: Any, wanted: Any, seq: int) -> Any:
+        return add(service, page, wanted, seq) if seq > service.inherited else 0
+
+    hooks = only(simulation, "power_cut_of_all")
+    hooks.before(RetainedService, "start", start)
+    hooks.around(RetainedService, "_add", add)
+
+
+def _write_nothing_for(simulation: MqttSimulation, *operations: str) -> None:
+    hooks = only(simulation, "power_cut_of_all")
+    for name in operations:
+        hooks.after(SessionStore, name, lambda store, *_: store.records.changed.clear())
+
+
+def connack_without_a_record(simulation: MqttSimulation) -> None:
+    _write_nothing_for(simulation, "attach", "subscribe")
+
+
+def suback_without_a_record(simulation: MqttSimulation) -> None:
+    _write_nothing_for(simulation, "subscribe")
+
+
+def unsuback_without_a_record(simulation: MqttSimulation) -> None:
+    simulation.actions += [simulation.change] * 20
+    _write_nothing_for(simulation, "unsubscribe")
+
+
+def pubcomp_without_a_record(simulation: MqttSimulation) -> None:
+    _roaming(simulation).around(SessionStore, "released", lambda *_: None)
+
+
+def forget_held_packet_ids(simulation: MqttSimulation) -> None:
+    hooks = _roaming(simulation)
+    hooks.after(SessionStore, "go_offline", lambda _, session: setattr(session, "held", None))
+
+
+def resume_with_new_packet_ids(simulation: MqttSimulation) -> None:
+    def renumber(_: SessionStore, session: StoredSession) -> None:
+        session.flights = {key + 100 * bool(each[0]): each for key, each in session.flights.items()}
+
+    _roaming(simulation).after(SessionStore, "go_offline", renumber)
+
+
+def resume_in_reverse(simulation: MqttSimulation) -> None:
+    def reverse(_: SessionStore, attachment: Attachment) -> None:
+        attachment.repeats.reverse()
+
+    _roaming(simulation).after(SessionStore, "start", reverse)
+
+
+def send_a_backlog_in_reverse(simulation: MqttSimulation) -> None:
+    def reverse(_: SessionStore, attachment: Attachment) -> None:
+        if attachment.session.waiting:
+            attachment.session.waiting.reverse()
+
+    _roaming(simulation).after(SessionStore, "start", reverse)
+
+
+def ignore_receive_maximum(simulation: MqttSimulation) -> None:
+    _roaming(simulation).around(connect, "window_of", lambda *_: 1000)
+
+
+MQTT_CONTROLS: dict[str, Callable[[Any], None]] = {
+    control.__name__.replace("_", "-"): control
+    for control in (
+        puback_before_the_commit,
+        puback_without_the_stream,
+        forget_retained_messages,
+        connack_without_a_record,
+        suback_without_a_record,
+        unsuback_without_a_record,
+        pubcomp_without_a_record,
+        forget_held_packet_ids,
+        resume_with_new_packet_ids,
+        resume_in_reverse,
+        send_a_backlog_in_reverse,
+        ignore_receive_maximum,
+    )
+}
