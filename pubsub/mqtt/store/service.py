@@ -317,6 +317,8 @@ class SessionService(StreamService):
         stream, queues = self.stream, state.queues
         queues.send(stream.clock.seconds() + TURN / 3)
         state.records.flush()
+        if state.ended:
+            state.await_ends()
         if not self._is_in_use and (state.named or state.groups):
             self._is_in_use = True
             for server in self._servers.values():

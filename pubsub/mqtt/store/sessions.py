@@ -17,6 +17,7 @@ shared subscriptions. It has no name and no records, and expires at once.
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any
@@ -51,6 +52,7 @@ class SessionStore:
     :param wake: called after a change that no operation has caused.
     :ivar sessions: all sessions by client id.
     :ivar named: the persistent ones by name.
+    :ivar ended: the client ids of those that have ended since :meth:`await_ends`.
     """
 
     def __init__(
@@ -65,6 +67,9 @@ class SessionStore:
         self.queues = Queues(stream, self.records, wake)
         self.sessions: dict[bytes, StoredSession] = {}
         self.named: dict[bytes, StoredSession] = {}
+        self.ended: set[bytes] = set()
+        #: earlier such sets, until their commits
+        self._ending: deque[set[bytes]] = deque()
         self.groups: dict[tuple[bytes, bytes], Group] = {}
         self.deadlines = Deadlines(stream.clock)
         self.options = MqttOptions()
@@ -112,7 +117,9 @@ class SessionStore:
         filters = [(*key, *each[:2]) for key, each in known_filters]
         held = pack_ids(session.held or ())
         answer = "attached", cid, session is known, session.name, filters, held, session.number
-        is_stored = session.name or (known is not None and known.name)
+        # the CONNACK of a clean session also confirms an end that an earlier attempt has begun
+        ends = self.ended, *self._ending
+        is_stored = session.name or any(request.client_id in each for each in ends)
         (self.queues.output[server] if is_stored else server.prompt).append(answer)
 
     def _refusal(self, known: StoredSession | None, request: Attach) -> int:
@@ -225,10 +232,17 @@ class SessionStore:
         self.deadlines.cancel(session.deadline)
         self._publish_will(session)
         del self.sessions[session.client_id]
-        self.named.pop(session.name, None)
+        if self.named.pop(session.name, None) is not None:
+            self.ended.add(session.client_id)
         self._discard(session, [seq for seq, *_ in session.flights.values() if seq])
         if session.filters:
             self._run(for_each(session.filters, lambda key: self._unindex(session, key)))
+
+    def await_ends(self) -> None:
+        """Remember the ended sessions until the commit. Their records have been removed."""
+        self._ending.append(self.ended)
+        self.ended = set()
+        self.stream.commits.after(self._ending.popleft, confirmed=False)
 
     def _discard(self, queue: Queue, others: Sequence[int]) -> None:
         queue.ended = True

@@ -50,6 +50,14 @@ class Situation(MqttSimulation):
         self.device.move(machine)
         self.wait(lambda: not self.device.trouble(), self.device.trouble)
 
+    def lose_leader(self) -> None:
+        """After a moment, lose all that the leader has written or sent since it was cut off."""
+        self.run(0.05)
+        self.leader.wipe()
+        for other in self.cluster.others(self.leader):
+            self.cluster.network.reset(self.leader.address, other.address)
+        self.faults.start(self.leader)
+
 
 def a_copy_arrives_after_its_repetition_was_released(it: Situation) -> None:
     it.cluster.partition(it.edge)
@@ -91,11 +99,17 @@ def a_leader_dies_with_a_message_that_only_it_has(it: Situation) -> None:
     it.move_to(it.leader)
     it.cluster.partition(it.leader)
     it.device.publish("a")
+    it.lose_leader()
+
+
+def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation) -> None:
+    it.move_to(it.leader)
+    it.cluster.partition(it.leader)
+    it.device.version = 4
+    it.device.discard(it.leader)
     it.run(0.05)
-    it.leader.wipe()
-    for other in it.cluster.others(it.leader):
-        it.cluster.network.reset(it.leader.address, other.address)
-    it.faults.start(it.leader)
+    it.device.move(it.leader)
+    it.lose_leader()
 
 
 @pytest.mark.parametrize(
@@ -107,6 +121,7 @@ def a_leader_dies_with_a_message_that_only_it_has(it: Situation) -> None:
         a_stream_stores_a_message_but_its_answer_is_lost,
         a_stream_refuses_a_message_for_good,
         a_leader_dies_with_a_message_that_only_it_has,
+        a_clean_session_connects_twice_to_a_leader_that_cannot_commit,
     ],
 )
 def test_the_guarantees_hold_if(script: Callable[[Situation], None]) -> None:
