@@ -55,7 +55,8 @@ def test_packets_that_follow_connect_at_once_are_processed_in_order(site: Site) 
 
 def test_bad_packets_end_only_their_own_connection(site: Site) -> None:
     bystander = site.device()
-    site.device("x", version=6, code=1)
+    site.device("x", version=2, code=1)
+    site.device("x", version=6, code=0x84)
     site.device("", clean=False, code=2)
     site.device("x", 5, properties=b"\x15" + text("SCRAM-SHA-1"), code=0x8C)
     site.device("x", 5, will=LastWill("$MQTT/msgs/a"), code=0x87)
