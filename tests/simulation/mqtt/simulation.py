@@ -78,8 +78,11 @@ class MqttSimulation(Simulation):
             *[self.change] * 4,
             *[self.move] * choice((0, 2, 8)),
             *[self.sleep] * choice((0, 1)),
-            *[lambda: choice(self._fickle).discard()] * choice((0, 2)),
         ]
+        if choice((False, True)):
+            self.actions += [lambda: choice(self._fickle).discard()] * 2
+            # a documented limit: only the wall clocks tell that a clean start is out of date
+            self.faults.may_skew = False
         block = (
             f"port: {PORT}, stream_replicas: {self.workloads[0].config['num_replicas']}, "
             f"js_api_timeout: {choice((1, 2, 5))}s, max_ack_pending: {choice((8, 1024))}"
