@@ -36,6 +36,7 @@ def puback_before_the_commit(simulation: MqttSimulation) -> None:
 
 
 def puback_without_the_stream(simulation: MqttSimulation) -> None:
+    simulation.qualities = (1,)
     only(simulation, "step_down", "kill").around(StreamSubjects, "listens", lambda *_: False)
 
 
