@@ -65,6 +65,8 @@ def fill(cluster: Cluster) -> None:
     cluster.client().stream()
     cluster.client().consumer()
     publish(cluster, 1, 20)
+    # the acknowledgements have waited only for a quorum
+    cluster.advance(0.05)
 
 
 @pytest.fixture

@@ -147,7 +147,7 @@ def take_turns(reactor, int descriptor, timeout, dict selectables):
             return
 
 
-cdef poll(reactor, int descriptor, timeout, dict selectables):
+cpdef poll(reactor, int descriptor, timeout, dict selectables):
     """Wait for events on an epoll descriptor, at most ``timeout`` seconds, and serve them."""
     cdef epoll_event events[EVENTS]
     cdef int milliseconds = -1 if timeout is None else <int>(timeout * 1000 + 0.999)

@@ -110,7 +110,14 @@ class Setting:
         with suppress(ConnectionClosed):
             self.socket.send(f"{before}PING\r\n".encode())
         while True:
-            for line in self.socket.recv(PATIENCE, decode=True).splitlines():
+            try:
+                text = self.socket.recv(PATIENCE, decode=True)
+            except ConnectionClosed as error:
+                # the library drops the last messages if it cannot answer the closing frame
+                if error.rcvd and error.rcvd.reason == "Authentication Failure":
+                    return VIOLATION
+                raise
+            for line in text.splitlines():
                 if line.startswith(("PONG", "-ERR")):
                     return line
 
