@@ -275,7 +275,7 @@ class Consumer:
         if reply:
             if ack.kind != AckKind.UNKNOWN:
                 self._stream.commits.changed()
-            self._stream.commits.after(partial(self._outlet.publish, reply, b""))
+            self._stream.commits.after_takeover(partial(self._outlet.publish, reply, b""))
         self.wake()
 
     def _act(self, delivery: Delivery, ack: Ack, reply: bytes) -> None:
@@ -362,7 +362,7 @@ class Consumer:
         self._inactivity.used()
         if confirmations:
             self._stream.commits.changed()
-            self._stream.commits.after(partial(confirmations.send_all, b""))
+            self._stream.commits.after_takeover(partial(confirmations.send_all, b""))
         self.wake()
 
     # pull requests

@@ -114,7 +114,7 @@ class Sender:
         self._ahead = ReadAhead(stream, weakly(self._deliver_read))
         self.last_delivered = self.unanswered = 0
         self.is_busy = self._closed = False
-        self._confirmed_until = 0.0
+        self._confirmed_until, self._is_late = 0.0, False
         #: whether the last batch ended because a subscriber has too much pending output
         self._is_held = False
         #: how many redeliveries to prepare for a batch; few if the last one has ended early
@@ -213,13 +213,16 @@ class Sender:
         repeat messages that were acknowledged to its successor."""
 
         def ended(failure: StoreFailed | None = None) -> None:
-            # counted from the end, or slow commits would stop all deliveries
-            self._confirmed_until = self._seconds() + CONFIRMED
+            # A late confirmation may date from before a stall. If the next one is late, too, the
+            # commits are slow, which must not stop all deliveries: then it counts from its end.
+            was_late, self._is_late = self._is_late, self._stream.commits.is_in_doubt
+            if was_late and self._is_late:
+                self._confirmed_until = self._seconds() + CONFIRMED
             self.unanswered -= 1
             self._wake()
 
         self.unanswered += 1
-        self._stream.commits.after(ended, ended)
+        self._stream.commits.after_takeover(ended, ended)
 
     def _at_end(self) -> None:
         """No durable message can be delivered now."""

@@ -131,6 +131,8 @@ class Replica:
             self, stores, account_name, name, created, group_id, site.clock, site.slices
         )
         self._leadership: Leadership | None = None
+        #: of a group that was founded here: the term before which it had no leader
+        self._first_term = 0
         self._following = Following(site, storage)
         #: Own entries that were not applied yet. A stream must not start before them.
         self._proposed = 0
@@ -221,6 +223,7 @@ class Replica:
         stream, it goes on; and it stays a single one if the Deferred fails."""
 
         def declare(position: Position) -> Deferred[Any]:
+            self._first_term = position.term + 1
             account = self.account
             hosted = account.streams.get(self.name) if account is not None else None
             if account is None or hosted is None or hosted.stream.store is not store:
@@ -560,6 +563,8 @@ class Replica:
         self.recovery.leads()
         leadership = self._leadership = Leadership(self, account, hosted, store)
         leadership.group, self._following.notes = self.group, None
+        if self.group is not None and self.group.term != self._first_term:
+            hosted.stream.context.commits.take_over(self.group.leader_changed)
         self._count()
 
         def failed(failure: Failure) -> None:

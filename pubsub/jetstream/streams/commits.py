@@ -44,9 +44,9 @@ _LATER = 0.05
 #: The number of such changes that is committed at once: more would take too long in one turn.
 _MANY = 16_384
 
-#: Seconds for which a commit shows that this server leads: a third of the silence after which the
-#: others elect another one.
-CONFIRMED = 0.5
+#: Seconds from the beginning of a commit for which it lets this server act as the leader without
+#: asking again. Closed routes cause an election at once, so a successor has to wait as long.
+CONFIRMED = 0.25
 
 #: A function to call after the commit, and one to call if the changes are lost. The first is
 #: ``None`` if the second is no answer, but reverts a change: then it cannot wait.
@@ -87,6 +87,9 @@ class Commits:
         self.begun = self.durable = self.failed_last = 0
         self._failure = StoreFailed("")
         self._confirmed_until = 0.0
+        #: runs while the previous leader may still act; and the callbacks that wait for its end
+        self._takeover: IDelayedCall | None = None
+        self._postponed: list[Callable[[], object]] = []
         self.before_commit: Callable[[], object] | None = None
         self._changed = False
         self._touched = 0
@@ -110,8 +113,36 @@ class Commits:
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether another server may lead: no commit that began lately has succeeded."""
-        return self._commit is not None and self._clock.seconds() >= self._confirmed_until
+        """Whether another server may act as the leader: the previous one, or a later one, as no
+        commit that began lately has succeeded."""
+        return self._takeover is not None or (
+            self._commit is not None and self._clock.seconds() >= self._confirmed_until
+        )
+
+    def take_over(self, elected: float) -> None:
+        """Give the previous leader, which may be cut off, its time to stop.
+
+        :param elected: the time of this server's election. No quorum confirms the other after it.
+        """
+        left = elected + CONFIRMED - self._clock.seconds()
+        if left > 0:
+            self._takeover = self._clock.callLater(left, self._taken_over)
+
+    def _taken_over(self) -> None:
+        postponed, self._postponed, self._takeover = self._postponed, [], None
+        self._due.add(postponed)
+
+    def after_takeover(
+        self, callback: Callable[[], object], failed: Callable[[StoreFailed], object] = _ignore
+    ) -> None:
+        """The same as :meth:`after`, but also after the previous leader has stopped acting."""
+        self.after(callback if self._takeover is None else partial(self._defer, callback), failed)
+
+    def _defer(self, callback: Callable[[], object]) -> None:
+        if self._takeover is None:
+            callback()
+        else:
+            self._postponed.append(callback)
 
     def replicate(self, commit: Callable[[], Deferred[None]] | None) -> None:
         """Commit with this function from now on; with the store again for ``None``.
@@ -324,6 +355,8 @@ class Commits:
         if self._later is not None:
             self._later.cancel()
             self._later = None
+        if self._takeover is not None and self._takeover.active():
+            self._takeover.cancel()
         self._collecting.clear()
         for group in self._under_way:
             group.clear()
