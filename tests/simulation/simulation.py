@@ -5,7 +5,8 @@
 3. No client sees an uncommitted change, and no refused message is ever stored.
 4. A term, vote or entry is synced before a message depends on it. A term has one leader.
 5. Publishes with conditions, and reads from the leader, are linearizable. An id is stored once.
-6. A work queue removes a message only with a committed acknowledgement.
+6. A work queue removes a message only with a committed acknowledgement. No pull gets a message
+   whose acknowledgement was confirmed before.
 7. Damage on a minority loses nothing. An id never returns without its log. Only a committed
    deletion removes data.
 8. When faults end, each group with a quorum commits again in bounded time, and each change of

@@ -187,14 +187,16 @@ class Workload:
     def pull(self, batch: int = 0) -> None:
         body = {"batch": batch or self.chance.choice((1, 5, 30)), "expires": _SECOND // 2}
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{self.name}.pull"
-        got = self._checked(partial(self._delivered, "pull"))
+        done = frozenset(self.model.consumers["pull"].confirmed)
+        got = self._checked(partial(self._delivered, "pull", done=done))
         self.simulation.send(subject, json.dumps(body).encode(), (), got)
 
-    def _delivered(self, name: str, message: Received) -> None:
+    def _delivered(self, name: str, message: Received, done: frozenset = frozenset()) -> None:
         if not message.reply:
             return
         tokens = message.reply.split(".")
         seq = int(tokens[5 if len(tokens) == 9 else 7])
+        require(seq not in done, 6, f"{self.name} {seq} comes again after its confirmation")
         self.simulation.totals["deliveries"] += 1
         self.model.seen(seq, message.payload, f"delivered by {name}")
         self.model.consumers[name].delivered.add(seq)

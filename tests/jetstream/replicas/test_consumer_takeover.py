@@ -9,6 +9,7 @@ import pytest
 
 from pubsub.jetstream.consumers.dead_letters import SUBJECT
 from pubsub.jetstream.fields import render_moment
+from pubsub.jetstream.streams.commits import CONFIRMED
 from tests.jetstream.replicas.failover import SECOND, STORAGES, Failover, failover, in_both, seq_of
 
 
@@ -139,6 +140,7 @@ def test_a_push_consumer_goes_on(world: Failover, config: dict[str, Any]) -> Non
     world.cluster.advance(0.2)
     world.crash()
     client.publish("S.a")
+    world.cluster.advance(CONFIRMED)
     assert [*map(seq_of, got)] == [1, 2, 3]
     assert world.consumer_info(name)["delivered"]["consumer_seq"] == 3
 
