@@ -225,6 +225,7 @@ class Assignments:
         assert meta.host is not None, "the catalog is current"
         assert meta.membership is not None
         needed = {meta.membership.group, *(copy.group for home in self if (copy := home.copy))}
+        needed.update(home.former_group for home in self)
         needed.update(each.group for each in meta.catalog.streams() if meta.server in each.servers)
         for group in [*meta.host.closed_groups()]:
             if group not in needed:

@@ -110,6 +110,7 @@ class Home:
     :ivar first_members: the servers that a stream waits for while this one creates it.
     :ivar trouble: why this server cannot do what the catalog says; ``""`` if it can.
     :ivar leftover: says that the copy is of no use, and cannot be put aside; else ``""``.
+    :ivar former_group: an ended group whose Raft log the files of the single stream still need.
     """
 
     _log = Logger()
@@ -120,6 +121,7 @@ class Home:
         self.first_members: tuple[int, ...] = (homes.meta.server,)
         self.is_released = self.is_lost = False
         self.trouble = self.leftover = ""
+        self.former_group = 0
         self.durables = DurableConsumers(self, homes.meta, homes.clock, homes.slices)
         self._homes = homes
         self._meta = homes.meta
@@ -344,7 +346,7 @@ class Home:
 
     async def _destroy(self, *, deleted: bool) -> None:
         replica, account = self.replica, self._homes.accounts.get(self.account)
-        self.is_released, self.leftover = False, ""
+        self.is_released, self.leftover, self.former_group = False, "", 0
         if replica is not None:
             self.replica = None
             await replica.destroy(deleted)
@@ -453,6 +455,9 @@ class Home:
         if self.replica is not None:
             return await self._hold_replica(self.replica, record)
         self._release()
+        if self.former_group and copy.store is not None:
+            await cast("IReplicatedStream", copy.store).drop_position()
+            self.former_group = 0
         if self.offline:
             return False
         if not stays and IReplicatedStream.providedBy(copy.store):
@@ -501,10 +506,22 @@ class Home:
             await self._meta.write(record)
             replica.recovery.apply_log()
         if (replica.leads and not is_stranded) or replica.storage == FILE:
-            self._keep_single(replica.storage, await replica.dissolve())
+            await self._dissolve(replica)
         elif (store := await self.take()) is not None:
             await self._keep_remains(store, record)
         return True
+
+    async def _dissolve(self, replica: Replica) -> None:
+        """Make a single stream of a replica. On a full disk it is one before its files say so."""
+        try:
+            await replica.dissolve()
+        except StoreFailed:
+            if replica.single is not None:
+                self.former_group = replica.group_id
+            raise
+        finally:
+            if replica.single is not None:
+                self._keep_single(replica.storage, replica.single)
 
     async def _keep_remains(self, store: IReplicatedStream, record: StreamRecord) -> None:
         """Make a single stream of what a replica in memory has, if it has anything."""

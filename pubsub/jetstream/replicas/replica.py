@@ -133,6 +133,8 @@ class Replica:
         self._leadership: Leadership | None = None
         #: of a group that was founded here: the term before which it had no leader
         self._first_term = 0
+        #: the store, once it has left the group
+        self.single: IReplicatedStream | None = None
         self._following = Following(site, storage)
         #: Own entries that were not applied yet. A stream must not start before them.
         self._proposed = 0
@@ -760,9 +762,9 @@ class Replica:
             self._cancel(call)
 
     @inlineCallbacks
-    def dissolve(self) -> Generator[Any, Any, IReplicatedStream]:
+    def dissolve(self) -> Generator[Any, Any, None]:
         """End a group whose only voter is this replica. A running stream goes on as a single one;
-        otherwise the store belongs to the caller.
+        otherwise the store belongs to the caller, as ``single``.
 
         :raises StoreFailed: (by the Deferred) there is no usable store, or it cannot be written.
         """
@@ -773,7 +775,6 @@ class Replica:
         if store is None or self._is_unfit:
             raise StoreFailed(self.problem or "the store is not open")
         yield self._leave_group(store)
-        return store
 
     def _leave_group(self, store: IReplicatedStream) -> Deferred[None]:
         """Make the store a single one."""
@@ -782,7 +783,7 @@ class Replica:
         self._close_group()
         self.recovery.stop()
         self._adopt(None)
-        store.observer = None
+        store.observer, self.single = None, store
         if group is not None:
             group.pause(True)
         dropped: Deferred[None] = store.drop_position()

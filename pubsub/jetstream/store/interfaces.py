@@ -107,7 +107,8 @@ class IReplicatedStream(IStreamStore):
 
     def drop_position() -> Deferred[None]:
         """Become a single stream; the group is closed, and had no other voter. Commits under way
-        become local ones. Fires when that is durable, or fails with ``StoreFailed``."""
+        become local ones. Fires when that is durable, or fails with ``StoreFailed``; then the call
+        can be repeated."""
 
     def lead(propose: Callable[[bytes], object]) -> None:
         """Become the leader: ``commit`` and ``apply`` call ``propose`` with the bodies of entries.

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from pubsub.jetstream.replicas.replica import Replica
+from pubsub.jetstream.store.files.held import HeldWrites
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.failover import failover
 from tests.jetstream.replicas.recovering import (
@@ -68,3 +70,44 @@ def test_it_begins_again_when_a_quorum_has_a_smaller_stream(
         assert payloads(converge(cluster, seconds=15)) == published(160, *range(156))
         assert len(logged(cluster, "is deleted and copied again")) == 1
         assert health(small) == ""
+
+
+@pytest.mark.parametrize("then", ["room", "power cut", "deletion"])
+def test_a_disk_that_fills_while_a_group_ends(monkeypatch: pytest.MonkeyPatch, then: str) -> None:
+    def refusing(log, *arguments):
+        if is_full:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return append(log, *arguments)
+
+    def filling(replica):
+        nonlocal is_full
+        is_full = is_full is None
+        return dissolve(replica)
+
+    is_full, append, dissolve = None, HeldWrites._append, Replica.dissolve
+    monkeypatch.setattr(HeldWrites, "_append", refusing)
+    monkeypatch.setattr(Replica, "dissolve", filling)
+    with failover() as world:
+        cluster = world.cluster
+        config = cluster.client().stream()["config"]
+        publish(cluster, 1, 8)
+        last = cluster.leader_of()
+        cluster.client().request("STREAM.UPDATE.S", {**config, "num_replicas": 1})
+        cluster.advance(5)
+        assert "No space left" in health(last)
+        assert last.meta.host.closed_groups()
+        if then == "deletion":
+            cluster.client().request("STREAM.DELETE.S")
+        elif then == "power cut":
+            last.power_cut()
+            last.start()
+        is_full = False
+        cluster.advance(10)
+        assert health(last) == ""
+        assert not last.meta.host.closed_groups()
+        if then == "deletion":
+            assert segments(last) == []
+        else:
+            publish(cluster, 9, 12)
+            cluster.client().request("STREAM.UPDATE.S", config)
+            assert payloads(converge(cluster)) == published(12)

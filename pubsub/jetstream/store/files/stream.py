@@ -789,8 +789,10 @@ class FileStream(ReplicatedStream):
     def drop_position(self) -> Deferred[None]:
         """Become a single stream."""
         held = self.log.held
-        if held is None or self._failure is not None:
-            return succeed(None) if held is None else fail(self._failure)
+        if self._failure is not None:
+            return fail(self._failure)
+        if held is None:
+            return succeed(None) if self.log.is_synced else self._group.sync(self)
         proposals, self._proposals = self._proposals, None
         self._move_to(0, None, 0)
         held.release_all()
