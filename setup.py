@@ -88,7 +88,7 @@ LEVELS = {
             acks atomic_batches columns copying delivery fast_batches keys pages reader removal
             replay republishing runs sequence_sets stored
         """,
-        "mqtt": "runs",
+        "mqtt": "runs structures",
     },
 }
 #: Each leaves out C that no caller needs: function objects with attributes, pickling, the source

@@ -124,6 +124,9 @@ class IMqttLink(Interface):
     def granted(subject: bytes) -> Grant | None:
         """How the subscriptions that are not shared receive ``subject``, if any matches."""
 
+    def identifiers(subject: bytes) -> tuple[int, ...]:
+        """Only the subscription ids of :meth:`granted`, fast enough for each message."""
+
     def send(
         subject: bytes,
         headers: bytes,

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import product
 from random import Random
 
 import pytest
 
-from tests.mqtt.conftest import Start
+from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBACK, PUBREC
 
 NO_LOCAL, AS_PUBLISHED = 4, 8
@@ -41,3 +42,43 @@ def test_a_burst_of_mixed_messages_keeps_its_order_and_flags(start: Start, crash
         assert [reader.receive()[:4] for _ in expected] == expected
         assert reader.unread() == 0
     assert site.figures()["messages"] == 0
+
+
+def test_a_restart_queues_only_what_came_after_each_filter(site: Site) -> None:
+    levels = [each for size in range(1, 7) for each in product("a+", repeat=size)]
+    # more shapes than are looked up by their text
+    site.offline("shapes", *("/".join((*each, "z")) for each in levels))
+    site.offline("early", "a/#", "+/+/set", "$x/+")
+    site.offline("late", "b")
+    writer = site.device()
+    writer.publish("a/before")
+    site.offline("late", "a/#")
+    for topic in ["a", "b/b/b/b/b/b/z", "$x/b/b/b/b/b/z", "$x/z", "$x/1/set", "a/1/set", "b//set"]:
+        writer.publish(topic)
+    site.crash()
+    for name, topics in {
+        "shapes": ["b/b/b/b/b/b/z"],
+        "early": ["a/before", "a", "$x/z", "a/1/set", "b//set"],
+        "late": ["a", "a/1/set"],
+    }.items():
+        reader = site.session(name)
+        assert [reader.receive().topic for _ in topics] == topics
+        assert reader.unread() == 0
+    assert site.figures()["messages"] == 0
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+def test_members_of_a_group_take_turns_with_their_own_ids(site: Site, qos: int) -> None:
+    members = [site.session("stays", 5), site.device("leaves", 5)]
+    for number, member in enumerate(members, 1):
+        member.subscribe("$share/g/a", options=qos, properties=bytes([0x0B, number]))
+    writer = site.session("writer")
+    for number in range(1, 301):
+        writer.offer("a", b"%03d" % number, 4, number)
+    payloads = []
+    for number, member in enumerate(members, 1):
+        messages = [member.receive(acknowledge=False) for _ in range(150)]
+        assert {(each.qos, each.properties) for each in messages} == {(qos, bytes([0x0B, number]))}
+        assert messages == sorted(messages)
+        payloads += [int(each.payload) for each in messages]
+    assert sorted(payloads) == [*range(1, 301)]

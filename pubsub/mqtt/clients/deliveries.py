@@ -54,8 +54,9 @@ class Deliveries:
         done: list[int] = []
         waiting += run
         is_persistent, has_identifiers = bool(session.name), session.has_identifiers
-        if COMPILED and is_persistent and not (has_identifiers or self._ack_wait):
-            send_new(mqtt, waiting, done)
+        if COMPILED and not self._ack_wait:
+            allows = None if session.client.permissions() is None else self._is_allowed
+            send_new(mqtt, waiting, done, is_persistent, has_identifiers, allows)
         while waiting and mqtt.room > 0:
             token, flags, identifier, subject, headers, payload = delivery = waiting.popleft()
             if subject and (
@@ -90,8 +91,7 @@ class Deliveries:
     def _identifiers(self, subject: bytes, identifier: int) -> tuple[int, ...]:
         if identifier < BY_FILTERS:
             return (identifier,) if identifier else ()
-        grant = self._session.mqtt.granted(subject)
-        return grant.identifiers if grant is not None else ()
+        return self._session.mqtt.identifiers(subject)
 
     def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
         """Process the acknowledgements of one read."""

@@ -1,27 +1,28 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Stores, sends and settles runs of ordinary messages of persistent sessions.
 
-Each loop is the compiled version of one in ``store/intake.py``, ``store/queues.py`` or
-``clients/deliveries.py``, works on the same objects, and leaves the rare cases to that code.
+Each loop is the compiled version of one in ``store/`` or ``clients/deliveries.py``, works on the
+same objects, and leaves the rare cases to that code.
 """
 
-from collections import deque
-from itertools import islice
-
-from libc.stdint cimport int64_t, uint64_t
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp
 
 from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES
 from pubsub.mqtt.names import MESSAGES
+from pubsub.mqtt.store.filters import CACHED, LONGEST_CACHED
 from pubsub.mqtt.store.state import RELEASED
+from pubsub.store_interfaces import StoredMessage
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
 from pubsub.jetstream.native.index_tail cimport IndexTail
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.records cimport Record
 from pubsub.jetstream.native.stored cimport StoredRecords
+from pubsub.mqtt.native.structures cimport Counts, QueueFields, Sequences, filters_for, length
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
-from pubsub.router.native.mqtt_codec cimport DUP, FIRST_LINES, QOS_BITS, RETAIN, behind, span
+from pubsub.router.native.mqtt_codec cimport DUP, FIRST_LINES, QOS_BITS, RETAIN
 from pubsub.router.native.text cimport starts_with
 
 cdef enum:
@@ -35,9 +36,11 @@ cdef enum:
     LONGEST = 1024
     FAN_OUT = 512
     # A run ends after so many messages, additions to queues, and kilobytes: about half a
-    # millisecond. Matching a new subject takes as long as several of them.
+    # millisecond. A search in the tree of filters takes as long as several of them.
     WORK = 2048
     MATCHING = 16
+    # ``_FLIGHT`` in ``store/records.py``
+    FLIGHT = 15
 
 #: Most messages have these headers, and share this object.
 cdef bytes USUAL = b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n"
@@ -74,12 +77,17 @@ cdef class QueueRuns:
     # whether ``index`` and ``log`` hold fields of the store
     cdef bint is_writing
     # those of the owner, which never replaces them
-    cdef dict counts
+    cdef Counts counts
     cdef dict cache
     cdef dict matches
-    cdef object match
+    cdef dict tables
+    cdef dict shapes
+    cdef set in_tree
+    cdef object search_tree
     cdef object ready
     cdef int64_t overhead
+    # of the present run
+    cdef int64_t work
 
     def __init__(self, queues, store, overhead):
         self.store = store
@@ -87,60 +95,124 @@ cdef class QueueRuns:
         self.log = LogTail() if hasattr(store, "log") else MemoryTail()
         self.stored = StoredRecords(store)
         self.counts, self.cache, self.ready = queues.counts, queues._cache, queues.ready
-        self.matches, self.match = queues.index._cache, queues.index.match
+        index = queues.index
+        self.matches, self.tables, self.shapes = index.cache, index.tables, index.shapes
+        self.in_tree, self.search_tree = index.in_tree, index.search_tree
         self.overhead = overhead
 
+    cdef list look_up(self, bytes subject):
+        cdef list found = filters_for(self.tables, self.shapes, subject)
+        self.work += 1 + (len(self.shapes) * (len(subject) + 64) >> 8)
+        if self.in_tree:
+            found += self.search_tree(subject)
+            self.work += MATCHING + (len(subject) >> 2)
+        return found
+
+    cdef list filters(self, bytes subject):
+        """``FilterIndex.filters``."""
+        cdef list found = self.matches.get(subject)
+        if found is None:
+            found = self.look_up(subject)
+            if len(self.matches) >= CACHED:
+                self.matches.clear()
+            if len(subject) <= LONGEST_CACHED:
+                self.matches[subject] = found
+        return found
+
+    cdef object queues_of(self, list filters):
+        """The queues with any of some filters; None if they are too many for a step."""
+        cdef dict found = {}
+        cdef Py_ssize_t count = 0
+        for each in filters:
+            table = as_table(self.tables[each])
+            count += len(table)
+            if count > FAN_OUT:
+                return None
+            if len(filters) == 1:
+                return table
+            for queue in table:
+                found[queue] = None
+        return found
+
     def receive(
-        self, queues, MessageBatch batch not None, uint64_t now, int64_t space,
+        self, state, MessageBatch batch not None, uint64_t now, int64_t space,
         PackedAnswers stored not None, PackedAnswers unneeded not None,
     ):
         """``SessionIntake.receive`` for the first messages of a batch; return the space left."""
         cdef bytes prefix = MESSAGES
         cdef int start = <int>len(prefix)
         cdef int64_t cached = 0
-        cdef int64_t work = 0
         cdef Entry* entry
         cdef Record record
         cdef const char* text
         cdef bytes subject
-        cdef list tables
+        cdef PackedAnswers answers
+        queues = state.queues
         record.time = now
+        self.work = 0
         try:
-            while batch.count and work < WORK:
+            while batch.count and self.work < WORK:
                 entry = <Entry*>(batch.data + batch.start)
                 text = text_of(entry) + entry.sid_len
                 record.slen = entry.slen - start + 2
                 record.headers = text + entry.slen + entry.rlen
-                record.hlen, record.plen = entry.hlen, entry.plen
-                if not (starts_with(text, entry.slen, prefix, start) and is_ordinary(&record)):
+                record.hlen, record.plen, record.seq = entry.hlen, entry.plen, 0
+                if max(record.slen, record.hlen) > LONGEST:
+                    break
+                if not starts_with(text, entry.slen, prefix, start):
                     break
                 subject = text[start:entry.slen]
-                tables = self.matches.get(subject)
-                if tables is None:
-                    tables = self.match(subject)
-                    work += MATCHING + (entry.slen >> 2)
-                if tables:
-                    found = queues_of(tables)
-                    if found is None or <int64_t>self.log.counted(&record) > space:
-                        break
+                found = self.queues_of(self.filters(subject))
+                if found is None or (found and <int64_t>self.log.counted(&record) > space):
+                    break
+                answers = stored if found else unneeded
+                if starts_with(record.headers, record.hlen, b"NATS/1.0\r\nNmqtt-Pub:2", 21):
+                    publisher = publisher_of(record.headers[:record.hlen])
+                    if publisher:
+                        if not self.hold(state, publisher, now):
+                            break
+                        answers = stored
+                if found:
                     space -= self.append(&record, subject)
-                    self.enqueue(queues, record.seq, message_of(subject, &record), found)
-                    cached += self.overhead + record.hlen + record.plen
-                    work += len(found) + (record.plen >> 10)
-                    if entry.rlen:
-                        stored.add(text + entry.slen, entry.rlen, record.seq, NULL, 0)
-                elif entry.rlen:
-                    unneeded.add(text + entry.slen, entry.rlen, 0, NULL, 0)
-                work += 1
+                    cached += self.distribute(queues, &record, subject, found)
+                if entry.rlen:
+                    answers.add(text + entry.slen, entry.rlen, record.seq, NULL, 0)
+                self.work += 1
                 batch.skip(entry)
         finally:
-            if self.is_writing:
-                self.is_writing = False
-                self.log.end()
-                self.index.end()
-                self.store.last_time = now
+            self.end_writing(now)
             queues._cached += cached
         return space
+
+    cdef int end_writing(self, uint64_t now) except -1:
+        if self.is_writing:
+            self.is_writing = False
+            self.log.end()
+            self.index.end()
+            self.store.last_time = now
+        return 0
+
+    cdef bint hold(self, state, list publisher, uint64_t now) except -1:
+        """``SessionIntake._hold`` for the next message of a session; False for any other."""
+        cdef QueueFields session = (<dict>state.named).get(publisher[0])
+        if session is None or len(publisher) != 3:
+            return False
+        cdef uint64_t packet_id = number_in(publisher[1])
+        if not 0 < packet_id <= 0xFFFF or number_in(publisher[2]) != session.number + 1:
+            return False
+        held, records = session.held, state.records
+        if held is None:
+            held = session.held = set()
+        elif packet_id in held:
+            return False
+        held.add(packet_id)
+        session.number += 1
+        if records._together is None:
+            self.end_writing(now)
+            records.together()
+        records.moved[session] = records.urgent[session] = None
+        self.work += 2
+        return True
 
     cdef int64_t append(self, Record* record, bytes subject) except -1:
         """Store a message, and set its sequence; return the bytes that it adds to the stream."""
@@ -157,19 +229,62 @@ cdef class QueueRuns:
         self.log.append(record)
         return counted
 
-    cdef int enqueue(self, queues, object seq, tuple message, dict found) except -1:
-        self.cache[seq] = message
-        self.counts[seq] = len(found)
+    cdef int64_t distribute(self, queues, Record* record, bytes subject, found) except -1:
+        """Add a new message to queues; return the bytes that it takes in the cache."""
+        cdef bint is_due = False
+        self.counts.put(record.seq, len(found))
+        self.work += len(found) + (record.plen >> 10)
         for queue in found:
-            waiting = queue.waiting
-            if queue.ended or (waiting and 0 < queue.max_queued <= len(waiting)):
-                queues.add(seq, (queue,))
-            elif waiting:
-                waiting.append(seq)
-            else:
-                queue.waiting = deque((seq,))
+            self.enqueue(queues, queue, record.seq)
+            is_due = is_due or not is_offline(queue)
+        if not is_due:
+            return 0
+        self.cache[record.seq] = message_of(subject, record)
+        return self.overhead + record.hlen + record.plen
+
+    cdef int enqueue(self, queues, QueueFields queue, uint64_t seq) except -1:
+        """``Queues.add``."""
+        if queue.ended or 0 < queue.max_queued <= length(queue.waiting):
+            queues.add(seq, (queue,))
+            self.work += MATCHING
+            return 0
+        if not length(queue.waiting):
+            queue.waiting = Sequences.__new__(Sequences)
+            if not is_offline(queue):
                 self.ready[queue] = None
+        queue.waiting.append(seq)
         return 0
+
+    def fill(self, queues, list seqs not None, list subjects not None, Py_ssize_t at):
+        """``recovery._fill`` for the messages from a position on; return that of the next one."""
+        cdef QueueFields queue
+        cdef bytes subject
+        cdef uint64_t seq
+        self.work = 0
+        while 0 <= at < min(len(seqs), len(subjects)) and self.work < WORK:
+            seq, subject = seqs[at], subjects[at]
+            if not subject.startswith(b"m."):
+                break
+            # Python can go on with a message that some queues have already.
+            for text in self.look_up(subject[2:]):
+                table = as_table(self.tables[text])
+                for queue in table:
+                    if seq > last_of(queue) and (
+                        seq > queue.record_seq or seq > self.start_of(queue, text)
+                    ):
+                        self.counts.put(seq, self.counts.at(seq) + 1)
+                        self.enqueue(queues, queue, seq)
+                    self.work += 1
+                    if self.work > 4 * WORK:
+                        return at
+            if not self.counts.at(seq):
+                queues._records.garbage.append(seq)
+            at += 1
+        return at
+
+    cdef uint64_t start_of(self, session, bytes text) except? 0:
+        self.work += MATCHING
+        return session.filters[text, b""][2]
 
     cdef int read_ahead(self, queues, list seqs) except -1:
         """Put messages into the cache, up to one that needs ``Queues._load``."""
@@ -197,91 +312,119 @@ cdef class QueueRuns:
             queues._cached += cached
         return 0
 
-    cdef int granted(self, queues, session, tuple message) except -1:
-        """``Queues._granted``."""
-        cdef list tables = self.matches.get(message[0])
+    cdef tuple first_message(self, queues, Sequences waiting, int count):
+        """The first of some messages that will be sent; None if it has expired or is lost."""
+        seq = waiting[0]
+        cdef tuple message = self.cache.get(seq)
+        if message is None:
+            self.read_ahead(queues, waiting.first(count))
+            message = self.cache.get(seq) or queues._load(seq)
+        return message
+
+    cdef int granted(self, session, dict own, tuple message) except -1:
+        """``Queues._granted`` for a session and its filters."""
         cdef int flags = message[3]
-        cdef int options = 0
-        cdef dict table
-        if tables is None or message[4] != BY_FILTERS:
-            return queues._granted(session, message)
-        for table in tables:
-            subscription = table.get(session)
-            if subscription is not None:
-                options |= <int>subscription[0]
-        if not options or options & NO_LOCAL:
-            return queues._granted(session, message)
-        return (QOS_2 if options & 2 and flags & QOS_2 else QOS_1) | (
-            flags & RETAIN if options & RETAIN_AS_PUBLISHED else 0
+        cdef int granted = 0
+        cdef int options
+        if message[4] != BY_FILTERS:
+            return flags
+        for each in self.filters(message[0]):
+            options = own.get((each, b""), (0,))[0]
+            if options & 3 and not (
+                options & NO_LOCAL and message[1] is not USUAL
+                and publisher_of(message[1])[:1] == [session.name]
+            ):
+                granted |= options
+        if not granted:
+            return 0
+        return (QOS_2 if granted & 2 and flags & QOS_2 else QOS_1) | (
+            flags & RETAIN if granted & RETAIN_AS_PUBLISHED else 0
         )
 
     def take(self, queues, attachment, list run not None, int count, int64_t least_room):
         """``Queues._take_each``."""
-        session = attachment.session
-        waiting = session.waiting
-        cdef dict flights = session.flights
-        cdef int64_t room = attachment.room
-        cdef int packet_id = attachment.last_id
-        cdef int every_flag = 0
+        cdef Window window = Window(attachment, run)
+        cdef QueueFields session = attachment.session
+        cdef dict own = session.filters
         cdef int flags
-        cdef Py_ssize_t size
         cdef tuple message
         try:
-            while count > 0 and room > least_room:
-                seq = waiting[0]
-                message = self.cache.get(seq)
-                if message is None:
-                    self.read_ahead(queues, list(islice(waiting, count)))
-                    message = self.cache.get(seq) or queues._load(seq)
-                session.cursor = waiting.popleft()
+            while count > 0 and window.room > least_room:
+                message = self.first_message(queues, session.waiting, count)
+                session.cursor = session.waiting.popleft()
                 count -= 1
-                flags = 0 if message is None else self.granted(queues, session, message)
-                if not flags:
-                    queues.release(seq)
-                    continue
-                subject, headers, payload, _, identifier = message
-                size = len(subject) + len(headers) + len(payload)
-                packet_id = packet_id % 0xFFFF + 1
-                while packet_id in flights:
-                    packet_id = packet_id % 0xFFFF + 1
-                room -= size
-                every_flag |= flags
-                flights[packet_id] = seq, flags, identifier, size, None
-                run.append((packet_id, flags, identifier, subject, headers, payload))
+                flags = 0 if message is None else self.granted(session, own, message)
+                if flags:
+                    window.launch(session.cursor, message, flags, message[4], None)
+                else:
+                    queues.release(session.cursor)
         finally:
-            attachment.room, attachment.last_id = room, packet_id
-            if every_flag & QOS_2:
-                queues._records.urgent[session] = None
+            window.close(queues._records)
+
+    def share(self, queues, QueueFields group not None, int count):
+        """``Queues._share`` for a group without returned messages."""
+        cdef dict free = group.free
+        cdef dict windows = {}
+        cdef int64_t left = MOST_BYTES
+        cdef Window window
+        records = queues._records
+        try:
+            while count > 0 and left > 0:
+                if not free or not length(group.waiting):
+                    return
+                message = self.first_message(queues, group.waiting, count)
+                count -= 1
+                session = next(iter(free))
+                del free[session]
+                window = windows.get(session)
+                if window is None:
+                    window = windows[session] = Window(session.attachment, [])
+                    window.options, window.identifier, _ = session.filters[group.key]
+                if len(window.flights) >= window.most or window.room <= 0:
+                    window.attachment.groups[group] = None
+                    continue
+                free[session] = records.moved[group] = None
+                group.cursor = group.waiting.popleft()
+                if message is None:
+                    queues.release(group.cursor)
+                else:
+                    left -= window.hand_over(records, group, message)
+            self.ready[group] = None
+        finally:
+            for window in windows.values():
+                window.close(records)
+                if window.run:
+                    attachment = window.attachment
+                    queues.output[attachment.server].append(("deliver", attachment.cid, window.run))
 
     def settle(self, queues, attachment, packet_ids, bint final):
-        """The loop of ``Queues.settle``; return the ids that it leaves, those of groups."""
+        """``Queues._settle_each``."""
         cdef dict flights = attachment.session.flights
         cdef list garbage = queues._records.garbage
-        cdef list others = []
+        cdef dict moved = queues._records.moved
         cdef int64_t room = 0
         cdef int64_t freed = 0
-        cdef Py_ssize_t count
+        cdef uint32_t count
         cdef tuple message
         for packet_id in packet_ids:
-            flight = flights.get(packet_id)
+            flight = flights.pop(packet_id, None) if final else flights.get(packet_id)
             if flight is None:
                 continue
             seq, _, _, size, group = flight
-            if group is not None:
-                others.append(packet_id)
-                continue
-            if final:
-                del flights[packet_id]
-            else:
+            if not final:
                 flights[packet_id] = RELEASED
+            if group is not None:
+                (<set?>group.unsettled).discard(seq)
+                moved[group] = None
             if not seq:
                 continue
             room += <int64_t>size
-            count = self.counts[seq]
+            count = self.counts.at(seq)
+            if not count:
+                raise KeyError(seq)
+            self.counts.put(seq, count - 1)
             if count > 1:
-                self.counts[seq] = count - 1
                 continue
-            del self.counts[seq]
             garbage.append(seq)
             # Its memory is used again while the processor still has it.
             message = self.cache.pop(seq, None)
@@ -289,39 +432,159 @@ cdef class QueueRuns:
                 freed += self.overhead + len(message[1]) + len(message[2])
         attachment.room += room
         queues._cached -= freed
-        return others
 
 
-cdef bint is_ordinary(Record* record) noexcept:
-    """Whether a message is short, and has no packet id that its session has to hold."""
-    return record.slen <= LONGEST and record.hlen <= LONGEST and not (
-        starts_with(record.headers, record.hlen, b"NATS/1.0\r\nNmqtt-Pub:2", 21)
-        and behind(span(record.headers, record.hlen), b"\r\nNmqtt-Session:").data != NULL
-    )
+cdef class Window:
+    """Holds the fields of an attachment during a run, until ``close``."""
+
+    cdef object attachment
+    cdef dict flights
+    cdef list run
+    cdef int64_t room
+    cdef int most, last_id, every_flag
+    # of its shared subscription
+    cdef int options
+    cdef object identifier
+
+    def __init__(self, attachment, run):
+        self.attachment, self.flights, self.run = attachment, attachment.session.flights, run
+        self.room, self.most, self.last_id = attachment.room, attachment.window, attachment.last_id
+
+    cdef int64_t launch(self, seq, tuple message, int flags, identifier, group) except -1:
+        """``Queues._launch``; return the size."""
+        subject, headers, payload, _, _ = message
+        cdef int64_t size = len(subject) + len(headers) + len(payload)
+        cdef object packet_id = None
+        while packet_id is None or packet_id in self.flights:
+            self.last_id = self.last_id % 0xFFFF + 1
+            packet_id = self.last_id
+        self.room -= size
+        self.every_flag |= flags
+        self.flights[packet_id] = seq, flags, identifier, size, group
+        self.run.append((packet_id, flags, identifier, subject, headers, payload))
+        return size
+
+    cdef int64_t hand_over(self, records, QueueFields group, tuple message) except -1:
+        """``Queues._hand_over`` for the message at the cursor; return its size."""
+        cdef object seq = group.cursor
+        cdef int published = message[3]
+        cdef int flags = min(published & QOS_BITS, (self.options & 3) << 1)
+        if self.options & RETAIN_AS_PUBLISHED:
+            flags |= published & RETAIN
+        if not flags & QOS_2:
+            (<set?>group.unsettled).add(seq)
+            return self.launch(seq, message, flags, self.identifier, group)
+        if group.name and not self.every_flag & QOS_2:
+            records.together()
+            records.urgent[group] = records.moved[self.attachment.session] = None
+        return self.launch(seq, message, flags, self.identifier, None)
+
+    cdef int close(self, records) except -1:
+        self.attachment.room, self.attachment.last_id = self.room, self.last_id
+        if self.every_flag & QOS_2:
+            records.urgent[self.attachment.session] = None
+        return 0
 
 
-cdef dict queues_of(list tables):
-    """The queues in the result of ``FilterIndex.match``; None if they are too many for a step."""
-    cdef Py_ssize_t count = 0
-    for table in tables:
-        count += len(table)
-    if count > FAN_OUT:
-        return None
-    return tables[0] if len(tables) == 1 else {queue: None for table in tables for queue in table}
+cdef inline object as_table(table):
+    return table if type(table) is dict else (table,)
 
 
-def send_new(mqtt, waiting, list done not None):
-    """``Deliveries.add`` for the first of ``waiting``, as long as filters have just selected them.
-    Only for a persistent session without subscription ids and ``ack_wait``."""
+cdef inline bint is_offline(queue) except -1:
+    """False for a group."""
+    return getattr(queue, "attachment", True) is None
+
+
+cdef inline uint64_t last_of(QueueFields queue) noexcept:
+    return queue.waiting.items[queue.waiting.end - 1] if length(queue.waiting) else queue.cursor
+
+
+cdef list publisher_of(bytes headers):
+    """As in ``store/queues.py``."""
+    _, mark, rest = headers.rpartition(b"\r\nNmqtt-Session:")
+    return rest.split() if mark else []
+
+
+cdef uint64_t number_in(bytes digits) noexcept:
+    """0 if it is no number, or a very long one."""
+    cdef uint64_t number = 0
+    cdef char digit
+    for digit in digits:
+        if not c'0' <= digit <= c'9' or number >> 56:
+            return 0
+        number = number * 10 + (digit - c'0')
+    return number
+
+
+cdef inline char* write_number(char* at, uint64_t number, int size) noexcept:
+    cdef int i
+    for i in range(size):
+        at[i] = <char>(number >> 8 * (size - 1 - i))
+    return at + size
+
+
+def pack_flights(dict flights not None):
+    """As in ``store/records.py``."""
+    cdef bytes data = PyBytes_FromStringAndSize(NULL, len(flights) * FLIGHT)
+    cdef char* at = data
+    for packet_id, (seq, flags, identifier, _, group) in flights.items():
+        if group is None:
+            at = write_number(write_number(at, packet_id, 2), seq, 8)
+            at = write_number(write_number(at, flags, 1), identifier, 4)
+    return data[:at - <char*>data]
+
+
+def load_run(store, list seqs not None):
+    """``reading.load_first``, up to a message that needs ``load``."""
+    cdef StoredRecords stored = StoredRecords(store)
+    cdef Record record
+    cdef list messages = []
+    cdef int64_t left = MOST_BYTES
+    cdef Py_ssize_t at
+    if not stored.in_memory and store.losses.unreadable:
+        # ``load`` ends that report when it succeeds
+        return messages
+    new = tuple.__new__
+    stored.begin()
+    try:
+        for at in range(len(seqs)):
+            if left <= 0 or not stored.read_among(seqs, at, &record):
+                break
+            left -= record.hlen + record.plen
+            # the constructor of a named tuple is Python code
+            messages.append(new(StoredMessage, (
+                seqs[at], record.time, record.subject[:record.slen], record.headers[:record.hlen],
+                (record.headers + record.hlen)[:record.plen],
+            )))
+    finally:
+        stored.end()
+    return messages
+
+
+def send_new(mqtt, waiting, list done not None, bint is_persistent, bint has_identifiers, allows):
+    """``Deliveries.add`` without ``ack_wait``, for the first of ``waiting`` that are no repeats.
+
+    :param allows: ``Deliveries._is_allowed``; None if the user may get all messages.
+    """
     cdef int room = mqtt.room
-    cdef int flags
-    send = mqtt.send
-    while room > 0 and waiting:
+    cdef int by_filters = BY_FILTERS
+    cdef int flags, identifier
+    cdef bytes subject
+    cdef tuple identifiers = ()
+    send, popleft = mqtt.send, waiting.popleft
+    for _ in range(len(waiting)):
         token, flags, identifier, subject, headers, payload = waiting[0]
-        if not subject or identifier != BY_FILTERS or flags & DUP or not flags & QOS_BITS:
+        if room <= 0 or not subject or flags & DUP or not flags & QOS_BITS:
             return
-        waiting.popleft()
-        if send(subject, headers, payload, flags, (), token, token) > 0:
+        if identifier != by_filters:
+            if allows is not None and not allows(subject):
+                return
+            identifiers = (identifier,) if identifier and has_identifiers else ()
+        elif has_identifiers:
+            identifiers = mqtt.identifiers(subject)
+        popleft()
+        packet_id = token if is_persistent else 0
+        if send(subject, headers, payload, flags, identifiers, token, packet_id) > 0:
             room -= 1
         else:
             done.append(token)

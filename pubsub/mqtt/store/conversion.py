@@ -15,8 +15,8 @@ from twisted.logger import Logger
 from pubsub.jetstream.streams.fetching import fetched
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import FOREVER
+from pubsub.mqtt.store.reading import parts
 from pubsub.mqtt.store.records import new_name
-from pubsub.mqtt.store.recovery import parts
 from pubsub.mqtt.store.state import RELEASED, StoredSession
 from pubsub.steps import awaited, sort
 from pubsub.store_interfaces import StoreFailed

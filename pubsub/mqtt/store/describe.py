@@ -22,7 +22,7 @@ def describe_session(session: StoredSession) -> dict[str, Any]:
             **omit_empty(queue=queue.decode(errors="replace")),
             "qos": options & 3,
         }
-        for (subject, queue), (options, _, _) in [*session.filters.items()]
+        for (subject, queue), (options, _, _) in [*session.read_filters().items()]
     )
     since = session.offline_since / 1000
     return {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,7 @@ from pubsub.mqtt.store.queues import publisher_of
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.mqtt.store.sessions import SessionStore
-    from pubsub.mqtt.store.state import Queue, Subscription
+    from pubsub.mqtt.store.state import Queue
     from pubsub.router_interfaces import Batch
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreFailed
@@ -74,7 +75,7 @@ class SessionIntake:
         unneeded = self._packed if self._is_in_doubt else prompt
         queues.trim_cache()
         self._space = queues.runs.receive(
-            queues, batch, self._now, self._space, self._packed, unneeded
+            self._state, batch, self._now, self._space, self._packed, unneeded
         )
         if prompt:
             prompt.send()
@@ -139,7 +140,7 @@ class SessionIntake:
         records.moved[session] = records.urgent[session] = None
         return True
 
-    def _fan_out(self, seq: int, tables: list[dict[Queue, Subscription]]) -> Steps[None]:
+    def _fan_out(self, seq: int, tables: list[Collection[Queue]]) -> Steps[None]:
         queues = self._state.queues
         # the first queues may be done with the message before the last ones have it
         queues.counts[seq] = 1

@@ -13,7 +13,8 @@ from pubsub.errors import quoted
 from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES, Operation
-from pubsub.mqtt.store.state import RELEASED, FilterIndex, Group, Queue, StoredSession
+from pubsub.mqtt.store.filters import FilterIndex
+from pubsub.mqtt.store.state import RELEASED, Counts, Group, Queue, Sequences, StoredSession
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.mqtt.headers import is_retained, qos_of
 from pubsub.wire.mqtt.packets import DUP, NO_LOCAL, RETAIN, RETAIN_AS_PUBLISHED
@@ -74,7 +75,7 @@ class Queues:
         self._records = records
         self._wake = wake
         self.index = FilterIndex()
-        self.counts: dict[int, int] = {}
+        self.counts: dict[int, int] = Counts()
         self.ready: OrderedDict[Queue, None] = OrderedDict()
         self.stalled: dict[Queue, None] = {}
         self.overflowing: dict[Queue, None] = {}
@@ -160,8 +161,9 @@ class Queues:
                 if 0 < queue.max_queued < len(waiting):
                     self._overflow(queue, waiting)
             else:
-                queue.waiting = deque((seq,))
-                ready[queue] = None
+                queue.waiting = Sequences((seq,))
+                if not isinstance(queue, StoredSession) or queue.attachment:
+                    ready[queue] = None
 
     def _overflow(self, queue: Queue, waiting: deque[int]) -> None:
         most = queue.max_queued
@@ -208,10 +210,15 @@ class Queues:
 
     def settle(self, attachment: Attachment, packet_ids: Iterable[int], *, final: bool) -> None:
         """Process PUBACK and PUBCOMP, which are ``final``, or PUBREC."""
-        session, moved = attachment.session, self._records.moved
-        flights = session.flights
+        session = attachment.session
         if self.runs is not None:
-            packet_ids = self.runs.settle(self, attachment, packet_ids, final)
+            self.runs.settle(self, attachment, packet_ids, final)
+        else:
+            self._settle_each(attachment, packet_ids, final)
+        self._records.moved[session] = self.ready[session] = None
+
+    def _settle_each(self, attachment: Attachment, packet_ids: Iterable[int], final: bool) -> None:
+        flights, moved = attachment.session.flights, self._records.moved
         for packet_id in packet_ids:
             if packet_id not in flights:
                 continue
@@ -226,8 +233,6 @@ class Queues:
             if group is not None:
                 group.unsettled.discard(seq)
                 moved[group] = None
-        moved[session] = None
-        self.ready[session] = None
 
     def take_back(self, session: StoredSession) -> None:
         """Return the unacknowledged messages of a client that has left to their groups."""
@@ -340,11 +345,11 @@ class Queues:
         if identifier != BY_FILTERS:
             return flags
         granted = 0
-        for table in self.index.match(subject):
-            if session in table:
-                options = table[session][0]
-                if not options & NO_LOCAL or publisher_of(headers)[:1] != [session.name]:
-                    granted |= options
+        for each in self.index.filters(subject):
+            options = session.filters.get((each, b""), (0,))[0]
+            is_own = options & NO_LOCAL and publisher_of(headers)[:1] == [session.name]
+            if options & 3 and not is_own:
+                granted |= options
         if not granted:
             return 0
         qos = _QOS_2 if granted & 2 and flags & _QOS_2 else 2
@@ -375,6 +380,9 @@ class Queues:
 
     def _share(self, group: Group) -> None:
         """Give the messages of a group to its members in turn."""
+        if self.runs is not None and not group.returned:
+            self.runs.share(self, group, _RUN)
+            return
         for _ in range(_RUN):
             if not group.free or not (source := group.returned or group.waiting):
                 return

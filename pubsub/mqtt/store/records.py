@@ -25,10 +25,11 @@ from contextlib import AbstractContextManager
 from itertools import compress
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.streams.context import BY_INTEREST
 from pubsub.mqtt.channel import WillMessage
 from pubsub.mqtt.encoding import decode, encode, pack_ids, unpack_ids
-from pubsub.mqtt.store.state import Group, Queue, StoredSession
+from pubsub.mqtt.store.state import Flight, Group, Queue, StoredSession
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -38,11 +39,9 @@ __all__ = ["Records", "new_name", "read_group", "read_progress", "read_session"]
 
 #: the first byte of each record
 _VERSION = 1
-#: expiry, ``max_queued``; the sizes of the client id, the user and the will, which follow
+#: expiry, ``max_queued``; the sizes of the client id, the user and the will, which follow, as do
+#: the packed filters
 _SESSION = struct.Struct(">BQQIII")
-#: each filter after that: options, subscription id, last sequence before it, sizes of subject and
-#: queue group
-_FILTER = struct.Struct(">BIQII")
 _WILL = (bytes, bytes, bytes, int, int)
 #: cursor, running number, offline since, last connection, dropped; the size of the flights, after
 #: which the held packet ids follow
@@ -71,17 +70,14 @@ def read_session(name: bytes, data: bytes) -> StoredSession:
     _, expiry, max_queued, id_size, user_size, will_size = _head(_SESSION, data)
     user = _SESSION.size + id_size
     will = user + user_size
-    session, at = StoredSession(name, data[_SESSION.size : user], 0), will + will_size
+    at = will + will_size
+    if at > len(data):
+        raise ValueError("it is too short")
+    session = StoredSession(name, data[_SESSION.size : user], 0, data[at:])
     session.user = sys.intern(data[user:will].decode("utf-8", "surrogatepass"))
     session.expiry, session.max_queued = expiry, max_queued
     if will_size:
         session.will = WillMessage(*decode(data[will:at], _WILL))
-    while at != len(data):
-        options, identifier, since, subject_size, queue_size = _FILTER.unpack_from(data, at)
-        subject = at + _FILTER.size
-        queue = subject + subject_size
-        at = queue + queue_size
-        session.filters[data[subject:queue], data[queue:at]] = options, identifier, since
     return session
 
 
@@ -90,8 +86,10 @@ def read_progress(session: StoredSession, data: bytes) -> None:
     _, session.cursor, *numbers, size = _head(_PROGRESS, data)
     session.number, session.offline_since, session.since, session.dropped = numbers
     end = _PROGRESS.size + size
-    for packet_id, seq, flags, identifier in _FLIGHT.iter_unpack(data[_PROGRESS.size : end]):
-        session.flights[packet_id] = seq, flags, identifier, 0, None
+    if size or session.flights:
+        flights = _FLIGHT.iter_unpack(data[_PROGRESS.size : end])
+        session.flights = {key: (seq, flags, sid, 0, None) for key, seq, flags, sid in flights}
+    session.pack()
     session.held = set(unpack_ids(data[end:])) if len(data) > end else None
 
 
@@ -103,24 +101,31 @@ def read_group(name: bytes, data: bytes) -> Group:
     return group
 
 
-def _progress(session: StoredSession) -> bytes:
-    flights = [
+def pack_flights(flights: dict[int, Flight]) -> bytes:
+    """Pack the flights that belong to no group."""
+    return b"".join(
         _FLIGHT.pack(packet_id, seq, flags, identifier)
-        for packet_id, (seq, flags, identifier, _, group) in session.flights.items()
+        for packet_id, (seq, flags, identifier, _, group) in flights.items()
         if group is None
-    ]
+    )
+
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.mqtt.native.runs import pack_flights
+
+
+def _progress(session: StoredSession) -> bytes:
+    flights = pack_flights(session.flights) if session.flights else b""
     numbers = session.cursor, session.number, session.offline_since, session.since, session.dropped
-    head = _PROGRESS.pack(_VERSION, *numbers, len(flights) * _FLIGHT.size)
-    return b"".join((head, *flights, pack_ids(session.held) if session.held else b""))
+    head = _PROGRESS.pack(_VERSION, *numbers, len(flights))
+    return b"".join((head, flights, pack_ids(session.held) if session.held else b""))
 
 
 def _session(session: StoredSession) -> bytes:
     will = encode(session.will) if session.will is not None and session.will.delay else b""
     parts = [session.client_id, session.user.encode("utf-8", "surrogatepass"), will]
     head = _SESSION.pack(_VERSION, session.expiry, session.max_queued, *map(len, parts))
-    for (subject, queue), subscription in session.filters.items():
-        parts += _FILTER.pack(*subscription, len(subject), len(queue)), subject, queue
-    return head + b"".join(parts)
+    return b"".join((head, *parts, session.packed_filters()))
 
 
 class Records:

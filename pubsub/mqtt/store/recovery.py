@@ -3,42 +3,30 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Collection
+from functools import partial
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.streams.fetching import fetched, is_unavailable
+from pubsub.jetstream.streams.fetching import is_unavailable
+from pubsub.mqtt.store.reading import load_all, parts
 from pubsub.mqtt.store.records import read_group, read_progress, read_session
+from pubsub.mqtt.store.state import Queue, StoredSession
 from pubsub.steps import for_each
-from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.mqtt.store.sessions import SessionStore
-    from pubsub.mqtt.store.state import Queue, Subscription
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore
+    from pubsub.store_interfaces import IStreamStore, StoredMessage
 
-__all__ = ["fetcher", "parts", "recover"]
+__all__ = ["recover"]
 
 _log = Logger()
 
-#: Messages that are read, and entries that are added to queues, in a step.
-_PART, _ENTRIES = 64, 1024
-
-
-def parts(store: IStreamStore, *patterns: bytes, seq: int = 1) -> Iterator[Sequence[int]]:
-    """The sequences of the messages that match, in parts for one step each."""
-    selected = SubjectFilter(patterns) if patterns else None
-    while seq:
-        found, seq = store.search(selected, seq, _PART)
-        yield found
-
-
-def fetcher(store: IStreamStore) -> Callable[[int], object]:
-    """Return a fast test of whether a message has to be fetched before it is loaded."""
-    return store.fetch if IFetchingStreamStore.providedBy(store) else lambda seq: None
+#: Filters that are indexed, and entries that are added to queues, in a step.
+_FILTERS, _ENTRIES = 256, 512
 
 
 def recover(state: SessionStore) -> Steps[None]:
@@ -47,27 +35,32 @@ def recover(state: SessionStore) -> Steps[None]:
     :raises StoreFailed: a record has a later version, or cannot be read at present.
     """
     store = state.stream.store
-    is_far = fetcher(store)
     #: what a crash has left, the oldest first: a later record must not go before an earlier one
     stale: list[int] = []
+
+    def read(records: list[StoredMessage]) -> None:
+        stale.extend([seq for each in records if (seq := _read(state, each))])
+
     for kind in (b"s.*", b"p.*", b"g.*"):
         for part in parts(store, kind):
-            for seq in part:
-                if is_far(seq):
-                    yield from fetched(store, seq)
-                if replaced := _read(state, seq):
-                    stale.append(replaced)
-            yield
+            yield from load_all(store, part, read, partial(_report_loss, store))
     counts = state.queues.counts
 
     def count(seq: int) -> None:
         counts[seq] = counts.get(seq, 0) + 1
 
-    work = 0
+    work, index = 0, state.queues.index.add
     for session in state.named.values():
-        for key in session.filters:
-            state.index(session, key)
-            if (work := work + 1) % _PART == 0:
+        try:
+            filters = session.read_filters()
+        except struct.error as error:
+            raise _malformed(session.record_seq, error) from None
+        for key, (options, _, _) in filters.items():
+            if key[1]:
+                state.index(session, key)
+            elif options & 3:
+                index(key[0], session)
+            if (work := work + 1) % _FILTERS == 0:
                 yield
         if session.flights:
             yield from for_each((each[0] for each in session.flights.values() if each[0]), count)
@@ -80,18 +73,19 @@ def recover(state: SessionStore) -> Steps[None]:
     yield from for_each(sorted(stale), state.stream.remove)
 
 
-def _read(state: SessionStore, seq: int) -> int:
+def _report_loss(store: IStreamStore, seq: int, error: StoreFailed) -> None:
+    if is_unavailable(store, seq):
+        raise error
+    _log.error("A record of an MQTT session is lost: {error}", error=str(error))
+
+
+def _malformed(seq: int, error: Exception) -> StoreFailed:
+    return StoreFailed(f"record {seq} of the MQTT sessions cannot be read: {error}")
+
+
+def _read(state: SessionStore, message: StoredMessage) -> int:
     """Read a record. Return the sequence of one that is not needed, or 0."""
-    store = state.stream.store
-    try:
-        message = store.load(seq)
-    except StoreFailed as error:
-        if is_unavailable(store, seq):
-            raise
-        _log.error("A record of an MQTT session is lost: {error}", error=str(error))
-        return 0
-    if message is None:
-        return 0
+    seq = message.seq
     kind, name = message.subject.split(b".")
     try:
         if kind == b"s":
@@ -109,33 +103,51 @@ def _read(state: SessionStore, seq: int) -> int:
         if name not in state.named:
             return seq
         session = state.named[name]
-        session.flights.clear()
         read_progress(session, message.payload)
         replaced, session.progress_seq = session.progress_seq, seq
     except (struct.error, ValueError) as error:
-        raise StoreFailed(f"record {seq} of the MQTT sessions cannot be read: {error}") from None
+        raise _malformed(seq, error) from None
     return replaced
 
 
 def _fill_queues(state: SessionStore) -> Steps[None]:
     store, queues = state.stream.store, state.queues
-    counts, work = queues.counts, 0
-    for part in parts(store, b"m.>", b"d.>"):
-        for seq in part:
-            subject = store.subject_of(seq)
-            tables: list[dict[Queue, Subscription]] = []
-            if subject.startswith(b"m."):
-                tables = queues.index.match(subject[2:])
-            elif subject and (session := state.named.get(subject.split(b".", 2)[1])) is not None:
-                tables = [{session: (0, 0, 0)}]
-            for table in tables:
-                for queue, (_, _, since) in table.items():
-                    if since < seq > (queue.waiting[-1] if queue.waiting else queue.cursor):
-                        counts[seq] = counts.get(seq, 0) + 1
-                        queues.add(seq, (queue,))
-                    # nothing else changes the tables during recovery
-                    if (work := work + 1) % _ENTRIES == 0:
-                        yield
-            if seq not in counts:
-                state.records.garbage.append(seq)
+    work = 0
+    for part in parts(store, b"m.>", b"d.>", most=_ENTRIES):
+        seqs, at = [*part], 0
+        read = getattr(store, "subjects_of", None)
+        subjects = read(seqs) if read else [*map(store.subject_of, seqs)]
+        while at < len(seqs):
+            end = at if queues.runs is None else queues.runs.fill(queues, seqs, subjects, at)
+            if end > at:
+                at = end
+                yield
+                continue
+            for _ in _fill(state, seqs[at], subjects[at]):
+                # nothing else changes the index during recovery
+                if (work := work + 1) % _ENTRIES == 0:
+                    yield
+            at += 1
         yield
+
+
+def _fill(state: SessionStore, seq: int, subject: bytes) -> Steps[None]:
+    """Add a message to the queues that have not taken it, one in each step."""
+    queues, counts = state.queues, state.queues.counts
+    tables: dict[bytes, Collection[Queue]] = {}
+    if subject.startswith(b"m."):
+        tables = {each: queues.index.queues(each) for each in queues.index.filters(subject[2:])}
+    elif subject and (session := state.named.get(subject.split(b".", 2)[1])) is not None:
+        tables = {b"": (session,)}
+    for text, table in tables.items():
+        for queue in table:
+            since = 0
+            # the filters stay packed for a message after their record
+            if text and isinstance(queue, StoredSession) and seq < queue.record_seq:
+                since = queue.filters[text, b""][2]
+            if since < seq > (queue.waiting[-1] if queue.waiting else queue.cursor):
+                counts[seq] = counts.get(seq, 0) + 1
+                queues.add(seq, (queue,))
+            yield
+    if seq not in counts:
+        state.records.garbage.append(seq)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import json
+from bisect import bisect
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -16,12 +17,12 @@ from zope.interface import implementer
 
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamService
-from pubsub.jetstream.streams.fetching import fetched, is_unavailable
+from pubsub.jetstream.streams.fetching import is_unavailable
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import MOST_BYTES, TO_RETAINED
+from pubsub.mqtt.channel import TO_RETAINED
 from pubsub.mqtt.encoding import decode, encode, pack_texts
 from pubsub.mqtt.store.base import StreamService
-from pubsub.mqtt.store.recovery import fetcher
+from pubsub.mqtt.store.reading import load_first
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_header
 from pubsub.wire.mqtt.headers import expires_at, to_headers
@@ -107,28 +108,28 @@ class RetainedService(StreamService):
             if not stream.commits.idle or stream.commits.is_in_doubt:
                 yield stream.commits.outcome().addErrback(lambda _: None)
         page: list[bytes] = []
-        position = done = size = 0
-        is_far = fetcher(stream.store)
+        position = done = 0
         for _ in range(_SEARCHES):
             if done == len(filters) or page:
                 break
             position, wanted = done, Filter(filters[done], b"")
             selected = SubjectFilter([names.RETAINED + each for each in wanted.subjects])
             found, seq = stream.store.search(selected, max(seq, 1), _PAGE)
-            for each in found:
-                if each > last or size >= MOST_BYTES:
-                    seq = each
-                    break
+            taken = 0
+            if older := found[: bisect(found, last)]:
                 try:
-                    if is_far(each):
-                        yield from fetched(stream.store, each)
-                    size += self._add(page, wanted, each)
+                    messages = yield from load_first(stream.store, older)
                 except StoreFailed as error:
+                    messages = []
                     if stream.may_log():
                         self._log.error("A retained message is unreadable: {e}", e=str(error))
-                    if is_unavailable(stream.store, each):
+                    if is_unavailable(stream.store, older[0]):
                         # the subscriber tries again
                         return
+                self._add(page, wanted, messages)
+                taken = len(messages) or 1
+            if taken < len(found):
+                seq = found[taken]
             if not 0 < seq <= last:
                 done, seq = done + 1, 0
             # no step between reading and sending: a later message would arrive before its page
@@ -136,12 +137,10 @@ class RetainedService(StreamService):
                 yield
         self._client.publish_long(reply, encode((position, pack_texts(page), done, seq, last)))
 
-    def _add(self, page: list[bytes], wanted: Filter, seq: int) -> int:
-        """Add a message to a page if the filter receives it; return its size."""
-        message = self.stream.store.load(seq)
-        if message is None:
-            return 0
-        subject, (headers, payload) = message.subject[len(names.RETAINED) :], _contents(message)
-        if payload and not (subject.startswith(b"$") and wanted.skips_dollar):
-            page += subject, headers, payload
-        return len(headers) + len(payload)
+    def _add(self, page: list[bytes], wanted: Filter, messages: list[StoredMessage]) -> None:
+        """Add the messages that the filter receives to a page."""
+        start, skips_dollar = len(names.RETAINED), wanted.skips_dollar
+        for message in messages:
+            subject, (headers, payload) = message.subject[start:], _contents(message)
+            if payload and not (skips_dollar and subject.startswith(b"$")):
+                page += subject, headers, payload

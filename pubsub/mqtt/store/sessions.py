@@ -27,6 +27,7 @@ from pubsub.connection.deadlines import Deadlines
 from pubsub.jetstream.errors import ApiError
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
+from pubsub.mqtt.store.expiries import Expiries
 from pubsub.mqtt.store.queues import Queues
 from pubsub.mqtt.store.records import Records, new_name
 from pubsub.mqtt.store.state import Attachment, ClientServer, Group, Queue, StoredSession
@@ -76,8 +77,7 @@ class SessionStore:
         self._publisher = publisher
         self._run = run
         self._wake = wake
-        #: one object for all deadlines
-        self._due = self._pass_deadline
+        self._expiries = Expiries(self.deadlines, self._pass_deadline)
 
     def _milliseconds(self) -> int:
         return self.stream.now() // 1_000_000
@@ -138,13 +138,13 @@ class SessionStore:
         return 0
 
     def _resume(self, session: StoredSession, request: Attach) -> None:
-        self.deadlines.cancel(session.deadline)
+        self._expiries.cancel(session)
         stored = session.user, session.expiry, session.max_queued, session.will
         if stored != (request.user, request.expiry, request.max_queued, None):
             self.records.changed[session] = self.records.urgent[session] = None
         self.records.moved[session] = None
         session.user, session.expiry = sys.intern(request.user), request.expiry
-        session.will, session.deadline, session.offline_since = None, None, 0
+        session.will, session.offline_since = None, 0
 
     def add(self, session: StoredSession) -> None:
         """Add a new or recovered session, without its filters."""
@@ -191,7 +191,7 @@ class SessionStore:
 
         def plan(session: StoredSession) -> None:
             if not (session.ended or session.attachment):
-                self.deadlines.cancel(session.deadline)
+                self._expiries.cancel(session)
                 self.go_offline(session)
 
         return for_each([*self.named.values()], plan)
@@ -209,7 +209,8 @@ class SessionStore:
         seconds = min(session.expiry, FOREVER if session.will is None else session.will.delay)
         if seconds < FOREVER:
             delay = seconds - (now - session.offline_since) / 1000
-            session.deadline = self.deadlines.add(max(delay, 0.0), self._due, session)
+            self._expiries.plan(session, delay)
+        session.pack()
 
     def _pass_deadline(self, session: StoredSession) -> None:
         session.deadline = None
@@ -229,7 +230,7 @@ class SessionStore:
     def end(self, session: StoredSession) -> None:
         """Remove a session without a connection."""
         assert session.attachment is None
-        self.deadlines.cancel(session.deadline)
+        self._expiries.cancel(session)
         self._publish_will(session)
         del self.sessions[session.client_id]
         if self.named.pop(session.name, None) is not None:
@@ -259,13 +260,13 @@ class SessionStore:
         subscription, index = session.filters[key], self.queues.index
         if not key[1]:
             if subscription[0] & 3:
-                index.add(key[0], session, subscription)
+                index.add(key[0], session)
             else:
                 index.remove(key[0], session)
             return
         group = self.groups.get(key) or Group(b"", key, subscription[2])
         self.groups[key] = group
-        index.add(key[0], group, (0, 0, 0))
+        index.add(key[0], group)
         group.members += 1
         group.max_queued = session.max_queued
         if session.name and not group.name:

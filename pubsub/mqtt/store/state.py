@@ -1,27 +1,27 @@
-"""Sessions and shared subscriptions in memory, and the index of their filters."""
+"""Sessions and shared subscriptions in memory."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+import struct
+from collections import deque
+from types import MappingProxyType
+from typing import TYPE_CHECKING, TypeAlias, cast
 
-from pubsub.jetstream.patterns import PatternTree
-from pubsub.router.subjects import has_wildcard
-from pubsub.wire.mqtt.topics import Filter
+from pubsub.jetstream.extensions import COMPILED
 
 if TYPE_CHECKING:
-    from collections import deque
-
     from pubsub.connection.deadlines import Deadline
     from pubsub.mqtt.channel import Attach, Operation, WillMessage
 
 __all__ = [
     "RELEASED",
     "Attachment",
-    "FilterIndex",
+    "Counts",
     "Flight",
     "Group",
     "Queue",
     "ClientServer",
+    "Sequences",
     "StoredSession",
     "Subscription",
 ]
@@ -35,14 +35,36 @@ RELEASED: Flight = (0, 0, 0, 0, None)
 #: The options as in SUBSCRIBE, the subscription id, and the last sequence before its start.
 Subscription: TypeAlias = tuple[int, int, int]
 
-#: The subjects with cached matches, and the length of the longest one: at most some megabytes.
-_CACHED, _LONGEST_CACHED = 8192, 256
+#: by subject and queue group
+_Filters: TypeAlias = dict[tuple[bytes, bytes], Subscription]
+#: A packed filter, also in the record of its session: the subscription, and the sizes of the
+#: subject and the queue group, which follow.
+_FILTER = struct.Struct(">BIQII")
+#: More filters are not packed, since that would delay other clients at each connection.
+_MOST_PACKED = 128
+#: shared by all offline sessions without flights
+_NO_FLIGHTS = cast("dict[int, Flight]", MappingProxyType({}))
 
 
-class Queue:
+class QueueFields:
+    """The fields of :class:`Queue` and :class:`StoredSession` that hold numbers."""
+
+    __slots__ = (
+        *("cursor", "dropped", "ended", "max_queued", "progress_seq", "waiting"),
+        *("due", "expiry", "number", "offline_since", "record_seq", "since"),
+    )
+
+
+Counts, Sequences = dict, deque
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.mqtt.native.structures import Counts, QueueFields, Sequences
+
+
+class Queue(QueueFields):
     """The messages that wait for a session or a group."""
 
-    __slots__ = ("cursor", "dropped", "ended", "max_queued", "name", "progress_seq", "waiting")
+    __slots__ = ("name",)
 
     def __init__(self, name: bytes, cursor: int) -> None:
         #: identifies its records; ``b""`` for a session that has none
@@ -56,25 +78,20 @@ class Queue:
 
 
 class StoredSession(Queue):
-    """A session. There are many without a client, so empty collections are ``None``."""
+    """A session. There are many without a client, so :meth:`pack` makes these small."""
 
     __slots__ = (
+        "_filters",
         "attachment",
         "client_id",
         "deadline",
-        "expiry",
-        "filters",
         "flights",
         "held",
-        "number",
-        "offline_since",
-        "record_seq",
-        "since",
         "user",
         "will",
     )
 
-    def __init__(self, name: bytes, client_id: bytes, cursor: int) -> None:
+    def __init__(self, name: bytes, client_id: bytes, cursor: int, filters: bytes = b"") -> None:
         super().__init__(name, cursor)
         self.client_id = client_id
         self.user = ""
@@ -83,8 +100,8 @@ class StoredSession(Queue):
         self.offline_since = 0
         #: when its last client has connected, in microseconds
         self.since = 0
-        self.filters: dict[tuple[bytes, bytes], Subscription] = {}
-        #: by packet id, in the order in which they were sent
+        self._filters: _Filters | bytes = filters
+        #: by packet id, in the order in which they were sent; read-only while it is packed
         self.flights: dict[int, Flight] = {}
         #: the packet ids of the client's messages with QoS 2 before PUBREL, and the running number
         #: of the last such message
@@ -92,8 +109,49 @@ class StoredSession(Queue):
         self.number = 0
         self.will: WillMessage | None = None
         self.attachment: Attachment | None = None
-        #: for the will, and then for the expiry
-        self.deadline: Deadline | None = None
+        #: for the will, and then for the expiry; both belong to ``Expiries``
+        self.deadline: Deadline | dict[StoredSession, None] | None = None
+        self.due = 0.0
+
+    @property
+    def filters(self) -> _Filters:
+        """The filters, which stay unpacked."""
+        if isinstance(self._filters, bytes):
+            self._filters = self.read_filters()
+        return self._filters
+
+    def read_filters(self) -> _Filters:
+        """The filters, for a caller that does not change them.
+
+        :raises struct.error: they come from a malformed record.
+        """
+        data, at, filters = self._filters, 0, {}
+        if not isinstance(data, bytes):
+            return data
+        while at != len(data):
+            options, identifier, since, subject_size, queue_size = _FILTER.unpack_from(data, at)
+            subject = at + _FILTER.size
+            queue = subject + subject_size
+            at = queue + queue_size
+            filters[data[subject:queue], data[queue:at]] = options, identifier, since
+        if len(filters) > _MOST_PACKED:
+            self._filters = filters
+        return filters
+
+    def packed_filters(self) -> bytes:
+        """The filters as the constructor takes them."""
+        if isinstance(self._filters, bytes):
+            return self._filters
+        parts: list[bytes] = []
+        for (subject, queue), subscription in self._filters.items():
+            parts += _FILTER.pack(*subscription, len(subject), len(queue)), subject, queue
+        return b"".join(parts)
+
+    def pack(self) -> None:
+        """Free what only a session with a client needs."""
+        self.flights = self.flights or _NO_FLIGHTS
+        if len(self._filters) <= _MOST_PACKED:
+            self._filters = self.packed_filters()
 
 
 class Group(Queue):
@@ -146,6 +204,7 @@ class Attachment:
         self.server = server
         self.cid = cid
         self.session = session
+        session.flights = session.flights or {}
         self.window = min(request.window, 0xFFFF)
         #: the bytes that may still be sent without an acknowledgement
         self.room = request.window_bytes - sum(flight[3] for flight in session.flights.values())
@@ -155,61 +214,3 @@ class Attachment:
         self.repeats: list[int] = []
         #: the groups that have found it without room
         self.groups: dict[Group, None] = {}
-
-
-class FilterIndex:
-    """Finds the queues for a message."""
-
-    def __init__(self) -> None:
-        #: A pair stands for a filter's only subscriber, in a quarter of the memory.
-        self._tables: dict[bytes, dict[Queue, Subscription] | tuple[Queue, Subscription]] = {}
-        self._patterns: PatternTree[bytes] = PatternTree()
-        self._cache: dict[bytes, list[dict[Queue, Subscription]]] = {}
-
-    def add(self, subject: bytes, queue: Queue, subscription: Subscription) -> None:
-        """Add or replace the filter with a subject."""
-        table = self._tables.get(subject)
-        if isinstance(table, dict):
-            table[queue] = subscription
-            return
-        self._cache.clear()
-        if table is not None:
-            self._tables[subject] = dict((table, (queue, subscription)))
-        else:
-            self._tables[subject] = queue, subscription
-            if has_wildcard(subject.removesuffix(b".>")):
-                for each in Filter(subject, b"").subjects:
-                    self._patterns.add(each.decode("latin-1"), subject)
-
-    def remove(self, subject: bytes, queue: Queue) -> None:
-        """Remove a filter, if it exists."""
-        table = self._table(subject) if subject in self._tables else {}
-        if table.pop(queue, None) is not None and not table:
-            del self._tables[subject]
-            self._cache.clear()
-            for each in Filter(subject, b"").subjects:
-                self._patterns.remove(each.decode("latin-1"), subject)
-
-    def _table(self, subject: bytes) -> dict[Queue, Subscription]:
-        table = self._tables[subject]
-        return table if isinstance(table, dict) else {table[0]: table[1]}
-
-    def match(self, subject: bytes) -> list[dict[Queue, Subscription]]:
-        """The subscribers of each filter that matches."""
-        found = self._cache.get(subject)
-        if found is None:
-            filters = self._patterns.matching(subject.decode("latin-1"))
-            if subject.startswith(b"$"):
-                filters = [each for each in filters if each.startswith(b"$")]
-            # Each device of a fleet has a filter such as ``devices/7/#``. Looking these up by
-            # their text saves the nodes of a tree, which would be half of a session's memory.
-            filters += (subject, subject + b".>")
-            end = len(subject)
-            while (end := subject.rfind(b".", 0, end)) > 0:
-                filters.append(subject[:end] + b".>")
-            found = [self._table(each) for each in filters if each in self._tables]
-            if len(self._cache) >= _CACHED:
-                self._cache.clear()
-            if len(subject) <= _LONGEST_CACHED:
-                self._cache[subject] = found
-        return found

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
-from pubsub.jetstream.streams.fetching import fetched
-from pubsub.mqtt.store.recovery import parts
-from pubsub.store_interfaces import StoreFailed
+from pubsub.mqtt.store.reading import load_all, parts
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -39,7 +38,7 @@ class Sweeper:
 
     def sweep(self) -> Steps[None]:
         """Do what is due, in steps. Call this once a second."""
-        stream, store, now = self._stream, self._stream.store, self._stream.now() / 1e9
+        store, now = self._stream.store, self._stream.now() / 1e9
         if self._is_busy or now < self._rested:
             return
         first, last = self._next_seq, store.last_seq
@@ -48,26 +47,19 @@ class Sweeper:
         self._is_busy, read = True, 0
         try:
             for part in parts(store, seq=first):
-                for seq in part:
-                    yield from self._check(seq, now)
+                # an unreadable message is reported when a client needs it
+                yield from load_all(store, part, partial(self._check, now), lambda *_: None)
                 read += len(part)
-                stream.count()
                 if part and part[-1] >= last:
                     break
-                yield
         finally:
             self._is_busy = False
         self._next_seq, self._rested = last + 1, now + _PAUSE + read * _PAUSE_EACH
 
-    def _check(self, seq: int, now: float) -> Steps[None]:
-        try:
-            yield from fetched(self._stream.store, seq)
-            message = self._stream.store.load(seq)
-        except StoreFailed:
-            # it is reported when a client needs it
-            return
-        if message is not None and (expires := self._expiry(message)):
-            if expires < now:
-                self._stream.remove(seq)
-            else:
+    def _check(self, now: float, messages: list[StoredMessage]) -> None:
+        for message in messages:
+            if 0 < (expires := self._expiry(message)) < now:
+                self._stream.remove(message.seq)
+            elif expires:
                 self._earliest = min(self._earliest, expires)
+        self._stream.count()

@@ -96,6 +96,15 @@ cdef class MqttOutput:
     def granted(self, subject):
         return self.filters.granted(subject)
 
+    def identifiers(self, bytes subject not None):
+        cdef list found = []
+        cdef bytes sid
+        for sid in matching(self, subject, False):
+            identifier = int(sid[2:sid.index(b":")])
+            if identifier:
+                found.append(identifier)
+        return tuple(found)
+
     def send(
         self, bytes subject, bytes headers, bytes payload, int flags, identifiers=(),
         int64_t token=0, int packet_id=0,

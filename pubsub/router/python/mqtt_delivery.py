@@ -105,6 +105,11 @@ class MqttOutput:
         """How the client receives ``subject``."""
         return self._filters.granted(subject)
 
+    def identifiers(self, subject: bytes) -> tuple[int, ...]:
+        """The subscription ids with which the client receives ``subject``."""
+        grant = self._filters.granted(subject)
+        return grant.identifiers if grant is not None else ()
+
     def link_closed(self) -> None:
         """Free the messages that wait."""
         self._held.clear()

@@ -10,6 +10,7 @@ from pubsub.mqtt.publisher import StreamSubjects
 from pubsub.mqtt.store.intake import SessionIntake
 from pubsub.mqtt.store.retained import RetainedService
 from pubsub.mqtt.store.sessions import SessionStore
+from pubsub.mqtt.store.state import Sequences
 from tests.simulation.controls import only
 
 if TYPE_CHECKING:
@@ -44,8 +45,8 @@ def forget_retained_messages(simulation: MqttSimulation) -> None:
     def start(service: Any) -> None:
         service.inherited = service.stream.store.last_seq
 
-    def add(add: Any, service: Any, page: Any, wanted: Any, seq: int) -> Any:
-        return add(service, page, wanted, seq) if seq > service.inherited else 0
+    def add(add: Any, service: Any, page: Any, wanted: Any, messages: Any) -> None:
+        add(service, page, wanted, [each for each in messages if each.seq > service.inherited])
 
     hooks = only(simulation, "power_cut_of_all")
     hooks.before(RetainedService, "start", start)
@@ -97,7 +98,7 @@ def resume_in_reverse(simulation: MqttSimulation) -> None:
 def send_a_backlog_in_reverse(simulation: MqttSimulation) -> None:
     def reverse(_: SessionStore, attachment: Attachment) -> None:
         if attachment.session.waiting:
-            attachment.session.waiting.reverse()
+            attachment.session.waiting = Sequences(reversed(attachment.session.waiting))
 
     _roaming(simulation).after(SessionStore, "start", reverse)
 

@@ -1,0 +1,156 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The structures of ``store/state.py`` and ``store/filters.py`` without an object for each number."""
+
+cimport cython
+from cpython.mem cimport PyMem_Free, PyMem_Realloc
+from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memchr, memmove
+
+from pubsub.router.native.mqtt_codec cimport Buffer, close_buffer, open_buffer, put
+
+
+cdef class QueueFields:
+    """See ``store/state.py``."""
+
+
+@cython.final
+cdef class Sequences:
+    """The members of ``deque`` that a queue needs. That takes 760 bytes even for one item."""
+
+    def __init__(self, seqs=()):
+        for seq in seqs:
+            self.append(seq)
+
+    def __dealloc__(self):
+        PyMem_Free(self.items)
+
+    def __len__(self):
+        return length(self)
+
+    def __getitem__(self, Py_ssize_t at):
+        cdef size_t place = at + (self.end if at < 0 else self.start)
+        if not self.start <= place < self.end:
+            raise IndexError(at)
+        return self.items[place]
+
+    cpdef append(self, uint64_t seq):
+        cdef size_t count = length(self)
+        cdef size_t room = count + count // 2 + 4
+        cdef void* items
+        if self.end == self.room:
+            if self.start:
+                memmove(self.items, self.items + self.start, count * sizeof(uint64_t))
+                self.start, self.end = 0, count
+            items = PyMem_Realloc(self.items, room * sizeof(uint64_t))
+            if items == NULL:
+                raise MemoryError("no memory for the queue of an MQTT session")
+            self.items, self.room = <uint64_t*>items, room
+        self.items[self.end] = seq
+        self.end += 1
+
+    cpdef uint64_t popleft(self) except? 0:
+        if self.start == self.end:
+            raise IndexError("the queue is empty")
+        self.start += 1
+        return self.items[self.start - 1]
+
+    cdef list first(self, size_t most):
+        cdef size_t at
+        return [self.items[self.start + at] for at in range(min(most, length(self)))]
+
+
+@cython.final
+cdef class Page:
+    """The counts of consecutive sequences."""
+
+
+@cython.final
+cdef class Counts:
+    """The members of ``dict`` that ``Queues.counts`` needs. No count is 0."""
+
+    def __cinit__(self):
+        self.pages = {}
+
+    cdef uint32_t at(self, uint64_t seq) except? 0xFFFFFFFF:
+        """A count, 0 if there is none. This also selects its page."""
+        if self.page is None or seq // PAGE != self.number:
+            self.number = seq // PAGE
+            self.page = self.pages.get(self.number)
+        return 0 if self.page is None else self.page.counts[seq % PAGE]
+
+    cdef int put(self, uint64_t seq, uint32_t count) except -1:
+        cdef int change = <int>(count != 0) - <int>(self.at(seq) != 0)
+        if self.page is None:
+            self.pages[self.number] = self.page = Page.__new__(Page)
+        self.page.counts[seq % PAGE] = count
+        self.page.live += change
+        self.live += change
+        if not self.page.live:
+            del self.pages[self.number]
+            self.page = None
+        return 0
+
+    def __len__(self):
+        return self.live
+
+    def __contains__(self, uint64_t seq):
+        return self.at(seq) != 0
+
+    def __getitem__(self, uint64_t seq):
+        if not self.at(seq):
+            raise KeyError(seq)
+        return self.at(seq)
+
+    def __setitem__(self, uint64_t seq, uint32_t count):
+        self.put(seq, count)
+
+    def get(self, uint64_t seq, default=None):
+        return self.at(seq) or default
+
+    def pop(self, uint64_t seq):
+        count = self[seq]
+        self.put(seq, 0)
+        return count
+
+
+cdef bint put_in_shape(Buffer* key, bytes subject, bytes shape) except -1:
+    """Write the filter with a shape that matches a subject, and a dot; False if there is none."""
+    cdef const char* token = subject
+    cdef const char* end = token + len(subject)
+    cdef const char* dot
+    cdef char kind
+    if token[0] == c'$' and (<char*>shape)[0] != c'=':
+        return False
+    for kind in shape:
+        if kind == c'>':
+            put(key, b">.", 2)
+            return True
+        if token > end:
+            return False
+        dot = <const char*>memchr(token, c'.', end - token)
+        if dot == NULL:
+            dot = end
+        if kind == c'*':
+            put(key, b"*.", 2)
+        else:
+            put(key, token, dot - token)
+            put(key, b".", 1)
+        token = dot + 1
+    return token > end
+
+
+cdef list filters_for(dict tables, dict shapes, bytes subject):
+    """``FilterIndex._look_up``."""
+    cdef list found = [subject] if subject in tables else []
+    cdef Buffer key
+    open_buffer(&key)
+    try:
+        for shape in shapes:
+            key.size = 0
+            if put_in_shape(&key, subject, shape):
+                text = key.data[:key.size - 1]
+                if text in tables:
+                    found.append(text)
+    finally:
+        close_buffer(&key)
+    return found
