@@ -8,6 +8,7 @@ replica.
 from __future__ import annotations
 
 import errno
+import re
 from collections.abc import Callable
 from functools import partial
 from random import Random
@@ -92,6 +93,11 @@ class Faults:
             machine.process.thread_delay = self._simulation.thread_delay
             if self.ailing.get(machine) == "failing":
                 self._mend(machine)
+            elif self.scales_to_one and machine in self.started_full and machine.is_ready:
+                # no peer rebuilds a single stream that could not be opened, so it needs a restart
+                problems = machine.server.jetstream_problems()
+                if any(re.match("cannot recover .*No space", each.text) for each in problems):
+                    machine.crash()
 
     def _next(self) -> None:
         if self.is_active:
