@@ -32,6 +32,7 @@ _KEPT = 4096
 _ANY = b"*"
 _REST = b">"
 _AS_MQTT = b"$MQTT.pub."
+_RETAINED = b"$MQTT.rmsgs."
 
 
 class Predicates(NamedTuple):
@@ -57,34 +58,18 @@ def predicates(permissions: Permissions | None) -> Predicates:
 
 @lru_cache(maxsize=_KEPT)
 def client_predicates(permissions: Permissions | None) -> Predicates:
-    """The same for a client, which must not get around a deny list by the subjects of MQTT."""
+    """The same for a client, whose deny list also covers what a consumer delivers from the retained
+    messages of MQTT."""
     plain = predicates(permissions)
-    if permissions is None or not (permissions.publish_deny or permissions.subscribe_deny):
+    if (may_deliver := plain.deliver) is None:
         return plain
-    may_publish, may_deliver = plain.publish, plain.deliver
-
-    def publish(subject: bytes) -> bool:
-        assert may_publish is not None
-        return may_publish(subject) and _allows_copy(subject, may_publish)
 
     def deliver(subject: bytes, queue: bytes) -> bool:
-        assert may_deliver is not None
-        return may_deliver(subject, queue) and _allows_copy(subject, may_deliver, queue)
+        return may_deliver(subject, queue) and (
+            not subject.startswith(_RETAINED) or may_deliver(subject[len(_RETAINED) :], queue)
+        )
 
-    return plain._replace(
-        publish=publish if may_publish and permissions.publish_deny else may_publish,
-        deliver=deliver if may_deliver else None,
-    )
-
-
-def _allows_copy(subject: bytes, allows: Callable[..., bool], *more: bytes) -> bool:
-    if not subject.startswith(b"$MQTT."):
-        return True
-    _, kind, *rest = subject.split(b".", 2)
-    if rest and kind in (b"msgs", b"rmsgs", b"pub"):
-        return allows(*rest, *more)
-    # servers exchange messages of any subject there
-    return kind not in (b"store", b"JSA")
+    return plain._replace(deliver=deliver)
 
 
 _NOTHING_FORBIDDEN = Predicates(None, None, None)

@@ -19,6 +19,7 @@ _NAME_LENGTH = 8
 #: Subjects on which the server itself publishes or subscribes.
 _RESERVED = re.compile(
     rb"_R_\.|_GR_\.|\$GR\.|\$JS\.(?:API|ACK|FC|SNAPSHOT|EVENT)(?:\.|\Z)|\$JS\.[^.]+\.API(?:\.|\Z)"
+    rb"|\$MQTT\.(?:msgs|rmsgs|store|JSA)\."
 )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pubsub.values.digests import short_hash
 
 __all__ = [
+    "LONGEST_QUEUED",
     "MESSAGES",
     "PUBLISH",
     "RETAINED",
@@ -24,6 +25,9 @@ RETAINED = b"$MQTT.rmsgs."
 PUBLISH = b"$MQTT.pub."
 #: Answers to a server. MQTT clients cannot subscribe to them, unlike to ``_INBOX.``.
 SERVERS = b"$MQTT.JSA."
+
+#: The longest subject of a message for a session. A stream takes 65,535 bytes, with the prefix.
+LONGEST_QUEUED = 65_400
 
 
 def address(domain: str, stream: str, created: str) -> bytes:

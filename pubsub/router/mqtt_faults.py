@@ -5,8 +5,9 @@ from __future__ import annotations
 from pubsub.errors import ClientFault, go_quote
 from pubsub.wire.mqtt.packets import name_of
 from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
+from pubsub.wire.mqtt.topics import MAX_LEVELS
 
-__all__ = ["bad_alias", "long_topic", "not_committed", "wrong_packet"]
+__all__ = ["bad_alias", "check_levels", "not_committed", "wrong_packet"]
 
 
 def bad_alias(alias: int, highest: int) -> MqttFault:
@@ -16,10 +17,10 @@ def bad_alias(alias: int, highest: int) -> MqttFault:
     return MqttFault(Reason.TOPIC_ALIAS_INVALID, f"topic alias {alias}; the highest is {highest}")
 
 
-def long_topic(size: int, limit: int) -> MqttFault:
-    """A subject is longer than NATS clients and other servers expect."""
-    detail = f"the subject of a topic has {size} bytes; max_control_line is {limit}"
-    return MqttFault(Reason.TOPIC_NAME_INVALID, detail)
+def check_levels(subject: bytes) -> None:
+    """Refuse the subject of a topic with too many levels."""
+    if subject.count(b".") >= MAX_LEVELS:
+        raise MqttFault(Reason.TOPIC_NAME_INVALID, f"a topic has more than {MAX_LEVELS} levels")
 
 
 def wrong_packet(kind: int, packet_id: int) -> MqttFault:

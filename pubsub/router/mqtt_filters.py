@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from pubsub.router.mqtt_interfaces import Grant
 from pubsub.router.subjects import overlaps, token_count
 from pubsub.wire.mqtt.reasons import Reason
-from pubsub.wire.mqtt.topics import RESERVED, Filter
+from pubsub.wire.mqtt.topics import MAX_LEVELS, RESERVED, Filter
 
 if TYPE_CHECKING:
     from pubsub.interfaces import ILink, RouterSettings
@@ -78,9 +78,7 @@ class MqttFilters:
     ) -> Reason | None:
         """Why the client cannot have this subscription."""
         link, key, subjects = self._link, _key_of(wanted), wanted.subjects
-        if len(key) > settings.max_control_line or (
-            0 < settings.max_sub_tokens < token_count(wanted.subject)
-        ):
+        if token_count(wanted.subject) > (max(settings.max_sub_tokens, 0) or MAX_LEVELS):
             return Reason.TOPIC_FILTER_INVALID
         if key.startswith(RESERVED) or (
             allows is not None and not all(allows(each, wanted.queue) for each in subjects)

@@ -46,7 +46,7 @@ __all__ = ["MessageTrace", "MessageTracer"]
 #: nats-server's numbers of the kinds of connections
 _KINDS = {PeerKind.CLIENT: 0, PeerKind.ROUTE: 1, PeerKind.GATEWAY: 2, PeerKind.LEAF: 4}
 #: Subjects that only servers may use.
-_RESERVED = (b"_GR_.", b"$GR.", b"$NRG.")
+_RESERVED = (b"_GR_.", b"$GR.", b"$NRG.", b"$MQTT.")
 #: The maximum number of deliveries in a report: a message can have a million.
 MOST_DELIVERIES = 1000
 

@@ -15,6 +15,7 @@ __all__ = [
     "CALLED_BACK",
     "COUNTED",
     "LIMITED",
+    "LONGEST_CACHED",
     "MQTT",
     "PARSED",
     "SERVER",
@@ -66,6 +67,9 @@ SERVER = 32
 SUPERCLUSTER = 64
 #: The client speaks MQTT. No kind has this bit: ``IMqttRouter.mqtt_link`` adds it.
 MQTT = 128
+
+#: The longest subject in caches, which count only entries. An MQTT topic can be 50 times as long.
+LONGEST_CACHED = 4096
 
 
 class PeerKind(enum.IntEnum):

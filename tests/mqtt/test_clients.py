@@ -94,17 +94,17 @@ def test_the_will_is_published_at_each_end_without_disconnect(start: Start) -> N
 def test_connack_tells_the_limits_of_the_server(start: Start) -> None:
     limits = "max_keepalive: 60s, session_expiry: 10s, receive_maximum: 7, max_topic_aliases: 3"
     qos = "reject_qos2_publish: true, downgrade_qos2_subscribe: true"
-    site = start("max_payload: 500", mqtt=f"{limits}, {qos}")
+    site = start("max_payload: 2000", mqtt=f"{limits}, {qos}")
     device = site.session("a", 5)
     expected = struct.pack(
-        ">BHBHBIBIBHBB", 0x22, 3, 0x13, 60, 0x11, 10, 0x27, 500, 0x21, 7, 0x24, 1
+        ">BHBHBIBIBHBB", 0x22, 3, 0x13, 60, 0x11, 10, 0x27, 1488, 0x21, 7, 0x24, 1
     )
     assert device.properties == expected
     assert device.subscribe("t", options=2) == [1]
     device.offer("t", b"", 4)
     assert device.end() == 0x9B
     device = site.device(version=5)
-    device.offer("t", bytes(501), 0)
+    device.offer("t", bytes(1482), 0)
     assert device.end() == 0x95
 
 

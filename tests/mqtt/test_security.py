@@ -61,20 +61,43 @@ def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) ->
     assert (few.end(), sender.publish("t")) == (0x87, 0)
 
 
+@pytest.mark.parametrize("router", ["auto", "python"])
+def test_nats_clients_neither_read_nor_forge_what_servers_send(start: Start, router: str) -> None:
+    site = start(f"router: {router}")
+    nats, other = site.nats(), site.nats()
+    nats.subscribe(">")
+    nats.subscribe("*.msgs.*")
+    device = site.session("a", will=LastWill("will"))
+    device.subscribe("t")
+    device.publish("t", retain=True)
+    device.publish("last")
+    while (subject := nats.receive()[0]) != "last":
+        assert not subject.startswith("$MQTT.")
+    assert "error" not in other.request("$JS.API.STREAM.CREATE.S", {"name": "S"})
+    for rest in ("msgs.t", "rmsgs.t", "store.x", "JSA.x.c.1"):
+        subject = f"$MQTT.{rest}"
+        other.publish(subject, b"forged")
+        other.publish("$JS.API.INFO", b"", reply=subject)
+        other.socket.sendall(f"SUB {subject} 1\r\n".encode())
+        assert {other.line()[:27] for _ in range(3)} == {b"-ERR 'Permissions Violation"}
+        consumer = {"stream_name": "S", "config": {"deliver_subject": subject}}
+        assert "error" in other.request("$JS.API.CONSUMER.CREATE.S", consumer)
+    assert (device.payloads(1), device.unread()) == ([b"x"], 0)
+
+
 def test_a_deny_list_of_a_nats_client_covers_the_copies(start: Start) -> None:
     denied = "permissions: {publish: {deny: secret}, subscribe: {deny: secret}}"
     users = f"[{{user: all, password: secret}}, {{user: most, password: secret, {denied}}}]"
     site = start(f"authorization {{ users: {users} }}", mqtt="no_auth_user: all")
-    nats = site.nats("most")
-    nats.subscribe("$MQTT.>")
-    device = site.session("a")
+    nats, device = site.nats("most"), site.device()
     device.publish("secret", retain=True)
-    device.subscribe("secret")
-    device.publish("open")
-    assert nats.receive()[0] == "$MQTT.msgs.open"
-    for subject in ("msgs.secret", "rmsgs.secret", "pub.secret", "store.x", "JSA.x.c.1"):
-        nats.publish(f"$MQTT.{subject}", b"")
-        assert nats.line().startswith(b"-ERR 'Permissions Violation")
+    device.publish("open", retain=True)
+    consumer = {"stream_name": "$MQTT_rmsgs", "config": {"deliver_subject": "to"}}
+    nats.subscribe("to")
+    assert "error" not in site.nats("all").request("$JS.API.CONSUMER.CREATE.$MQTT_rmsgs", consumer)
+    assert nats.receive()[0] == "$MQTT.rmsgs.open"
+    nats.publish("$MQTT.pub.secret", b"")
+    assert nats.line().startswith(b"-ERR 'Permissions Violation")
 
 
 def test_accounts_have_their_own_sessions_and_imports_reach_them(start: Start) -> None:

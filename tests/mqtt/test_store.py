@@ -70,6 +70,12 @@ class Inside:
     def stream(self, name: str = "state") -> Any:
         return self.call(lambda server: server.jetstream.accounts["$G"].streams[f"$MQTT_{name}"])
 
+    def publish(self, subject: str, payload: bytes, reply: str = "", headers: str = "") -> None:
+        """Publish as a server does, which may use the subjects below ``$MQTT.``."""
+        block = f"NATS/1.0\r\n{headers}\r\n\r\n".encode() if headers else b""
+        message = subject.encode(), payload, reply.encode(), block
+        self.call(lambda server: server.mqtt.broker.account("$G").publisher.publish(*message))
+
     def device(self, client_id: str = "a", version: int = 4, **fields: Any) -> closing[Device]:
         return closing(Device(self.port, version).connect(client_id, **fields))
 
@@ -115,7 +121,7 @@ def test_a_late_clean_start_spares_a_newer_session(tmp_path: Path, age: int, is_
         with inside.device(clean=False) as device:
             device.subscribe("t")
         address = inside.stream().service.address.decode()
-        nats.publish(address, encode((b"$MQTT.JSA.x", 1, [("attach", 1, request)])))
+        inside.publish(address, encode((b"$MQTT.JSA.x", 1, [("attach", 1, request)])))
         nats.request("$MQTT.pub.t")
         assert is_kept == bool(inside.stream().service.state.named)
 
@@ -145,9 +151,13 @@ def test_nonsense_on_the_subjects_of_the_store_harms_no_session(tmp_path: Path) 
         )
         for number in range(1, 2000):
             data = encode((b"$MQTT.JSA.x", number, _random(chance, TO_STORE[2])))
-            nats.publish(store, data)
-            nats.publish(chance.choice([store, retained]), data[: chance.randrange(len(data))], "r")
-            nats.publish("$MQTT.msgs.t", b"", headers=f"Nmqtt-Pub:{number % 4}\r\nNmqtt-Session:x")
+            inside.publish(store, data)
+            inside.publish(
+                chance.choice([store, retained]), data[: chance.randrange(len(data))], "r"
+            )
+            inside.publish(
+                "$MQTT.msgs.t", b"", headers=f"Nmqtt-Pub:{number % 4}\r\nNmqtt-Session:x"
+            )
         assert nats.request("$MQTT.pub.own", 1)["seq"]
     with _running(tmp_path) as inside, inside.device(clean=False) as device:
         assert device.payloads(1) == [b"1"]

@@ -61,6 +61,8 @@ def _check_size(subject: bytes, headers: bytes, payload: bytes) -> None:
     """Refuse a message that is too large for every stream."""
     if len(subject) + len(headers) + len(payload) > h.LARGEST:
         raise ApiError(errors.STREAM_STORE_FAILED, "message too large")
+    if len(subject) > h.MAX_SUBJECT:
+        raise ApiError(errors.STREAM_STORE_FAILED, "subject too long")
     if len(headers) > h.MAX_HEADERS:
         raise ApiError(errors.STREAM_HEADER_EXCEEDS_MAXIMUM)
 

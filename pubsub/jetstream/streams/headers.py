@@ -20,6 +20,7 @@ __all__ = [
     "INCREMENT",
     "LARGEST",
     "MAX_HEADERS",
+    "MAX_SUBJECT",
     "MSG_ID",
     "NOT_A_NUMBER",
     "NO_EXPIRY",
@@ -69,6 +70,8 @@ _SECOND = 1_000_000_000
 LARGEST = 32 * 1024 * 1024
 #: the maximum bytes of all headers of a message
 MAX_HEADERS = 65_535
+#: A stored message has two bytes for the length of its subject.
+MAX_SUBJECT = 65_535
 #: the value of an invalid number: it equals no sequence
 NOT_A_NUMBER = 2**64 - 1
 #: ``Nats-TTL: never``

@@ -39,6 +39,7 @@ from pubsub.wire.info import new_nonce
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.properties import Property
 from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
+from pubsub.wire.mqtt.topics import MAX_LEVELS
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -55,6 +56,9 @@ __all__ = ["MqttProtocol", "MqttWebSocketProtocol"]
 #: The longest string or payload of a will. CONNECT may have two such, besides its credentials; a
 #: PUBLISH of MQTT 3 one besides ``max_payload``.
 _FIELD = 65_537
+#: ``max_payload`` also counts the headers that the server adds to a message and its copies. The
+#: Maximum Packet Size leaves room for them.
+_HEADERS = 512
 #: Seconds for CONNECT if no credentials are needed: devices have slow networks.
 _CONNECT_SECONDS = 10.0
 #: Only the server may publish on these.
@@ -235,7 +239,7 @@ class MqttProtocol(ClientProtocol):
         """Check a will now, since the client is gone when it is published."""
         link, hook = self.link, self.broker.hook()
         assert link is not None
-        if len(will.subject) > self.context.options.max_control_line:
+        if will.subject.count(b".") >= MAX_LEVELS:
             return Reason.TOPIC_NAME_INVALID
         if 0 <= link.options.max_payload < len(will.headers) + len(will.payload):
             return Reason.PACKET_TOO_LARGE
@@ -255,7 +259,7 @@ class MqttProtocol(ClientProtocol):
         properties = None
         if self.version == 5:
             session.inbox = session.account.create_inbox(session)
-            largest = max(link.options.max_payload, 1)
+            largest = self.mqtt.max_packet
             properties = connect.announced(request, options, session.client_id, largest)
         link.write(packets.connack(self.version, Reason.SUCCESS, is_present, properties))
         settings = connect.settings_of(request, options, session.name, session.inbox)
@@ -269,7 +273,11 @@ class MqttProtocol(ClientProtocol):
         """Apply the limits, also to the size of packets."""
         if self.named and self.link is not None:
             super().apply_options()
-            self.mqtt.max_packet = self.link.options.max_payload + _FIELD
+            most = self.link.options.max_payload
+            if self.version == 5:
+                self.mqtt.max_packet = max(most - _HEADERS, most // 2, 1)
+            else:
+                self.mqtt.max_packet = most + _FIELD + _HEADERS
 
     # AUTH
 
@@ -372,9 +380,12 @@ class MqttProtocol(ClientProtocol):
                 reason = Reason.USE_ANOTHER_SERVER
             if not self.is_accepted:
                 is_known = reason not in _ONLY_IN_DISCONNECT
-                self.send(
-                    packets.connack(self.version, reason if is_known else Reason.SERVER_UNAVAILABLE)
+                packet = packets.connack(
+                    self.version, reason if is_known else Reason.SERVER_UNAVAILABLE
                 )
+                given = self.request.properties if self.request is not None else {}
+                if len(packet) <= given.get(Property.MAXIMUM_PACKET_SIZE, len(packet)):
+                    self.send(packet)
             elif self.version == 5:
                 self.send(packets.disconnect(reason))
         super().close(state)

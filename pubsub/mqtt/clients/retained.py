@@ -10,6 +10,7 @@ from twisted.logger import LogLevel
 
 from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES
 from pubsub.mqtt.encoding import decode, encode, unpack_texts
+from pubsub.mqtt.names import LONGEST_QUEUED
 from pubsub.wire.mqtt.headers import qos_of
 from pubsub.wire.mqtt.packets import RETAIN
 
@@ -94,6 +95,8 @@ class RetainedReader:
         qos, identifiers = options & 3, (identifier,) if identifier else ()
         for subject, headers, payload in zip(texts, texts, texts, strict=False):
             flags = min(qos, qos_of(headers)) << 1 | RETAIN if qos else RETAIN
+            if session.name and len(subject) > LONGEST_QUEUED:
+                flags = RETAIN
             if session.name and flags != RETAIN:
                 is_stored = True
                 session.send("put", subject, headers, payload, flags, identifier)

@@ -14,6 +14,7 @@ from twisted.logger import Logger, LogLevel
 
 from pubsub.errors import ClosedState, go_quote
 from pubsub.mqtt.clients.retained import RetainedReader
+from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
 from pubsub.wire.mqtt.topics import Filter, parse_filter
@@ -21,6 +22,7 @@ from pubsub.wire.mqtt.topics import Filter, parse_filter
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
+    from pubsub.config.options import Options
     from pubsub.mqtt.clients.session import ClientSession
     from pubsub.steps import Steps
 
@@ -68,11 +70,19 @@ def _is_stored(session: ClientSession, wanted: Filter) -> bool:
     return bool(session.name or wanted.queue)
 
 
+def _reaches_other_servers(options: Options, wanted: Filter) -> bool:
+    """Another server would close its link for a longer line."""
+    fits = len(wanted.subject) + len(wanted.queue) <= LINE_FACTOR * options.max_control_line
+    return fits or not (options.has_links or options.workers != 1)
+
+
 def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) -> int:
     """Subscribe the link, and return the reason code."""
     is_stored, is_new = _is_stored(session, wanted), wanted not in session.filters
     size = session.filter_bytes + is_new * (len(wanted.subject) + len(wanted.queue))
-    if is_stored and (len(session.filters) + is_new > MAX_FILTERS or size > _MAX_FILTER_BYTES):
+    if not _reaches_other_servers(session.client.context.options, wanted):
+        reason = Reason.TOPIC_FILTER_INVALID
+    elif is_stored and (len(session.filters) + is_new > MAX_FILTERS or size > _MAX_FILTER_BYTES):
         reason = Reason.QUOTA_EXCEEDED
     elif is_stored and not (session.name or session.is_attached):
         reason = Reason.UNSPECIFIED_ERROR

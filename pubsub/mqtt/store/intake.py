@@ -11,6 +11,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_link
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.answers import Answers
+from pubsub.mqtt.names import LONGEST_QUEUED
 from pubsub.mqtt.store.queues import publisher_of
 
 if TYPE_CHECKING:
@@ -89,6 +90,8 @@ class SessionIntake:
         tables = queues.index.match(subject)
         try:
             if tables:
+                if len(subject) > LONGEST_QUEUED:
+                    raise ApiError(errors.STREAM_STORE_FAILED, "subject too long")
                 size = self._stream.store.size_of(subject, headers, payload) + 2
                 if size > self._space:
                     raise ApiError(errors.INSUFFICIENT_RESOURCES)

@@ -20,6 +20,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from pubsub import errors
+from pubsub.values.links import LONGEST_CACHED
 
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
@@ -424,7 +425,7 @@ cdef bytes map_in_account(Account* account, bytes subject):
     answer = known.get(subject)
     if answer is None:
         answer, always = (<object>account.mapper).map(subject)
-        if always:
+        if always and len(subject) <= LONGEST_CACHED:
             if len(known) >= MAPPED:
                 known.clear()
             known[subject] = answer
@@ -453,6 +454,9 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     cdef int hdr = m.hdr if m.hdr > 0 else 0
     cdef bint client = conn.capabilities & LIMITED
     if (client and is_gateway_reply(m.subject, m.slen)) or (
+        client and starts_with(m.subject, m.slen, b"$MQTT.", 6)
+        and not starts_with(m.subject, m.slen, b"$MQTT.pub.", 10)
+    ) or (
         conn.publish_check != NULL
         and not may_publish(conn, m.subject, m.slen, h)
     ) or (client and starts_with(m.subject, m.slen, b"$NRG.", 5)):
@@ -461,6 +465,7 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     if client and m.rlen and (
         starts_with(m.reply, m.rlen, b"_R_.", 4) or starts_with(m.reply, m.rlen, b"$JS.", 4)
         or is_gateway_reply(m.reply, m.rlen) or starts_with(m.reply, m.rlen, b"$NRG.", 5)
+        or starts_with(m.reply, m.rlen, b"$MQTT.", 6)
     ):
         report_fault(conn, errors.ReplyPermissionViolation(m.reply[:m.rlen]))
         return 1

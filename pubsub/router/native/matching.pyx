@@ -40,13 +40,15 @@ from pubsub.router.native.text cimport has_empty_token, starts_with
 from pubsub.router.native.trie cimport child_for
 from pubsub.router.native.turns cimport spend
 from pubsub.router.native.types cimport (
-    CALLED_BACK, DOORKEEPER, MAX_CACHED, ORDINARY, SERVICE, SHADOW, SUPERCLUSTER, Account, Core,
-    Node, Result, Sub, SubList, TrieNode,
+    CALLED_BACK, DOORKEEPER, LIMITED, MAX_CACHED, ORDINARY, SERVICE, SHADOW, SUPERCLUSTER, Account,
+    Core, Node, Result, Sub, SubList, TrieNode,
 )
 
 cdef enum:
     # The longest common beginning of subjects with a shared result.
     LONGEST_SHARED = 126
+    # The topic of an MQTT client can be 50 times as long, and the cache counts only entries.
+    LONGEST_CACHED = 4096
     # The results that are dropped from a full cache at once. Each takes up to a microsecond.
     SWEPT = 256
 
@@ -134,11 +136,13 @@ cdef Result* make_grouped_result(Core* core) except NULL:
 
 
 cdef int gather_for_servers(
-    Account* account, Node* node, const char* subject, int length
+    Account* account, Node* node, const char* subject, int length, bint is_mqtt
 ) except -1:
-    """Gather for a subject below ``$NRG.``: only what servers have subscribed below that token."""
+    """Gather for a subject below ``$NRG.`` or ``$MQTT.``: only what servers have subscribed below
+    that token. Those of MQTT also reach leaf nodes and other accounts."""
+    cdef int first = 5 if is_mqtt else 4
     cdef Core* core = account.core
-    cdef TrieNode* below = child_for(account.root, subject, 4, &core.hash_key)
+    cdef TrieNode* below = child_for(account.root, subject, first, &core.hash_key)
     cdef Sub* sub
     cdef size_t kept = 0
     cdef size_t i
@@ -146,14 +150,18 @@ cdef int gather_for_servers(
     if node != NULL and node.subs.count:
         gather(core, &node.subs)
     if below != NULL:
-        match_trie(account, below, subject + 5, length - 5)
+        match_trie(account, below, subject + first + 1, length - first - 1)
     for i in range(core.scratch_len):
         sub = core.scratch[i]
-        if sub.role in (SHADOW, SERVICE):
+        if is_mqtt:
+            if sub.role != SERVICE and sub.conn.capabilities & LIMITED:
+                continue
+        elif sub.role in (SHADOW, SERVICE) or not (
+            sub.conn.capabilities & (CALLED_BACK | SUPERCLUSTER)
+        ):
             continue
-        if sub.conn.capabilities & (CALLED_BACK | SUPERCLUSTER):
-            core.scratch[kept] = sub
-            kept += 1
+        core.scratch[kept] = sub
+        kept += 1
     core.scratch_len = kept
     return 0
 
@@ -166,7 +174,9 @@ cdef Result* compute_result(
     core.scratch_len = 0
     core.after_compared = length
     if account.is_system and starts_with(subject, length, b"$NRG.", 5):
-        gather_for_servers(account, node, subject, length)
+        gather_for_servers(account, node, subject, length, False)
+    elif starts_with(subject, length, b"$MQTT.", 6):
+        gather_for_servers(account, node, subject, length, True)
     else:
         if units < 0:
             return NULL
@@ -400,7 +410,9 @@ cdef inline Result* cache_result(
     Account* account, Node* node, const char* subject, int length, uint64_t h, Result* result
 ) except NULL:
     cdef Core* core = account.core
-    if node == NULL and core.cache and (core.presumption_made or occurred(account, h)):
+    if node == NULL and core.cache and (
+        core.presumption_made or (length <= LONGEST_CACHED and occurred(account, h))
+    ):
         if account.cached >= MAX_CACHED:
             sweep_cached(account, MAX_CACHED - SWEPT)
         node = add_node(account, subject, length, h)

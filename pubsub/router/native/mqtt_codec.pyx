@@ -67,7 +67,7 @@ cdef Span behind(Span text, const char* mark) noexcept:
 
 
 cdef bint is_text(Span text) noexcept:
-    """Whether a field is complete, and UTF-8 without U+0000."""
+    """Whether a field is complete, and UTF-8 without control characters and non-characters."""
     cdef const uint8_t* p = <const uint8_t*>text.data
     cdef size_t at = 0
     cdef size_t more
@@ -76,12 +76,12 @@ cdef bint is_text(Span text) noexcept:
     while at < text.size:
         code = p[at]
         at += 1
-        if 0 < code < 0x80:
+        if 0x20 <= code < 0x7F:
             continue
         more = 1 if code < 0xE0 else 2 if code < 0xF0 else 3
         if not 0xC0 <= code < 0xF8 or more > text.size - at:
             return False
-        least = 0x80 if more == 1 else 0x800 if more == 2 else 0x10000
+        least = 0xA0 if more == 1 else 0x800 if more == 2 else 0x10000
         code &= 0x3F >> more
         while more:
             if p[at] & 0xC0 != 0x80:
@@ -90,6 +90,8 @@ cdef bint is_text(Span text) noexcept:
             at += 1
             more -= 1
         if not least <= code <= 0x10FFFF or 0xD800 <= code <= 0xDFFF:
+            return False
+        if 0xFDD0 <= code <= 0xFDEF or code & 0xFFFE == 0xFFFE:
             return False
     return p != NULL and text.size <= MAX_STRING
 
@@ -226,7 +228,7 @@ cdef bint put_subject(Buffer* out, Span topic) except -1:
         if p[i] == c'.':
             at[0] = at[1] = c'/'
             at += 2
-        elif p[i] in b" \t\r\n\f\x7f" or (
+        elif p[i] == c' ' or (
             p[i] in b"*>" and is_first and (i + 1 == topic.size or p[i + 1] == c'/')
         ):
             at = write_escape(at, c'/', p[i])

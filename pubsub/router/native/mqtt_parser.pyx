@@ -14,12 +14,13 @@ from libc.string cimport memcpy
 from zope.interface import classImplements
 
 from pubsub.errors import ClientFault, MaximumPayloadViolation
-from pubsub.router.mqtt_faults import bad_alias, long_topic
+from pubsub.router.mqtt_faults import bad_alias, check_levels
 from pubsub.router.mqtt_filters import MqttFilters
 from pubsub.router.mqtt_interfaces import IMqttLink
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.fields import MAX_VARINT
 from pubsub.wire.mqtt.reasons import MqttFault, Reason, malformed, protocol_error
+from pubsub.wire.mqtt.topics import MAX_LEVELS
 
 from pubsub.router.native.faults cimport report_slow_consumer
 from pubsub.router.native.mqtt_codec cimport (
@@ -41,6 +42,8 @@ from pubsub.router.native.types cimport MQTT, Conn
 cdef enum:
     CONNECT = 1
     PINGREQ = 12
+
+cdef size_t most_levels = MAX_LEVELS
 
 
 cdef class NativeMqttLink(MqttPublisher):
@@ -197,10 +200,11 @@ cdef int read_publish(NativeMqttLink client, int first, Span body) except -1:
             packets.check_first_byte(first, body.data[:body.size], client.version)
             packets.parse_publish(first, body.data[:body.size], client.version)
             raise AssertionError("the two codecs disagree about a PUBLISH")
-        if names.size > <size_t>conn.core.max_control_line:
-            raise long_topic(names.size, conn.core.max_control_line)
+        if names.size > 2 * most_levels:
+            check_levels(names.data[:names.size])
         if routing.alias >= 0:
             use_alias(client, routing.alias, &names)
+            spend(conn.core, names.size >> 6)
         if first >> 1 & 3 > client.max_qos:
             raise MqttFault(Reason.QOS_NOT_SUPPORTED)
         if first & RETAIN and not client.tickets.retained:
@@ -293,6 +297,8 @@ cdef inline bint read_packet(NativeMqttLink client, Span* rest) except -1:
     cdef size_t last = 1
     if client.is_new and p[0] >> 4 != CONNECT:
         raise protocol_error("the first packet is not CONNECT")
+    if p[0] < 0x10:
+        packets.parse_length(rest.data[:1], client.max_packet)
     while True:
         if last == rest.size:
             return False

@@ -23,6 +23,8 @@ cdef enum:
     # Cached results, about 130 bytes each; then the cache is emptied. As many as cached results of
     # matching: with fewer, the predicates would run again for subjects whose results are cached.
     MOST = 65536
+    # The longest subject with a cached result; the topic of an MQTT client can be far longer.
+    LONGEST = 4096
     # nats-server's replyPermLimit: remove outdated replies after so many new ones, or after a
     # second.
     PRUNE_AFTER = 4096
@@ -146,6 +148,8 @@ cdef int keep_answer(
     # The predicate ran: the table may be another one than before.
     cdef Decision fresh
     cdef char* copy = fresh.held
+    if length > LONGEST:
+        return 0
     if self.count >= MOST:
         forget(self)
     elif self.count * 2 >= self.mask + 1:

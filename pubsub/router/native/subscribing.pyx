@@ -70,7 +70,10 @@ cdef int subscribe(
     if (
         conn.subscribe_check != NULL
         and not (<object>conn.subscribe_check)(<bytes>subject[:slen], <bytes>queue[:qlen])
-    ) or (conn.capabilities & LIMITED and qlen == 5 and memcmp(queue, b"_sys_", 5) == 0):
+    ) or (conn.capabilities & LIMITED and (
+        (qlen == 5 and memcmp(queue, b"_sys_", 5) == 0)
+        or (slen >= 6 and memcmp(subject, b"$MQTT.", 6) == 0)
+    )):
         report_fault(conn, errors.SubscriptionPermissionViolation(subject[:slen], queue[:qlen]))
         return 0
     if (

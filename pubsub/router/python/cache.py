@@ -15,6 +15,8 @@ from __future__ import annotations
 
 from typing import Generic, TypeVar
 
+from pubsub.values.links import LONGEST_CACHED
+
 __all__ = ["MAX_RESULTS", "ResultCache"]
 
 #: nats-server keeps 1024 per account and 512 more per connection; here one table serves
@@ -42,6 +44,8 @@ class ResultCache(Generic[Result]):
 
     def keep(self, subject: bytes, result: Result) -> None:
         """Store ``result`` if there is room, or if ``subject`` was used before."""
+        if len(subject) > LONGEST_CACHED:
+            return
         if len(self.results) >= self._limit:
             if subject not in self._seen:
                 if len(self._seen) >= self._limit:

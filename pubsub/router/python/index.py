@@ -23,6 +23,7 @@ from pubsub.steps import Steps, collect, for_each, sort
 __all__ = [
     "BRIEF",
     "CONSENSUS",
+    "FOR_MQTT",
     "NOTHING",
     "UNLIMITED",
     "Entry",
@@ -33,6 +34,8 @@ __all__ = [
 
 #: In the system account, subjects that begin so are only for the servers of a cluster.
 CONSENSUS = b"$NRG."
+#: Servers exchange the sessions and messages of MQTT below this; clients receive none of that.
+FOR_MQTT = b"$MQTT."
 #: A limit for matching that is never reached.
 UNLIMITED = sys.maxsize
 #: A limit for matching that cannot be interrupted.
@@ -78,6 +81,11 @@ class Entry:
     def local(self) -> bool:
         """Whether the entry belongs to a client of its account, here or at a leaf node."""
         return not self.uncounted
+
+    @property
+    def is_of_client(self) -> bool:
+        """Whether a client of this server has subscribed."""
+        return False
 
     @property
     def is_of_server(self) -> bool:
@@ -240,7 +248,7 @@ class SubscriptionIndex:
         """
         if has_empty_token(subject):
             return NOTHING
-        if self.is_system and subject.startswith(CONSENSUS):
+        if subject.startswith((CONSENSUS, FOR_MQTT) if self.is_system else FOR_MQTT):
             return self._match_for_servers(subject)
         found: list[Node] = []
         node = self._literals.get(subject)
@@ -272,7 +280,7 @@ class SubscriptionIndex:
             _follow([(self._root.tokens[row[0]], 1)], row, found, UNLIMITED)
         allowed = Node()
         for entry in sorted(chain.from_iterable(found), key=_serial):
-            if entry.is_of_server:
+            if not entry.is_of_client if subject.startswith(FOR_MQTT) else entry.is_of_server:
                 allowed.add(entry)
         return _merge([allowed])
 
@@ -280,7 +288,7 @@ class SubscriptionIndex:
         """The same as :meth:`match`, in steps."""
         if has_empty_token(subject):
             return NOTHING
-        if self.is_system and subject.startswith(CONSENSUS):
+        if subject.startswith((CONSENSUS, FOR_MQTT) if self.is_system else FOR_MQTT):
             return self._match_for_servers(subject)
         found = [self._literals[subject]] if subject in self._literals else []
         paths, row, newest = [(self._root, 0)], subject.split(b"."), self._newest

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pubsub.interfaces import ISubjectMapper
+from pubsub.values.links import LONGEST_CACHED
 
 __all__ = ["MAX_MAPPED", "Mapping"]
 
@@ -25,7 +26,7 @@ class Mapping:
         mapped = known.get(subject)
         if mapped is None:
             mapped, always = self._mapper.map(subject)
-            if always:
+            if always and len(subject) <= LONGEST_CACHED:
                 if len(known) >= MAX_MAPPED:
                     del known[next(iter(known))]
                 known[subject] = mapped

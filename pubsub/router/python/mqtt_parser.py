@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from zope.interface import implementer
 
 from pubsub.errors import ClientFault, MaximumPayloadViolation, SlowConsumer
-from pubsub.router.mqtt_faults import bad_alias, long_topic
+from pubsub.router.mqtt_faults import bad_alias, check_levels
 from pubsub.router.mqtt_interfaces import IMqttHandler, IMqttLink, ITickets, MqttSettings
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import untraced
@@ -132,9 +132,7 @@ class PythonMqttLink(MqttPublisher):
 
     def _subject_of(self, packet: packets.Publish) -> bytes:
         subject = to_subject(packet.topic) if packet.topic else b""
-        limit = self.link.router.settings.max_control_line
-        if len(subject) > limit:
-            raise long_topic(len(subject), limit)
+        check_levels(subject)
         alias = packet.properties.get(Property.TOPIC_ALIAS)
         if alias is not None:
             subject = subject or self._aliases_in.get(alias, b"")

@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable
 
 from pubsub.interfaces import ResponsePermission
+from pubsub.values.links import LONGEST_CACHED
 
 __all__ = ["MAX_DECISIONS", "PRUNE_AFTER", "Decisions", "AllowedReplies"]
 
@@ -37,6 +38,8 @@ class Decisions:
         answer = known.get(question)
         if answer is None:
             answer = bool(self._predicate(*question))
+            if len(question[0]) > LONGEST_CACHED:
+                return answer
             if len(known) >= MAX_DECISIONS:
                 del known[next(iter(known))]
             known[question] = answer

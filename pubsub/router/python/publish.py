@@ -15,7 +15,7 @@ from pubsub.router.python.gateway_replies import (
     lacks_interest,
     send_gateway_reply,
 )
-from pubsub.router.python.index import CONSENSUS, UNLIMITED, LongMatching
+from pubsub.router.python.index import CONSENSUS, FOR_MQTT, UNLIMITED, LongMatching
 from pubsub.router.python.latency_tracking import is_tracked, track_answer
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
@@ -42,8 +42,8 @@ __all__ = [
 _GATEWAY_REPLIES = (b"_GR_.", b"$GR.")
 
 #: Reply subjects that only servers may use: those of service imports, of JetStream (the answer to a
-#: request must not be another request), of consensus groups and of gateways.
-RESERVED_REPLIES = (b"_R_.", b"$JS.", CONSENSUS, *_GATEWAY_REPLIES)
+#: request must not be another request), of consensus groups, of MQTT and of gateways.
+RESERVED_REPLIES = (b"_R_.", b"$JS.", CONSENSUS, FOR_MQTT, *_GATEWAY_REPLIES)
 
 #: Answers of services: other servers may always publish them, since these subjects cannot be
 #: guessed.
@@ -232,6 +232,8 @@ def is_reserved(link: Link, subject: bytes) -> bool:
     """Whether only servers may publish on ``subject``."""
     if not link.capabilities & LIMITED:
         return False
+    if subject.startswith(FOR_MQTT):
+        return not subject.startswith(b"$MQTT.pub.")
     return _is_gateway_reply(subject) or subject.startswith(CONSENSUS)
 
 

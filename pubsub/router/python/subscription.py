@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.interfaces import SubscriptionInfo
 from pubsub.router.python.index import Entry
-from pubsub.values.links import CALLED_BACK, SUPERCLUSTER
+from pubsub.values.links import CALLED_BACK, LIMITED, SUPERCLUSTER
 
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account
@@ -63,6 +63,11 @@ class Subscription(Entry):
         if self.primary is not None or link.capabilities & SUPERCLUSTER:
             return False
         return not link.peer.spoke
+
+    @property
+    def is_of_client(self) -> bool:
+        """Whether a client of this server has subscribed."""
+        return bool(self.link.capabilities & LIMITED)
 
     @property
     def is_of_server(self) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from pubsub.wire.mqtt.reasons import malformed
 
 __all__ = ["MAX_STRING", "MAX_VARINT", "FieldReader", "is_text", "prefixed", "varint"]
@@ -10,14 +12,22 @@ __all__ = ["MAX_STRING", "MAX_VARINT", "FieldReader", "is_text", "prefixed", "va
 MAX_STRING = 0xFFFF
 MAX_VARINT = 0xFFFFFFF
 
+#: Control characters and non-characters. Clients may disconnect when they receive one, as those of
+#: mosquitto do, so one publisher could lock others out (MQTT 5, sections 1.5.4 and 5.4.9).
+_DISALLOWED = re.compile(
+    "[\0-\x1f\x7f-\x9f\ufdd0-\ufdef"
+    + "".join(chr(plane << 16 | low) for plane in range(17) for low in (0xFFFE, 0xFFFF))
+    + "]"
+)
+
 
 def is_text(data: bytes) -> bool:
     """Whether a packet can have these bytes as a string."""
     try:
-        data.decode()
+        text = data.decode()
     except UnicodeDecodeError:
         return False
-    return 0 not in data and len(data) <= MAX_STRING
+    return len(data) <= MAX_STRING and (text.isprintable() or not _DISALLOWED.search(text))
 
 
 def prefixed(data: bytes) -> bytes:
@@ -71,14 +81,17 @@ class FieldReader:
 
     def binary(self) -> bytes:
         """Bytes behind their length."""
-        high, low = self.take(2)
-        return self.take(high << 8 | low)
+        data, start = self._data, self._at + 2
+        self._at = end = start + int.from_bytes(data[start - 2 : start], "big")
+        if end > len(data):
+            raise malformed("a field is incomplete")
+        return data[start:end]
 
     def text(self) -> bytes:
         """A string."""
         data = self.binary()
         if not is_text(data):
-            raise malformed("a string is not UTF-8, or contains U+0000")
+            raise malformed("a string is not UTF-8, or has a control character or a non-character")
         return data
 
     def rest(self) -> bytes:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pubsub.wire.mqtt.fields import FieldReader, prefixed, varint
+from pubsub.wire.mqtt.fields import FieldReader, is_text, prefixed, varint
 from pubsub.wire.mqtt.properties import Properties, Property, read_properties, write_properties
 from pubsub.wire.mqtt.reasons import MqttFault, Reason, malformed, protocol_error
 from pubsub.wire.mqtt.topics import is_topic
@@ -45,8 +45,9 @@ _CLEAN, _WILL, _WILL_QOS, _WILL_RETAIN, _PASSWORD, _USERNAME = 2, 4, 24, 32, 64,
 #: The reason codes that a client may send.
 _OF_PUBLISH = frozenset(b"\x00\x10\x80\x83\x87\x90\x91\x97\x99")
 _OF_RELEASE = frozenset(b"\x00\x92")
-_OF_DISCONNECT = frozenset(b"\x00\x04\x80\x81\x82\x83\x90\x93\x94\x95\x96\x97\x98\x99")
 _OF_AUTH = frozenset(b"\x00\x18\x19")
+#: The client leaves anyway, and each code but 0 lets its will be published.
+_OF_DISCONNECT = frozenset(range(256))
 
 #: The codes of CONNACK before MQTT 5.
 _RETURN_CODES: dict[int, int] = {
@@ -126,6 +127,8 @@ def name_of(kind: int) -> str:
 
 def parse_length(start: bytes, max_packet: int) -> tuple[int, int] | None:
     """Where the body of a packet begins and ends, from up to five bytes; None if too few."""
+    if start[0] < 0x10:
+        raise protocol_error("there are no packets of type 0")
     size = 0
     for at, byte in enumerate(start[1:]):
         size |= (byte & 0x7F) << 7 * at
@@ -149,26 +152,28 @@ def check_first_byte(first: int, body: bytes, version: int) -> None:
         # MQTT 3.1 leaves these bits free.
         is_oldest = body.startswith(b"\0\6MQIsdp") if kind == CONNECT else version == 3
         valid = is_oldest or flags == (2 if kind in (PUBREL, SUBSCRIBE, UNSUBSCRIBE) else 0)
-    if kind and not valid:
+    if not valid and kind != CONNACK:
         raise malformed(f"{name_of(kind)} has the flags {flags:04b}")
-    if kind in (0, CONNACK, SUBACK, UNSUBACK, PINGRESP) or (kind == AUTH and version < 5):
+    if kind in (CONNACK, SUBACK, UNSUBACK, PINGRESP) or (kind == AUTH and version < 5):
         raise protocol_error(f"a client cannot send {name_of(kind)}")
 
 
 def connect_version(body: bytes) -> int:
     """The version in which to answer a CONNECT, even an invalid one."""
+    if body.startswith(b"\0\6MQIsdp"):
+        return 5 if body[8:9] > b"\5" else 4
     return 5 if body.startswith(b"\0\4MQTT") and body[6:7] >= b"\5" else 4
 
 
 def parse_connect(body: bytes) -> Connect:
     """Parse CONNECT. The caller decides about an empty client id."""
     fields = FieldReader(body)
-    versions, version = _PROTOCOLS.get(fields.binary()), fields.number(1)
+    versions, version = _PROTOCOLS.get(fields.binary()), fields.take(1)[0]
     if versions is None:
         raise malformed("the protocol is not MQTT")
     if version not in versions:
         raise MqttFault(Reason.UNSUPPORTED_PROTOCOL_VERSION, f"unknown protocol level {version}")
-    flags, keepalive = fields.number(1), fields.number(2)
+    flags, keepalive = divmod(fields.number(3), 0x10000)
     if (
         (version > 3 and flags & 1)
         or flags & _WILL_QOS == _WILL_QOS
@@ -182,7 +187,10 @@ def parse_connect(body: bytes) -> Connect:
         and Property.AUTHENTICATION_METHOD not in properties
     ):
         raise protocol_error("CONNECT has authentication data without a method")
-    client_id = fields.text()
+    client_id = fields.binary()
+    if not is_text(client_id):
+        reason = Reason.CLIENT_IDENTIFIER_NOT_VALID if version == 5 else Reason.MALFORMED_PACKET
+        raise MqttFault(reason, "the client id is not UTF-8, or has a control character")
     will = _will(fields, version, flags) if flags & _WILL else None
     # In MQTT 3.1, the length of the packet overrules these two flags.
     username = fields.text() if flags & _USERNAME and (version > 3 or fields) else None
@@ -204,10 +212,11 @@ def _properties(fields: FieldReader, version: int, place: str) -> Properties:
     return read_properties(fields, place) if version == 5 else {}
 
 
-def _packet_id(fields: FieldReader) -> int:
+def _packet_id(fields: FieldReader, reason: Reason = Reason.PROTOCOL_ERROR) -> int:
+    """The standard names no reason code for the id 0; ours are those of mosquitto."""
     packet_id = fields.number(2)
     if not packet_id:
-        raise protocol_error("the packet id is 0")
+        raise MqttFault(reason, "the packet id is 0")
     return packet_id
 
 
@@ -226,7 +235,7 @@ def parse_publish(first: int, body: bytes, version: int) -> Publish:
     return Publish(topic, packet_id, properties, fields.rest())
 
 
-def parse_acknowledgement(kind: int, body: bytes, version: int) -> tuple[int, Reason]:
+def parse_acknowledgement(kind: int, body: bytes, version: int) -> tuple[int, int]:
     """The packet id and the reason of PUBACK, PUBREC, PUBREL or PUBCOMP."""
     fields = FieldReader(body)
     packet_id = _packet_id(fields)
@@ -236,14 +245,14 @@ def parse_acknowledgement(kind: int, body: bytes, version: int) -> tuple[int, Re
 
 def _outcome(
     fields: FieldReader, version: int, place: str, allowed: frozenset[int]
-) -> tuple[Reason, Properties]:
+) -> tuple[int, Properties]:
     """The end of a packet, where the reason and the properties are optional."""
     reason = fields.number(1) if fields and version == 5 else 0
     properties = _properties(fields, version, place) if fields else {}
     fields.finish()
     if reason not in allowed:
         raise protocol_error(f"{place} has the reason code {reason:#04x}")
-    return Reason(reason), properties
+    return reason, properties
 
 
 def _filter(fields: FieldReader, earlier: int) -> bytes:
@@ -258,7 +267,7 @@ def _filter(fields: FieldReader, earlier: int) -> bytes:
 def parse_subscribe(body: bytes, version: int) -> Subscribe:
     """Parse SUBSCRIBE; ``topics.parse_filter`` checks the wildcards."""
     fields = FieldReader(body)
-    packet_id = _packet_id(fields)
+    packet_id = _packet_id(fields, Reason.MALFORMED_PACKET)
     properties = _properties(fields, version, "SUBSCRIBE")
     filters: list[tuple[bytes, int]] = []
     while fields or not filters:
@@ -274,7 +283,7 @@ def parse_subscribe(body: bytes, version: int) -> Subscribe:
 def parse_unsubscribe(body: bytes, version: int) -> Unsubscribe:
     """Parse UNSUBSCRIBE."""
     fields = FieldReader(body)
-    packet_id = _packet_id(fields)
+    packet_id = _packet_id(fields, Reason.MALFORMED_PACKET)
     _properties(fields, version, "UNSUBSCRIBE")
     filters: list[bytes] = []
     while fields or not filters:
@@ -282,12 +291,14 @@ def parse_unsubscribe(body: bytes, version: int) -> Unsubscribe:
     return Unsubscribe(packet_id, filters)
 
 
-def parse_disconnect(body: bytes, version: int) -> tuple[Reason, Properties]:
+def parse_disconnect(body: bytes, version: int) -> tuple[int, Properties]:
     """Parse DISCONNECT."""
+    if not body:
+        return 0, {}
     return _outcome(FieldReader(body), version, "DISCONNECT", _OF_DISCONNECT)
 
 
-def parse_auth(body: bytes) -> tuple[Reason, Properties]:
+def parse_auth(body: bytes) -> tuple[int, Properties]:
     """Parse AUTH."""
     return _outcome(FieldReader(body), 5, "AUTH", _OF_AUTH)
 

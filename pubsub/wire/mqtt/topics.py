@@ -1,7 +1,7 @@
 """Topics and filters as subjects.
 
 Levels become tokens, as in nats-server: an empty level is ``/``, and a dot is ``//``. What
-nats-server refuses or confuses becomes ``/`` and two hex digits: whitespace, DEL, and a level that
+nats-server refuses or confuses becomes ``/`` and two hex digits: a space, and a level that
 is ``*`` or ``>``. So each topic has a subject of its own.
 """
 
@@ -13,16 +13,16 @@ from urllib.parse import quote_from_bytes
 
 from pubsub.errors import go_quote
 from pubsub.wire.mqtt.fields import is_text
-from pubsub.wire.mqtt.reasons import MqttFault, Reason
+from pubsub.wire.mqtt.reasons import MqttFault, Reason, malformed, protocol_error
 
-__all__ = ["RESERVED", "Filter", "is_topic", "parse_filter", "to_subject", "to_topic"]
+__all__ = ["MAX_LEVELS", "RESERVED", "Filter", "is_topic", "parse_filter", "to_subject", "to_topic"]
 
 #: The server's own subjects, on which MQTT clients neither publish nor subscribe.
 RESERVED = b"$MQTT."
+#: Of a topic or a filter; as many as a subject of 4 KiB can have. Indexes have a node for each.
+MAX_LEVELS = 2048
 
 _SWAP = bytes.maketrans(b"/.", b"./")
-_ESCAPES = {b"%c" % byte: b"/%02X" % byte for byte in b" \t\r\n\f\x7f"}
-_ESCAPED = re.compile(b"[%b]" % b"".join(_ESCAPES))
 _TOKENS = {b"": b"/", b"*": b"/2A", b">": b"/3E"}
 _FILTER_TOKENS = {**_TOKENS, b"+": b"*", b"#": b">"}
 _ESCAPE = re.compile(rb"\.(\.|[0-9A-F]{2}|)")
@@ -35,11 +35,7 @@ def is_topic(text: bytes) -> bool:
 
 
 def _convert(text: bytes, special: dict[bytes, bytes]) -> bytes:
-    text = text.translate(_SWAP).replace(b"/", b"//")
-    if _ESCAPED.search(text):
-        for plain, escape in _ESCAPES.items():
-            text = text.replace(plain, escape)
-    tokens = text.split(b".")
+    tokens = text.translate(_SWAP).replace(b"/", b"//").replace(b" ", b"/20").split(b".")
     return b".".join(map(special.get, tokens, tokens))
 
 
@@ -105,8 +101,10 @@ def parse_filter(text: bytes) -> Filter:
     group, levels = None, text
     if text.startswith(b"$share/"):
         group, _, levels = text.removeprefix(b"$share/").partition(b"/")
-    if not levels or _MISPLACED_WILDCARD.search(levels) or not (group is None or is_topic(group)):
-        raise MqttFault(Reason.TOPIC_FILTER_INVALID, f"invalid filter {go_quote(text[:64])}")
+    if not text or _MISPLACED_WILDCARD.search(text):
+        raise malformed(f"invalid filter {go_quote(text[:64])}")
+    if group is not None and not (levels and is_topic(group)):
+        raise protocol_error(f"invalid filter {go_quote(text[:64])}: it needs $share/NAME/FILTER")
     subject = _convert(levels, _FILTER_TOKENS)
     if group is None:
         return Filter(subject)

@@ -19,7 +19,7 @@ def test_subjects_are_those_of_nats_server() -> None:
 def test_each_awkward_topic_has_a_literal_subject_of_its_own() -> None:
     assert to_subject(b"a b/*") == b"a/20b./2A"
     for length in range(1, 5):
-        for topic in map(bytes, itertools.product(b"/. *>20\n", repeat=length)):
+        for topic in map(bytes, itertools.product(b"/. *>20", repeat=length)):
             assert is_valid_literal(to_subject(topic))
             assert to_topic(to_subject(topic)) == topic
 
