@@ -20,6 +20,7 @@
     ├── ProxyHeaderError                a PROXY protocol header that cannot be read
     ├── BadMonitorQuery                 a parameter of a monitoring request that cannot be used
     ├── AuthenticationFailed            an authenticator refused a client; the reason is for the log
+    │   ├── Challenge                   not yet: an MQTT client has to answer first
     │   └── UserRefused                 deprecated
     ├── CredentialsError                a JWT, key or credentials file that cannot be used
     │   ├── AccountEnded                the account has expired, or was deleted
@@ -86,6 +87,7 @@ __all__ = [
     "BackendUnavailable",
     "BadMonitorQuery",
     "BadSubjectTransform",
+    "Challenge",
     "ClientFault",
     "ClosedState",
     "ConfigError",
@@ -357,6 +359,18 @@ class AuthenticationFailed(PubSubError):
         self.account = account
 
 
+class Challenge(AuthenticationFailed):
+    """An ``IChallengeAuthenticator`` needs the client's answer to ``data``, of up to 65,535 bytes.
+    It gets ``state`` back with that. A client that cannot be asked is refused."""
+
+    def __init__(self, data: bytes, state: object = None) -> None:
+        if not isinstance(data, bytes) or len(data) > 0xFFFF:
+            raise ValueError("a challenge must be at most 65,535 bytes")
+        fault = AuthorizationViolation()
+        fault.challenge = data, state
+        super().__init__("the client has to answer a challenge first", fault)
+
+
 class UserRefused(AuthenticationFailed):
     """Deprecated: :class:`AuthenticationFailed` has the ``account``, too.
 
@@ -477,6 +491,8 @@ class AuthorizationViolation(ClientFault):
     wire = "Authorization Violation"
     closed_state = ClosedState.AUTHENTICATION_VIOLATION
     account = ""
+    #: the arguments of a :class:`Challenge`
+    challenge: tuple[bytes, object] | None = None
 
 
 class ProxyNotTrusted(AuthorizationViolation):

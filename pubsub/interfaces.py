@@ -59,6 +59,7 @@ from pubsub.values.accounts import (
 from pubsub.values.identity import (
     ANONYMOUS,
     GLOBAL_ACCOUNT,
+    AuthExchange,
     ClientPolicy,
     ConnectionAttempt,
     Identity,
@@ -89,6 +90,7 @@ if TYPE_CHECKING:
 __all__ = [
     "ANONYMOUS",
     "GLOBAL_ACCOUNT",
+    "AuthExchange",
     "ConnectionAttempt",
     "GatewayNames",
     "IAccountBook",
@@ -123,6 +125,7 @@ __all__ = [
     "ISubscriptionListener",
     "IStreamHook",
     "ISubjectMapper",
+    "IChallengeAuthenticator",
     "IThreadedAuthenticator",
     "IUsers",
     "Identity",
@@ -256,6 +259,17 @@ class IAuthenticator(Interface):
     def authenticate(attempt: ConnectionAttempt) -> Identity | Deferred[Identity | None] | None:
         """Return an identity, or ``None`` for another kind of credentials.
         Raise :class:`pubsub.errors.AuthenticationFailed` if the credentials are wrong."""
+
+
+class IChallengeAuthenticator(IAuthenticator):
+    """An authenticator for Authentication Methods of MQTT 5, such as SCRAM.
+
+    For a client with one of these, :meth:`authenticate` gets an attempt with an
+    :class:`AuthExchange`. If it raises :class:`pubsub.errors.Challenge`, it is called again with
+    the client's answer. Authenticators without that method are not called for the client.
+    """
+
+    auth_methods: Sequence[str] = Attribute("Sequence[str]: the names of the methods")
 
 
 class IThreadedAuthenticator(IAuthenticator):

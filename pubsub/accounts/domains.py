@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from pubsub.values.accounts import AccountOptions, MappingEntry, WeightedDestination
 
-__all__ = ["with_domain"]
+__all__ = ["with_default_domain", "with_domain"]
 
 #: subjects after ``$JS.<domain>.API.``, and the corresponding subjects in the domain itself
 _MAPPINGS = {
@@ -39,13 +39,20 @@ def with_domain(account: AccountOptions, domain: str, *, is_system: bool = False
     """
     if not domain:
         return account
+    table = _OF_SYSTEM if is_system else _MAPPINGS
+    return _with(account, {f"$JS.{domain}.API.{rest}": plain for rest, plain in table.items()})
+
+
+def with_default_domain(account: AccountOptions, domain: str) -> AccountOptions:
+    """Return the account with the reverse mappings: its requests go to another domain."""
+    return _with(account, {plain: f"$JS.{domain}.API.{rest}" for rest, plain in _MAPPINGS.items()})
+
+
+def _with(account: AccountOptions, mappings: dict[str, str]) -> AccountOptions:
     known = {entry.source for entry in account.mappings}
     added = [
         MappingEntry(source, (WeightedDestination(destination),))
-        for source, destination in (
-            (f"$JS.{domain}.API.{rest}", destination)
-            for rest, destination in (_OF_SYSTEM if is_system else _MAPPINGS).items()
-        )
+        for source, destination in mappings.items()
         if source not in known
     ]
     return replace(account, mappings=(*account.mappings, *added)) if added else account

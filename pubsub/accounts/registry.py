@@ -25,7 +25,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.accounts.connections import AccountMembers
-from pubsub.accounts.domains import with_domain
+from pubsub.accounts.domains import with_default_domain, with_domain
 from pubsub.accounts.exports import ActivationCheck, check_exports
 from pubsub.accounts.imports import ServiceSpec, StreamImports, service_route
 from pubsub.accounts.latency import LatencyObserver
@@ -82,6 +82,7 @@ class Accounts:
     :param domain: the domain of this server's JetStream, ``""`` without one.
 
     :ivar global_jetstream: whether ``$G`` may have streams although its options give it no limits.
+    :ivar default_domains: ``default_js_domain``; for the accounts that are added afterwards.
     :ivar remote_latency: exchanges measurements of services with other servers after it was
         started.
 
@@ -118,6 +119,7 @@ class Accounts:
         self.settling: Callable[[str], Deferred[None]] | None = None
         self.refused_by_list = 0
         self.global_jetstream = True
+        self.default_domains: dict[str, str] = {}
         self._passes_jetstream = False
         self._router = router
         self._clock = clock
@@ -347,7 +349,7 @@ class Accounts:
         after.update({name: a for name, a in self._options.items() if a.claims is not None})
         for account in accounts:
             after[account.name] = account
-        if self._domain:
+        if self._domain or self.default_domains:
             after = {name: self._with_domain(account) for name, account in after.items()}
         mappers = {name: self._mapper(account) for name, account in after.items()}
         plans = plan_all(after, self.system_account, self.check_activation, self._passes_api)
@@ -441,6 +443,8 @@ class Accounts:
 
     def _with_domain(self, options: AccountOptions) -> AccountOptions:
         """Return the account with the mappings of the JetStream domain."""
+        if (default := self.default_domains.get(options.name)) and options.jetstream is None:
+            options = with_default_domain(options, default)
         return with_domain(options, self._domain, is_system=options.name == self.system_account)
 
     def _mapper(self, options: AccountOptions) -> AccountMapper | None:

@@ -140,6 +140,11 @@ class AuthenticatorChain:
         """The names of the authenticators, in the order in which they are called."""
         return [name for name, _ in self._authenticators]
 
+    @property
+    def auth_methods(self) -> Sequence[str]:
+        """The Authentication Methods of MQTT 5 that plugins offer."""
+        return [method for _, each in self._authenticators for method in _methods_of(each)]
+
     def identity_of(self, key: str) -> Identity | None:
         """Return the identity of the user with this name or public key, without checking
         credentials.
@@ -204,6 +209,8 @@ class AuthenticatorChain:
     ) -> _Answer | Deferred[_Answer]:
         for place in range(first, len(self._authenticators)):
             name, authenticator = self._authenticators[place]
+            if attempt.exchange and attempt.exchange.method not in _methods_of(authenticator):
+                continue
             try:
                 outcome = authenticator.authenticate(attempt)
             except AuthenticationFailed:
@@ -274,6 +281,10 @@ class AuthenticatorChain:
                 where=where,
             )
         return AuthenticationFailed(f"{name} failed: {error}")
+
+
+def _methods_of(authenticator: IAuthenticator) -> Sequence[str]:
+    return getattr(authenticator, "auth_methods", ())
 
 
 def _by_proxy(answer: _Answer, key: str) -> _Answer:

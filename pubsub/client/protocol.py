@@ -279,8 +279,12 @@ class ClientProtocol(RegisteredClient):
             identity = context.policy().common_identity
             if identity is not None:
                 return identity
+        return call_authenticators(context, self.attempt())
+
+    def attempt(self) -> ConnectionAttempt:
+        """What authenticators know about the client."""
         tls = self.tls
-        attempt = ConnectionAttempt(
+        return ConnectionAttempt(
             connect=self.connect.fields(),
             peer=self.address(),
             connection_type=self.connection_type,
@@ -295,7 +299,6 @@ class ClientProtocol(RegisteredClient):
             # CONNECT removes the identity
             connected=bool(self.identity.user),
         )
-        return call_authenticators(context, attempt)
 
     def close_after_error(self) -> None:
         """Close the connection after an error in this server."""

@@ -244,6 +244,8 @@ class Options:
     #: whether NATS users may log in to the dashboard, and its URLs for other machines
     http_login: bool = True
     http_login_origins: tuple[str, ...] = ()
+    #: JetStream domains by account
+    default_js_domain: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def mqtt_replicas(self) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pubsub.config.blocks.authorization.check import validate_security
 from pubsub.config.blocks.gateway.check import validate_gateway
+from pubsub.config.blocks.jetstream.read import is_domain
 from pubsub.config.blocks.leafnodes.check import validate_leafnodes
 from pubsub.config.blocks.mqtt.check import validate_mqtt
 from pubsub.config.blocks.tls.check import validate_ocsp
@@ -13,6 +14,7 @@ from pubsub.config.options import Options
 from pubsub.config.places import Places
 from pubsub.values.addresses import split_advertised
 from pubsub.values.clusters import cluster_name_fault
+from pubsub.values.identity import GLOBAL_ACCOUNT
 from pubsub.values.origins import Origin
 
 __all__ = ["validate"]
@@ -30,6 +32,7 @@ def validate(options: Options, source: Places | None = None) -> None:
     _names(options, source)
     validate_security(options, source)
     _system_account(options, source)
+    _default_domains(options, source)
     validate_leafnodes(options, source)
     validate_gateway(options, source)
     _monitoring(options, source)
@@ -88,6 +91,27 @@ def _system_account(options: Options, source: Places) -> None:
         raise source.error(
             "Not allowed to enable JetStream on the system account", "system_account"
         )
+
+
+def _default_domains(options: Options, source: Places) -> None:
+    for name, domain in options.default_js_domain.items():
+        account, problem = next((each for each in options.accounts if each.name == name), None), ""
+        if name == options.system_account:
+            problem = "is the system account"
+        elif domain and not is_domain(domain):
+            problem = f'has the invalid domain name "{domain}"'
+        elif options.operator or options.trusted_keys:
+            from pubsub.credentials.nkeys import KeyKind, is_key_id
+
+            problem = "" if is_key_id(name, KeyKind.ACCOUNT) else "is no valid account ID"
+        elif account is None:
+            problem = "" if name == GLOBAL_ACCOUNT else "does not exist"
+        elif domain and account.jetstream is not None:
+            problem = "has JetStream on this server"
+        if problem:
+            raise source.error(
+                f'default_js_domain: account "{name}" {problem}', "default_js_domain"
+            )
 
 
 def _monitoring(options: Options, source: Places) -> None:

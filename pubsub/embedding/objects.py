@@ -108,6 +108,10 @@ class _Authenticator:
     def needs_nonce(self) -> bool:
         return bool(getattr(self._given, "needs_nonce", False))
 
+    @property
+    def auth_methods(self) -> Sequence[str]:
+        return getattr(self._given, "auth_methods", ())
+
     def use_rest(self, rest: object) -> None:
         if hasattr(self._given, "use_rest"):
             self._given.use_rest(rest)

@@ -224,7 +224,7 @@ class Ocsp(ServerPart):
     def _prepare_checks(self) -> None:
         """Create the checks if a ``tls`` block requires them."""
         options = self._context.options
-        blocks = [options.tls, options.websocket.tls, options.leafnodes.tls]
+        blocks = [options.tls, options.websocket.tls, options.mqtt.tls, options.leafnodes.tls]
         blocks += [remote.tls for remote in options.leafnodes.remotes]
         blocks += [tls.options for tls in self._links().values() if tls is not None]
         needed = any(tls is not None and tls.ocsp_peer is not None for tls in blocks)

@@ -76,6 +76,7 @@ class Security(ServerPart):
             system_account=self.system_account,
             domain=_domain(options),
         )
+        self.accounts.default_domains = {**options.default_js_domain}
         self.users = Users(options.users)
         self.access = ServerAccess(
             reactor,

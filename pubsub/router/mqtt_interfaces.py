@@ -97,6 +97,10 @@ class IMqttLink(Interface):
     max_packet = Attribute("int: a longer packet of the client is a fault; assign to change")
     room = Attribute("int: how many more messages with QoS 1 or 2 the window takes")
     held_bytes = Attribute("int: the size of the messages that wait for the window")
+    copies = Attribute(
+        "dict | None: assign {} to get subject, payload, flags and token of each message until its "
+        "PUBACK or PUBREC, by packet id. Not if a window of such messages exceeds max_pending."
+    )
     wants_room = Attribute(
         "bool: set it for one call of IMqttHandler.acknowledged when acknowledgements leave room"
     )
@@ -176,3 +180,6 @@ class IMqttHandler(Interface):
     def released(packet_ids: list[int]) -> None:
         """Commit the PUBRELs of one read, then call :meth:`IMqttLink.complete` for each. Only for
         persistent sessions."""
+
+    def copy_kept() -> None:
+        """:attr:`IMqttLink.copies` gets an entry, and has had none."""

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 __all__ = [
     "ANONYMOUS",
     "GLOBAL_ACCOUNT",
+    "AuthExchange",
     "ConnectionAttempt",
     "Identity",
     "Permissions",
@@ -28,6 +29,22 @@ __all__ = [
 GLOBAL_ACCOUNT = "$G"
 #: The default system account. It need not be declared.
 SYSTEM_ACCOUNT = "$SYS"
+
+
+@dataclass(frozen=True, repr=False)
+class AuthExchange:
+    """The AUTH packets of one authentication of an MQTT 5 client."""
+
+    #: the Authentication Method
+    method: str
+    #: the Authentication Data of the client's latest packet
+    data: bytes = b""
+    #: the number of challenges that the client has answered
+    step: int = 0
+    #: that of the last ``Challenge``
+    state: Any = None
+    #: the result, if the exchange is complete and a reload checks the client again
+    identity: Identity | None = None
 
 
 @dataclass(frozen=True)
@@ -60,6 +77,8 @@ class ConnectionAttempt:
     proxy_key: str = ""
     #: whether the client was accepted before, and a reload checks it again
     connected: bool = False
+    #: set if an MQTT client uses one of the ``auth_methods`` of an ``IChallengeAuthenticator``
+    exchange: AuthExchange | None = None
 
 
 @dataclass(frozen=True)
@@ -112,6 +131,8 @@ class Identity:
     still_valid: Callable[[AccountOptions], ClientFault | None] | None = field(
         default=None, compare=False, repr=False
     )
+    #: the Authentication Data with which an :class:`AuthExchange` ends
+    auth_data: bytes = b""
 
 
 #: The identity of clients if no credentials are configured.

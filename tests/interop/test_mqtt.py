@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from queue import Queue
@@ -116,6 +117,14 @@ def test_mqtt_js_works_over_websocket(start: Start) -> None:
     assert output == "js/a b|hi|2|undefined\njs/a b|hi|2|v\n"
 
 
+#: The negative controls: other subjects, and another header.
+_FAULTS = (
+    "topics._TOKENS[b''] = b'_'",
+    "headers._STARTS[0] = headers._STARTS[0].replace(b':', b': ')",
+)
+_FAULTY = "from pubsub.wire.mqtt import headers, topics; {}; import pubsub.__main__ as m; m.main()"
+
+
 def _observe(site: Site) -> list[object]:
     nats, device = site.nats(), site.device("id", will=LastWill("t/will", qos=1))
     nats.subscribe("t.>")
@@ -130,8 +139,28 @@ def _observe(site: Site) -> list[object]:
 def test_nats_clients_and_pages_see_the_same_as_on_nats_server(
     start: Start, followed_server: str
 ) -> None:
-    options = "ack_wait: 1m, max_ack_pending: 10, consumer_memory_storage: true"
-    assert _observe(start("", options)) == _observe(start("", options, command=[followed_server]))
+    config = """server_name: s, jetstream {domain: d}, default_js_domain {"$G": ""}
+        authorization {users: [{user: u, password: p}]}, no_auth_user: u"""
+    options = """ackwait: 1m, max_inflight: 10, js_domain: d, stream_replicas: 1, no_auth_user: u
+        authentication {timeout: 30}, consumer_replicas: 1, consumer_memory_storage: true
+        consumer_auto_cleanup: 1h, reject_qos2_publish: false, downgrade_qos2_subscribe: true"""
+    theirs = _observe(start(config, options, command=[followed_server]))
+    assert _observe(start(config, options)) == theirs
+    for fault in _FAULTS:
+        command = [sys.executable, "-c", _FAULTY.format(fault)]
+        assert _observe(start(f"{config}, router: python", options, command=command)) != theirs
+
+
+def test_the_log_says_that_a_domain_of_nats_server_keeps_no_sessions(
+    start: Start, followed_server: str, free_port: Callable[[], int]
+) -> None:
+    address = f"127.0.0.1:{free_port()}"
+    config = f"server_name: h, jetstream {{domain: hub}}, leafnodes {{listen: {address}}}"
+    hub = start(config, command=[followed_server])
+    remote = f'leafnodes {{remotes: [{{url: "nats://{address}"}}]}}'
+    leaf = start(remote, "js_domain: hub, js_api_timeout: 300ms", jetstream=False)
+    wait_for(lambda: leaf.session("a", code=3) and "a domain of its own" in leaf.server.log)
+    assert hub.session("a").publish("t", retain=True) == 0
 
 
 def test_sessions_on_both_ends_of_a_link_to_nats_server_get_messages(

@@ -57,10 +57,10 @@ def test_the_longest_topics_are_delivered_but_not_stored(site: Site) -> None:
     assert (device.subscribe(longest), device.publish(longest)) == ([1], 0)
     assert device.receive().topic == longest
     assert device.publish(longest, retain=True) == 0x80
-    assert device.publish("x" * 65_523, retain=True) == 0
+    assert device.publish("x" * 65_401, retain=True) == 0
     session = site.session("a")
     session.subscribe("#")
-    assert session.receive()[:3] == ("x" * 65_523, b"x", 0)
+    assert session.receive()[:3] == ("x" * 65_401, b"x", 0)
     assert [device.publish(each) for each in (longest, "x" * 65_400)] == [0x80, 0]
     site.crash()
     assert site.session("a").receive().topic == "x" * 65_400

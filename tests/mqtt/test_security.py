@@ -90,8 +90,8 @@ def test_a_deny_list_of_a_nats_client_covers_the_copies(start: Start) -> None:
     users = f"[{{user: all, password: secret}}, {{user: most, password: secret, {denied}}}]"
     site = start(f"authorization {{ users: {users} }}", mqtt="no_auth_user: all")
     nats, device = site.nats("most"), site.device()
-    device.publish("secret", retain=True)
     device.publish("open", retain=True)
+    device.publish("secret", retain=True)
     consumer = {"stream_name": "$MQTT_rmsgs", "config": {"deliver_subject": "to"}}
     nats.subscribe("to")
     assert "error" not in site.nats("all").request("$JS.API.CONSUMER.CREATE.$MQTT_rmsgs", consumer)

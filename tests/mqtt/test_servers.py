@@ -142,6 +142,19 @@ def test_a_leaf_node_without_jetstream_uses_the_hub(
     assert device.payloads(3) == [bytes(1000), payload, payload], "together above max_payload"
 
 
+@pytest.mark.parametrize("domain", ["hub", ""])
+def test_default_js_domain_leads_devices_and_nats_clients_to_the_hub(
+    start: Start, free_port: Callable[[], int], domain: str
+) -> None:
+    port, default = free_port(), f'default_js_domain {{ "$G": "{domain}" }}'
+    own = "jetstream { domain: hub }" if domain else default
+    hub = start(f"{own}, leafnodes {{ listen: 127.0.0.1:{port} }}")
+    leaf = start(f"{default}, {_remote(port)}", domain and "js_domain: other", jetstream=False)
+    leaf.offline("a", "t")
+    assert hub.session("a").present
+    assert leaf.nats().request("$JS.API.STREAM.NAMES")["total"] == 2
+
+
 def test_a_leaf_node_with_a_domain_works_without_its_hub(
     start: Start, free_port: Callable[[], int]
 ) -> None:

@@ -136,14 +136,21 @@ def test_a_backlog_of_large_messages_makes_no_slow_consumer(start: Start) -> Non
     assert device.payloads(40) == payloads
 
 
-def test_ack_wait_repeats_a_message_only_in_version_3(start: Start) -> None:
-    site = start(mqtt="ack_wait: 20ms")
-    old, new = site.session("old"), site.session("new", 5)
+@pytest.mark.parametrize(("clean", "router"), [(False, "auto"), (True, "auto"), (True, "python")])
+def test_ack_wait_repeats_a_message_only_in_version_3(
+    start: Start, clean: bool, router: str
+) -> None:
+    site = start(f"router: {router}", mqtt="ack_wait: 20ms")
+    old, new = site.device("old", clean=clean), site.device("new", 5, clean=clean)
     assert old.subscribe("t") == new.subscribe("t")
     site.device().publish("t")
     message = old.receive(acknowledge=False)
     assert old.receive(acknowledge=False) == old.receive() == message._replace(dup=True)
     assert new.unread() == 1
+    for _ in range(old.unread()):
+        old.receive(acknowledge=False)
+    site.device().publish("t", b"next")
+    assert {old.receive(acknowledge=False).payload for _ in range(3)} == {b"next"}
 
 
 def test_many_filters_and_many_sessions_get_one_copy_each(site: Site) -> None:

@@ -46,6 +46,9 @@ class Device(Recorder):
     def packet_received(self, first_byte: int, body: bytes) -> None:
         self._call("packet_received", first_byte, body)
 
+    def copy_kept(self) -> None:
+        self._call("copy_kept")
+
     def congested(self, on: bool) -> None:
         self._call("congested", on)
         (self.link.pause_input if on else self.link.resume_input)()

@@ -82,7 +82,7 @@ def test_the_handler_gets_all_packets_until_the_start(fleet: Fleet) -> None:
         (publish(b"a\0", v5=b""), 0x81),
         (publish(b"\xed\xa0\x80", v5=b""), 0x81),
         (publish(b"\xc0\xaf", v5=b""), 0x81),
-        (publish(b"." * 2049, v5=b""), 0x90),
+        (publish(b"/" * 2048, v5=b""), 0x90),
         (publish(b"a", v5=b"\x23\0\3"), 0x94),
         (publish(b"", v5=b"\x23\0\1"), 0x82),
         (publish(b"a", v5=b"\1\1\1\1"), 0x82),

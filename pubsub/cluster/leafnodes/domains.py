@@ -41,7 +41,9 @@ NO_JETSTREAM = JetStreamSide()
 def jetstream_side(options: Options) -> JetStreamSide:
     """Return the settings of a server with these options."""
     own = options.jetstream
-    return JetStreamSide(own.enabled, own.domain, own.extension_hint == "will_extend")
+    return JetStreamSide(
+        own.enabled, own.domain, own.extension_hint == "will_extend", options.default_js_domain
+    )
 
 
 class Denied(NamedTuple):

@@ -50,10 +50,6 @@ def check_connect(request: Connect, options: MqttOptions, client_id: bytes) -> N
     most = request.properties.get(Property.MAXIMUM_PACKET_SIZE)
     if most and most < len(connack(5, 0, False, announced(request, options, client_id, 1))):
         raise MqttFault(Reason.PACKET_TOO_LARGE, f"CONNACK does not fit into {most} bytes")
-    if request.properties.get(Property.AUTHENTICATION_METHOD, NKEY) != NKEY:
-        raise MqttFault(
-            Reason.BAD_AUTHENTICATION_METHOD, 'the only authentication method is "nkey"'
-        )
 
 
 def connect_options(request: Connect, client_id: bytes) -> ConnectOptions:
@@ -62,7 +58,7 @@ def connect_options(request: Connect, client_id: bytes) -> ConnectOptions:
     password = (request.password or b"").decode("utf-8", "surrogateescape")
     is_jwt = password.startswith("eyJ") and password.count(".") == 2
     fields = {"client_id": client_id.decode(), "jwt": password if is_jwt else ""}
-    if Property.AUTHENTICATION_METHOD not in request.properties:
+    if request.properties.get(Property.AUTHENTICATION_METHOD) != NKEY:
         fields.update(user=user, password=password, auth_token=password)
     elif not is_jwt:
         fields["nkey"] = user
@@ -136,8 +132,8 @@ def announced(
         properties[Property.SERVER_KEEP_ALIVE] = keepalive
     if not request.client_id:
         properties[Property.ASSIGNED_CLIENT_IDENTIFIER] = client_id
-    if Property.AUTHENTICATION_METHOD in request.properties:
-        properties[Property.AUTHENTICATION_METHOD] = NKEY
+    if (method := request.properties.get(Property.AUTHENTICATION_METHOD)) is not None:
+        properties[Property.AUTHENTICATION_METHOD] = method
     if (expiry := limited_expiry(requested_expiry(request), options)) != requested_expiry(request):
         properties[Property.SESSION_EXPIRY_INTERVAL] = expiry
     properties[Property.MAXIMUM_PACKET_SIZE] = max_packet

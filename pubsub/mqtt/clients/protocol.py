@@ -10,10 +10,8 @@ Input waits while a client is authenticating or attaching, and during SUBSCRIBE 
 
 from __future__ import annotations
 
-import base64
-import copy
 import os
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.protocol import connectionDone
 from twisted.logger import LogLevel
@@ -32,10 +30,11 @@ from pubsub.errors import (
     quoted,
 )
 from pubsub.mqtt.clients import connect, subscriptions
+from pubsub.mqtt.clients.auth import EnhancedAuth
+from pubsub.mqtt.clients.repeats import Repeats
 from pubsub.mqtt.clients.session import ClientSession
 from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.values.connection_type import ConnectionType
-from pubsub.wire.info import new_nonce
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.properties import Property
 from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
@@ -101,8 +100,9 @@ class MqttProtocol(ClientProtocol):
     """
 
     __slots__ = (
-        "_challenge",
+        "_auth",
         "_keepalive",
+        "_repeats",
         "is_accepted",
         "mqtt",
         "request",
@@ -127,8 +127,8 @@ class MqttProtocol(ClientProtocol):
         self.is_accepted = False
         self.request: packets.Connect | None = None
         self.session: ClientSession | None = None
-        #: the nonce that the client has to sign next
-        self._challenge = b""
+        self._auth: EnhancedAuth | None = None
+        self._repeats: Repeats | None = None
 
     @property
     def broker(self) -> Broker:
@@ -145,12 +145,15 @@ class MqttProtocol(ClientProtocol):
         longest = self.context.options.longest_connect + 2 * _FIELD
         self.mqtt = cast("IMqttRouter", self.context.router).mqtt_link(link, self, longest)
 
-    def _be_ready(self, required: bool) -> None:
+    def await_connect(self, required: bool) -> None:
+        """Limit the time for CONNECT, or for the next AUTH that belongs to it."""
         if self.closed_state is None and self.link is not None:
             options = self.context.options
-            self.link.awaiting_connect = True
+            self.connect_seen, self.link.awaiting_connect = False, True
             is_set = required or options.mqtt.timeout
             self.await_step(options.authorization.timeout if is_set else _CONNECT_SECONDS)
+
+    _be_ready = await_connect
 
     # the events of the link (IMqttHandler)
 
@@ -159,8 +162,8 @@ class MqttProtocol(ClientProtocol):
         kind, session = first_byte >> 4, self.session
         if kind == packets.CONNECT and not self.version:
             self._connect(body)
-        elif kind == packets.AUTH and self.version == 5:
-            self._auth(body)
+        elif kind == packets.AUTH and self._auth is not None:
+            self._auth.received(body)
         elif kind == packets.DISCONNECT:
             self._disconnect(body)
         elif kind == packets.SUBSCRIBE and session is not None:
@@ -187,6 +190,11 @@ class MqttProtocol(ClientProtocol):
         if self.session is not None:
             self.session.released(packet_ids)
 
+    def copy_kept(self) -> None:
+        """Begin the time of ``ack_wait``."""
+        if self._repeats is not None:
+            self._repeats.watch()
+
     # CONNECT
 
     def _connect(self, body: bytes) -> None:
@@ -197,18 +205,27 @@ class MqttProtocol(ClientProtocol):
         client_id = request.client_id or os.urandom(11).hex().encode()
         self.connect = connect.connect_options(request, client_id)
         connect.check_connect(request, self.context.options.mqtt, client_id)
-        if Property.AUTHENTICATION_METHOD in request.properties:
-            self._send_challenge()
+        if (method := request.properties.get(Property.AUTHENTICATION_METHOD)) is not None:
+            self._auth = EnhancedAuth(self, method)
+            self._auth.begin(request.properties)
         else:
-            self._authenticate()
+            self.connect_completed()
+            authenticate(self, self.authenticated)
 
-    def _authenticate(self) -> None:
+    def connect_completed(self) -> None:
+        """The authenticators are next."""
         assert self.link is not None
         self.step_completed()
         self.connect_seen, self.link.awaiting_connect = True, False
-        authenticate(self, self._decided)
 
-    def _decided(self, identity: Identity | None, fault: ClientFault | None) -> None:
+    def call_authenticator(self) -> Any:
+        """Call the authenticators; for the method of a plugin, only that."""
+        if self._auth is not None and self._auth.method != connect.NKEY:
+            return self._auth.call_plugin()
+        return super().call_authenticator()
+
+    def authenticated(self, identity: Identity | None, fault: ClientFault | None) -> None:
+        """Refuse the client, or request its session."""
         request = self.request
         assert request is not None
         if identity is None:
@@ -261,6 +278,10 @@ class MqttProtocol(ClientProtocol):
             session.inbox = session.account.create_inbox(session)
             largest = self.mqtt.max_packet
             properties = connect.announced(request, options, session.client_id, largest)
+            if self._auth is not None:
+                properties |= self._auth.properties(self.identity.auth_data)
+        elif options.ack_wait and not session.name:
+            self._repeats = Repeats(self, options.ack_wait)
         link.write(packets.connack(self.version, Reason.SUCCESS, is_present, properties))
         settings = connect.settings_of(request, options, session.name, session.inbox)
         self.mqtt.start(settings, session.account.tickets)
@@ -278,41 +299,6 @@ class MqttProtocol(ClientProtocol):
                 self.mqtt.max_packet = max(most - _HEADERS, most // 2, 1)
             else:
                 self.mqtt.max_packet = most + _FIELD + _HEADERS
-
-    # AUTH
-
-    def _send_challenge(self) -> None:
-        self._challenge = new_nonce().encode()
-        properties = {
-            Property.AUTHENTICATION_METHOD: connect.NKEY,
-            Property.AUTHENTICATION_DATA: self._challenge,
-        }
-        self.send(packets.auth(Reason.CONTINUE_AUTHENTICATION, properties))
-
-    def _auth(self, body: bytes) -> None:
-        reason, properties = packets.parse_auth(body)
-        if properties.get(Property.AUTHENTICATION_METHOD) != connect.NKEY:
-            raise protocol_error("AUTH has another method than CONNECT")
-        if reason == Reason.RE_AUTHENTICATE and self.nonce and not self._challenge:
-            self._send_challenge()
-            return
-        if reason != Reason.CONTINUE_AUTHENTICATION or not self._challenge:
-            raise protocol_error("AUTH is not allowed now")
-        signature = base64.urlsafe_b64encode(properties.get(Property.AUTHENTICATION_DATA, b""))
-        self.nonce, self._challenge = self._challenge, b""
-        self.connect = copy.copy(self.connect)
-        self.connect.sig = signature.rstrip(b"=").decode()
-        if self.is_accepted:
-            authenticate(self, self._decided_again)
-        else:
-            self._authenticate()
-
-    def _decided_again(self, identity: Identity | None, fault: ClientFault | None) -> None:
-        if identity is None or identity.account != self.identity.account:
-            self.fault(fault or AuthorizationViolation())
-        else:
-            self.send(packets.auth(Reason.SUCCESS, {Property.AUTHENTICATION_METHOD: connect.NKEY}))
-            self.reapply_identity(identity)
 
     # keepalive
 
@@ -393,6 +379,7 @@ class MqttProtocol(ClientProtocol):
     def leave(self, state: ClosedState) -> None:
         """Detach the session, and publish the will."""
         session, self.session, self.request = self.session, None, None
+        self._auth = self._repeats = None
         if session is not None:
             session.close()
         super().leave(state)

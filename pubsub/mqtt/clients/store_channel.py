@@ -36,6 +36,10 @@ _FIRST_WAIT = 0.25
 _LEAST_SILENCE = 3
 
 _SILENT = "their store does not answer"
+_NO_STORE = (
+    f"no pubsub server runs the stream {names.STATE_STREAM} at present; if its domain is one of "
+    "nats-server, give this server JetStream with a domain of its own"
+)
 
 
 class StoreChannel:
@@ -206,7 +210,7 @@ class StoreChannel:
         if not self._publisher.publish_long(
             self._store, encode((self._subject, self._sent, operations))
         ):
-            self._end(f"no server of this kind runs the stream {names.STATE_STREAM}")
+            self._end(_NO_STORE)
 
     def _passed(self, operations: list[Operation]) -> None:
         self.is_nearby = True

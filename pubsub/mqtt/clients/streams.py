@@ -52,7 +52,7 @@ async def locate(publisher: Publisher, options: Options, stream: str) -> tuple[b
 
     :raises StreamUnavailable: JetStream does not answer, or cannot create the stream.
     """
-    domain = options.mqtt.js_domain
+    domain = options.default_js_domain.get(publisher.link.account) or options.mqtt.js_domain
     is_own = not domain or (options.jetstream.enabled and domain == options.jetstream.domain)
     api = "$JS.API" if is_own else f"$JS.{domain}.API"
 

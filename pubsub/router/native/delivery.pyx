@@ -13,6 +13,8 @@ The steps of a message, each a function that calls the next::
 
 Python code runs only if the connection or the account needs it: for traces, permissions and
 mappings (the first use of a subject), hooks, and subscribers inside this process.
+
+This is one file because the C compiler inlines the steps of a delivery only within one unit.
 """
 
 from cpython.ref cimport PyObject

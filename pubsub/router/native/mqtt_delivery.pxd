@@ -27,6 +27,7 @@ cdef class MqttOutput:
     cdef list events
     cdef readonly size_t held_bytes
     cdef public bint wants_room
+    cdef public dict copies
 
 
 cdef int send_to_mqtt(Conn* origin, Conn* dest, Sub* sub, Message* m) except -1

@@ -398,6 +398,8 @@ cdef int write_message(
         client.aliases_out[new_topic] = alias
     if packet_id:
         client.window[packet_id] = token << 3 | (PUBACK if message.flags & 2 else PUBREC)
+        if client.copies is not None:
+            keep_copy(client, message, token, packet_id)
     count_delivery(conn, <int>message.payload.size)
     if conn.trace:
         payload = message.payload.data[:message.payload.size]
@@ -405,6 +407,17 @@ cdef int write_message(
         if payload:
             (<object>conn.handler).traced("out", "MSG_PAYLOAD", payload)
     return packet_id
+
+
+cdef int keep_copy(MqttOutput client, Outgoing* m, int64_t token, int packet_id) except -1:
+    if held_size(m) * client.most_in_flight > client.conn.core.max_pending:
+        return 0
+    if not client.copies:
+        client.handler.copy_kept()
+    client.copies[packet_id] = (
+        m.subject.data[:m.subject.size], m.payload.data[:m.payload.size], m.flags, token
+    )
+    return 0
 
 
 cdef inline bint write_packet(
@@ -546,6 +559,8 @@ cdef int acknowledged(MqttOutput client, int kind, int packet_id, bint refused) 
         if kind == PUBREC and (state == 0 or state == PUBCOMP) and not refused:
             acknowledge(client, PUBREL, packet_id, 0)
         return 0
+    if client.copies is not None:
+        client.copies.pop(key, None)
     if kind == PUBREC and refused:
         kind = PUBCOMP
     if client.events is None:

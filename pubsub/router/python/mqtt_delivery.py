@@ -80,6 +80,7 @@ class MqttOutput:
         self.settings = MqttSettings(version=5)
         self.held_bytes = 0
         self.wants_room = False
+        self.copies: dict[int, tuple[bytes, bytes, int, int]] | None = None
         self._filters = MqttFilters(link)
         #: the state and the token of each packet id
         self._window: dict[int, tuple[int, int]] = {}
@@ -222,6 +223,11 @@ class MqttOutput:
             self._aliases_out[topic] = alias
         if qos:
             self._window[packet_id] = (PUBACK if qos == 1 else PUBREC, token)
+            fits = outgoing.size * settings.window <= link.router.settings.max_pending
+            if self.copies is not None and fits:
+                if not self.copies:
+                    self.handler.copy_kept()
+                self.copies[packet_id] = outgoing.subject, payload, outgoing.flags, token
         link.write(head + payload)
         link.out_msgs += 1
         link.out_bytes += len(payload)
@@ -275,6 +281,8 @@ class MqttOutput:
             if kind == PUBREC and state in (0, PUBCOMP) and not refused:
                 self._acknowledge(PUBREL, packet_id)
             return
+        if self.copies:
+            self.copies.pop(packet_id, None)
         if kind == PUBREC and refused:
             kind = PUBCOMP
         if self._events is None:

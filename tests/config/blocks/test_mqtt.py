@@ -35,6 +35,20 @@ def test_invalid_options_are_refused(block: str, rest: str, error: str) -> None:
         _read(block, rest)
 
 
+@pytest.mark.parametrize(
+    ("entry", "error"),
+    [
+        ("B: hub", "not exist"),
+        ("A: hub", "has JetStream"),
+        ('A: "a.b"', "invalid"),
+        ('"$SYS": h', "system"),
+    ],
+)
+def test_an_invalid_default_js_domain_is_refused(entry: str, error: str) -> None:
+    with pytest.raises(ConfigError, match=f"f:2:.*{error}"):
+        _read("", f"default_js_domain {{ {entry} }}, accounts {{ A {{ jetstream: on }} }}")
+
+
 def test_a_reload_changes_limits_but_no_credentials() -> None:
     secret = "authorization { token: hush }"
     (change,) = diff(_read(secret), _read(f"max_queued: 5, {secret}"))

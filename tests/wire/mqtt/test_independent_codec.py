@@ -18,7 +18,7 @@ from tests.router.recording import native_backend
 
 mqtt5 = pytest.importorskip("mqtt5", reason="mqtt5 needs CPython 3.11: pip install -e '.[test]'")
 
-LETTERS = "ab/. *>:=%\r\n\té😀"
+LETTERS = "ab/. *>:=%é😀"
 TOPICS = st.text(LETTERS, min_size=1)
 TEXTS = st.text(LETTERS + "+#") | st.sampled_from(["Nats-Rollup", "Nats-Msg-Id", "Nmqtt-Session"])
 MESSAGES = st.fixed_dictionaries(

@@ -22,7 +22,14 @@ from pubsub.config.tokens import Token
 from pubsub.config.values import Warn, convert, invalid
 from pubsub.values.jetstream import JetStreamLimits
 
-__all__ = ["READERS", "STORE_DIR", "jetstream_with_flags", "read_account_limits", "with_flags"]
+__all__ = [
+    "READERS",
+    "STORE_DIR",
+    "is_domain",
+    "jetstream_with_flags",
+    "read_account_limits",
+    "with_flags",
+]
 
 #: the setting of the flag -sd and of the key of the same name
 STORE_DIR = "jetstream.store_dir"
@@ -48,6 +55,11 @@ _BATCH_LIMITS = {
 }
 #: words that ``$JS.<word>`` subjects already use, so that no domain can have them as its name
 _TAKEN = ("API", "ACK", "FC", "SNAPSHOT", "EVENT")
+
+
+def is_domain(name: str) -> bool:
+    """Whether a domain can have this name."""
+    return bool(name) and set(name).isdisjoint(".*> \t\r\n") and name not in _TAKEN
 
 
 def _keyword(token: Token) -> object:
@@ -110,7 +122,7 @@ def _value(row: Option, token: Token, warn: Warn) -> object:
         raise invalid("backend_options must be a block", token)
     if row.name == "domain":
         name = str(value)
-        if not name or set(name) & set(".*>") or name in _TAKEN:
+        if not is_domain(name):
             raise invalid(f"invalid domain name: {name!r} cannot be a part of $JS subjects", token)
     return value
 

@@ -144,6 +144,7 @@ ROWS = (
     _missing("tpm.srk_password", K.STRING, "Password of the TPM", secret=True),
     _missing("tpm.pcr", K.INTEGER, "Register to seal with", default=22),
     _missing("tpm.cipher", K.CHOICE, "As jetstream.cipher"),
-    Option("default_js_domain", K.MAP, "Account to JetStream domain",
-           unsupported=_MISSING),
+    Option("default_js_domain", K.MAP,
+           "By account without JetStream here, the domain for its requests and its MQTT sessions; "
+           '"" lets them cross leaf node links without a domain', go_name="JsAccDefaultDomain"),
 )  # fmt: skip

@@ -23,7 +23,7 @@ ROWS = (
     *listener_rows("mqtt", "Clients that speak MQTT 3.1, 3.1.1 or 5", since="2.2"),
     _row("no_auth_user", K.STRING, "The user of clients without credentials"),
     _row("ack_wait", K.DURATION,
-         "Repeat an unacknowledged message to a persistent session of MQTT 3 after this time; by "
+         "Repeat an unacknowledged message to a client of MQTT 3 after this time; by "
          "default only when the session resumes", "ackwait", reloadable=True),
     _row("js_api_timeout", K.DURATION, "Time limit for an answer of JetStream", "api_timeout",
          since="2.12", default="5s"),
