@@ -16,11 +16,11 @@ from tests.router.recording import native_backend
 @pytest.mark.skipif(sys.platform != "linux", reason="the load generator needs epoll: use Linux")
 @pytest.mark.parametrize(
     "row",
-    [pytest.param(row, marks=() if row == "qos2" else pytest.mark.slow) for row in command.ROWS],
+    [pytest.param(row, marks=() if row in ("qos2", "restart-few") else pytest.mark.slow) for row in command.ROWS],
 )
 def test_a_row_is_measured(row: str, capsys: pytest.CaptureFixture[str]) -> None:
     native_backend()
     options = ["--server", shlex.join(OWN_COMMAND), "--peer", "", "--mosquitto", "", "--rows", row]
-    assert command.main([*options, "--rounds", "1", "--scale", "10", "--seconds", "0.2"]) == 0
+    assert command.main([*options, "--rounds", "1", "--scale", "50", "--seconds", "0.2"]) == 0
     lines = [cells(line) for line in capsys.readouterr().out.splitlines() if line.startswith("| ")]
-    assert float(lines[-1][1].replace(",", "")) > 0
+    assert float(lines[1][1].replace(",", "")) > 0
