@@ -79,3 +79,45 @@ cdef bint read_record(const char* data, size_t size, uint32_t salt, Record* reco
     record.headers = record.subject + record.slen
     record.plen = <int>(texts - record.slen - record.hlen)
     return True
+
+
+cdef size_t skip_between(
+    const char* data, size_t at, size_t size, uint32_t salt, uint64_t first, uint64_t end
+) noexcept nogil:
+    """The offset behind the undamaged messages whose sequences are in a range."""
+    cdef Record record
+    while read_record(data + at, size - at, salt, &record) and first <= record.seq < end:
+        at += get(data + at, 4)
+    return at
+
+
+def skip_removed(data, size_t at, uint32_t salt, subjects, uint64_t length):
+    """See ``Liveness`` in ``store/files/placed.py``.
+
+    :param length: the number of sequences in a block.
+    """
+    cdef const char* text = data
+    cdef size_t size = len(data)
+    cdef size_t stop = at
+    if at + FIXED > size:
+        return at
+    cdef uint64_t first = get(text + at + 16, 8)
+    cdef uint64_t end = first
+    cdef uint64_t seq
+    column = subjects.get(first // length, ())
+    cdef uint64_t room = len(column)
+    # This trusts the entries only to find the range: none is skipped before it is checked.
+    while stop + FIXED <= size and text[stop + 8] == MESSAGE:
+        seq = get(text + stop + 16, 8)
+        if seq != end or seq // length != first // length:
+            break
+        if seq % length < room and column[seq % length]:
+            break
+        end += 1
+        stop += get(text + stop, 4)
+    # to get the interpreter back takes longer than a few checksums
+    if stop - at < 16384:
+        return skip_between(text, at, min(stop, size), salt, first, end)
+    with nogil:
+        at = skip_between(text, at, size, salt, first, end)
+    return at

@@ -143,6 +143,7 @@ class StreamLog:
         succeeds only when it has passed the commit's entries, unless there is a sync interval.
     :ivar checkpoint: the number of the last segment with a complete checkpoint; 0 if unknown.
     :ivar least_number: the lowest number for a new segment; those before may have been in use.
+    :ivar is_queue: most messages are removed at once, so the stream is small even if it is busy.
     :ivar overwritten: right after :meth:`write`, the descriptor of the file if all that is left to
         sync is a few bytes in the place of zeros.
     :ivar segment_synced: called when the name of a new segment is on disk.
@@ -159,6 +160,7 @@ class StreamLog:
         self._written_entry = 0
         self.synced = self._marked = self._written_mark = self.checkpoint = 0
         self.least_number = 1
+        self.is_queue = False
         self.segment_synced: Callable[[], object] = lambda: None
         self.held: HeldWrites | None = None
         self.overwritten: int | None = None

@@ -3,25 +3,26 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import compress, islice, takewhile
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.blocks import BLOCK
-from pubsub.jetstream.store.columns import expand
+from pubsub.jetstream.store.columns import Column, expand
 from pubsub.jetstream.store.files.hints import Slice
 from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.subjects import PackedSubjects
 
 if COMPILED:
+    from pubsub.jetstream.native.records import skip_removed
     from pubsub.jetstream.native.removal import remove
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.blocks import Block, RemovedPart
     from pubsub.jetstream.store.files.hints import Hint
 
-__all__ = ["PlacedIndex", "offset_of", "place_at", "segment_of"]
+__all__ = ["Liveness", "PlacedIndex", "offset_of", "place_at", "segment_of"]
 
 #: The number of subjects that are packed at once: a millisecond.
 _PACKED = 4096
@@ -40,6 +41,23 @@ def segment_of(place: int) -> int:
 def offset_of(place: int) -> int:
     """The offset of a record in its segment."""
     return place & 0xFFFFFFFF
+
+
+class Liveness:
+    """Tells whether a sequence has a message, by the subjects of each block."""
+
+    def __init__(self, subjects: Mapping[int, Column]) -> None:
+        self._subjects = subjects
+
+    def __call__(self, seq: int) -> bool:
+        """Whether it has one."""
+        block = self._subjects.get(seq // BLOCK)
+        return block is not None and seq % BLOCK < len(block) and block[seq % BLOCK] != 0
+
+    def skip_removed(self, data: bytes, at: int, salt: int) -> int:
+        """The offset behind some undamaged entries of removed messages. A busy queue has hardly
+        any others, and Python would take longer for each than it took to store and deliver."""
+        return int(skip_removed(data, at, salt, self._subjects, BLOCK)) if COMPILED else at
 
 
 class PlacedIndex(RevocableIndex):
@@ -120,7 +138,7 @@ class PlacedIndex(RevocableIndex):
         self.freed = freed
         self.live = dict.fromkeys(self.live, 0)
 
-    def liveness(self, after: int, last: int) -> Callable[[int], bool]:
+    def liveness(self, after: int, last: int) -> Liveness:
         """Return a function that tells whether a sequence in a range has a message at that time."""
         subjects = {
             # a change of a frozen block replaces its columns
@@ -130,12 +148,7 @@ class PlacedIndex(RevocableIndex):
             )
             for block in [self._blocks[number]]
         }
-
-        def is_live(seq: int) -> bool:
-            block = subjects.get(seq // BLOCK)
-            return block is not None and seq % BLOCK < len(block) and block[seq % BLOCK] != 0
-
-        return is_live
+        return Liveness(subjects)
 
     def move(self, moved: Iterable[tuple[int, int]], segment: int) -> list[tuple[int, int]]:
         """Update the places of messages that were copied to another segment.

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.erase import Eraser
     from pubsub.jetstream.store.files.log import StreamLog
     from pubsub.jetstream.store.files.losses import Losses
-    from pubsub.jetstream.store.files.placed import PlacedIndex
+    from pubsub.jetstream.store.files.placed import Liveness, PlacedIndex
     from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 
 __all__ = ["Reclaimer", "join_segments"]
@@ -77,7 +77,7 @@ def join_segments(
     run: Sequence[Segment],
     header: bytes,
     salt: int,
-    is_live: Callable[[int], bool],
+    is_live: Liveness,
     first_seq: int,
 ) -> _Joined:
     """Collect the existing messages of adjacent segments for a new one. Runs in a thread.
@@ -112,6 +112,8 @@ def join_segments(
                 if is_live(seq):
                     moved.append((seq, len(out)))
                     out += entry
+                else:
+                    length = is_live.skip_removed(data, at + length, salt) - at
             elif kind == records.STREAM and base < 0:
                 # messages up to here are in older segments
                 base = seq + 1

@@ -14,6 +14,9 @@ __all__ = ["is_rollover_due", "is_wasteful"]
 #: several times as large as that.
 SMALLEST_SEGMENT, LARGEST_SEGMENT = 256 * 1024, 64 * 1024 * 1024
 _STATES = 4
+#: The smallest segment of a queue is so many times larger. A busy one would begin a hundred
+#: segments in a second, and copy messages that are about to be removed.
+_QUEUE = 32
 #: A segment is also closed after this number of sequences, as each start has to read the last
 #: segment: in up to 0.3 s. It may have one more for each ``_RUN`` bytes of its checkpoint, which
 #: would otherwise take more time than the messages.
@@ -34,7 +37,8 @@ def is_rollover_due(log: StreamLog, size: int, last_seq: int) -> bool:
         return False
     if segment.size > HUGE_SEGMENT:
         return True
-    largest = max(min(max(size, SMALLEST_SEGMENT), LARGEST_SEGMENT), _STATES * segment.state)
+    smallest = SMALLEST_SEGMENT * (_QUEUE if log.is_queue else 1)
+    largest = max(min(max(size, smallest), LARGEST_SEGMENT), _STATES * segment.state)
     most = MOST_SEQUENCES + segment.state // _RUN
     is_full = segment.size > largest or last_seq - segment.base > most
     return is_full and log.checkpoint == segment.number

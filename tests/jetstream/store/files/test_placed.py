@@ -2,9 +2,19 @@
 
 from __future__ import annotations
 
+from array import array
+
 import pytest
 
-from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, place_at, segment_of
+from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.placed import (
+    Liveness,
+    PlacedIndex,
+    offset_of,
+    place_at,
+    segment_of,
+)
 from tests.jetstream.store.stores import use_small_blocks
 
 
@@ -64,3 +74,19 @@ def test_block_that_has_changed_keeps_its_columns(index: PlacedIndex) -> None:
     index.adopt([whole], [whole.version], 5)
     assert index.find(20) is None
     assert index.find(21) == (b"s.0", place_at(3, 0))
+
+
+@pytest.mark.skipif(not COMPILED, reason="only compiled code skips entries: build the extensions")
+@pytest.mark.parametrize("size", [10, 20_000])
+def test_skipping_removed_messages_stops_at_a_live_or_damaged_one(size: int) -> None:
+    data = bytearray()
+    for seq in range(4):
+        records.add_record(data, records.MESSAGE, seq, seq, 0, payload=bytes(size), salt=7)
+    each, liveness = len(data) // 4, Liveness({0: array("I", [0, 0, 0, 1])})
+    assert liveness.skip_removed(bytes(data), 0, 7) == 3 * each
+    assert Liveness({}).skip_removed(bytes(data), each, 7) == 4 * each
+    assert Liveness({}).skip_removed(bytes(data[:-1]), 0, 7) == 3 * each
+    for at in range(each, each + records.FIXED + 1):
+        data[at] ^= 0xFF
+        assert liveness.skip_removed(bytes(data), 0, 7) == each
+        data[at] ^= 0xFF

@@ -47,3 +47,10 @@ def test_only_a_huge_segment_is_closed_during_its_checkpoint(size: int, expected
     log = log_with(size)
     log.checkpoint = 0
     assert is_rollover_due(log, 0, 1) is expected
+
+
+def test_a_queue_has_larger_segments() -> None:
+    for factor, expected in [(32, False), (33, True)]:
+        log = log_with(factor * SMALLEST_SEGMENT)
+        log.is_queue = True
+        assert is_rollover_due(log, 0, 1) is expected
