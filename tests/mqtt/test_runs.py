@@ -53,13 +53,23 @@ def test_a_restart_queues_only_what_came_after_each_filter(site: Site) -> None:
     writer = site.device()
     writer.publish("a/before")
     site.offline("late", "a/#")
-    for topic in ["a", "b/b/b/b/b/b/z", "$x/b/b/b/b/b/z", "$x/z", "$x/1/set", "a/1/set", "b//set"]:
+    for topic in [
+        "b",
+        "b",
+        "a",
+        "b/b/b/b/b/b/z",
+        "$x/b/b/b/b/b/z",
+        "$x/z",
+        "$x/1/set",
+        "a/1/set",
+        "b//set",
+    ]:
         writer.publish(topic)
     site.crash()
     for name, topics in {
         "shapes": ["b/b/b/b/b/b/z"],
         "early": ["a/before", "a", "$x/z", "a/1/set", "b//set"],
-        "late": ["a", "a/1/set"],
+        "late": ["b", "b", "a", "a/1/set"],
     }.items():
         reader = site.session(name)
         assert [reader.receive().topic for _ in topics] == topics

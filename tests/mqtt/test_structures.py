@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections import deque
 from itertools import product
 from random import Random
@@ -71,6 +72,8 @@ def test_a_packed_session_keeps_its_filters(count: int) -> None:
     session.pack()
     assert session.read_filters() == session.filters == filters
     assert StoredSession(b"name", b"id", 0, session.packed_filters()).filters == filters
+    with pytest.raises(struct.error):
+        StoredSession(b"name", b"id", 0, session.packed_filters()[:-1] or b"x").read_filters()
 
 
 def test_sessions_share_deadlines_and_still_expire_on_time() -> None:

@@ -255,25 +255,35 @@ cdef class QueueRuns:
         queue.waiting.append(seq)
         return 0
 
-    def fill(self, queues, list seqs not None, list subjects not None, Py_ssize_t at):
-        """``recovery._fill`` for the messages from a position on; return that of the next one."""
+    def fill(self, queues, list seqs, list subjects, Py_ssize_t at, dict only not None):
+        """``recovery._fill`` for the messages from a position on; return that of the next one.
+
+        :param only: collects the subjects whose later messages are all for one queue.
+        """
         cdef QueueFields queue
         cdef bytes subject
         cdef uint64_t seq
         self.work = 0
         while 0 <= at < min(len(seqs), len(subjects)) and self.work < WORK:
             seq, subject = seqs[at], subjects[at]
+            queue = only.get(subject)
+            if queue is not None:
+                self.refill(queues, queue, seq)
+                at += 1
+                continue
             if not subject.startswith(b"m."):
                 break
+            filters = self.look_up(subject[2:])
             # Python can go on with a message that some queues have already.
-            for text in self.look_up(subject[2:]):
+            for text in filters:
                 table = as_table(self.tables[text])
                 for queue in table:
                     if seq > last_of(queue) and (
                         seq > queue.record_seq or seq > self.start_of(queue, text)
                     ):
-                        self.counts.put(seq, self.counts.at(seq) + 1)
-                        self.enqueue(queues, queue, seq)
+                        self.refill(queues, queue, seq)
+                        if len(filters) == len(table) == 1 and len(only) < len(self.tables):
+                            only[subject] = queue
                     self.work += 1
                     if self.work > 4 * WORK:
                         return at
@@ -281,6 +291,10 @@ cdef class QueueRuns:
                 queues._records.garbage.append(seq)
             at += 1
         return at
+
+    cdef int refill(self, queues, QueueFields queue, uint64_t seq) except -1:
+        self.counts.put(seq, self.counts.at(seq) + 1)
+        return self.enqueue(queues, queue, seq)
 
     cdef uint64_t start_of(self, session, bytes text) except? 0:
         self.work += MATCHING

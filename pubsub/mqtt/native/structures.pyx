@@ -1,12 +1,18 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The structures of ``store/state.py`` and ``store/filters.py`` without an object for each number."""
 
+import struct
+
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memchr, memmove
 
 from pubsub.router.native.mqtt_codec cimport Buffer, close_buffer, open_buffer, put
+
+cdef enum:
+    # ``_FILTER`` in ``store/state.py``
+    FILTER = 21
 
 
 cdef class QueueFields:
@@ -111,6 +117,57 @@ cdef class Counts:
         count = self[seq]
         self.put(seq, 0)
         return count
+
+
+cdef inline uint64_t number_at(const char* at, int size) noexcept:
+    cdef uint64_t number = 0
+    cdef int i
+    for i in range(size):
+        number = number << 8 | <unsigned char>at[i]
+    return number
+
+
+def unpack_filters(bytes data not None):
+    """As in ``store/state.py``."""
+    cdef const char* at = data
+    cdef uint64_t left = len(data)
+    cdef uint64_t queue, end
+    cdef dict filters = {}
+    while left >= FILTER:
+        queue = FILTER + number_at(at + 13, 4)
+        end = queue + number_at(at + 17, 4)
+        if end > left:
+            break
+        filters[at[FILTER:queue], at[queue:end]] = (
+            number_at(at, 1), number_at(at + 1, 4), number_at(at + 5, 8)
+        )
+        at += end
+        left -= end
+    if left:
+        raise struct.error("a filter is incomplete")
+    return filters
+
+
+def shape_of(bytes subject not None):
+    """As in ``store/filters.py``."""
+    cdef const char* text = subject
+    cdef Py_ssize_t start = 0
+    cdef Py_ssize_t at
+    cdef bint has_wildcard = False
+    cdef Buffer shape
+    open_buffer(&shape)
+    try:
+        for at in range(len(subject) + 1):
+            if at == len(subject) or text[at] == c'.':
+                if at == start + 1 and text[start] in b"*>":
+                    has_wildcard = True
+                    put(&shape, text + start, 1)
+                else:
+                    put(&shape, b"=", 1)
+                start = at + 1
+        return shape.data[:shape.size if has_wildcard else 0]
+    finally:
+        close_buffer(&shape)
 
 
 cdef bint put_in_shape(Buffer* key, bytes subject, bytes shape) except -1:

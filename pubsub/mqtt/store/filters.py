@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.patterns import PatternTree
 from pubsub.wire.mqtt.topics import Filter
 
@@ -22,14 +23,17 @@ __all__ = ["CACHED", "LONGEST_CACHED", "FilterIndex"]
 CACHED, LONGEST_CACHED = 8192, 256
 #: Each shape takes time for each new subject, so filters of further or longer ones are in a tree.
 _SHAPES, _LONGEST_SHAPE = 64, 32
-_ANY, _REST, _LITERAL = b"*>="
+_REST, _LITERAL = b">="
 
 
-def _shape_of(subject: bytes) -> bytes:
-    """``b""`` for most filters without wildcards, which need no shape."""
-    if _ANY in subject:
-        return b"".join([each if each in (b"*", b">") else b"=" for each in subject.split(b".")])
-    return b"=" * subject.count(b".") + b">" if subject[-2:] in (b".>", b">") else b""
+def shape_of(subject: bytes) -> bytes:
+    """The shape of a filter; ``b""`` for one without wildcards, which needs none."""
+    shape = b"".join([each if each in (b"*", b">") else b"=" for each in subject.split(b".")])
+    return shape if shape.strip(b"=") else b""
+
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.mqtt.native.structures import shape_of
 
 
 class FilterIndex:
@@ -53,7 +57,7 @@ class FilterIndex:
         if table is None:
             self.tables[subject] = queue
             self.cache.clear()
-            if (shape := _shape_of(subject)) in self.shapes:
+            if (shape := shape_of(subject)) in self.shapes:
                 self.shapes[shape] += 1
             elif shape:
                 self._add_shape(subject, shape)
@@ -83,7 +87,7 @@ class FilterIndex:
             self.in_tree.remove(subject)
             for each in Filter(subject).subjects:
                 self._tree.remove(each.decode("latin-1"), subject)
-        elif shape := _shape_of(subject):
+        elif shape := shape_of(subject):
             self.shapes[shape] -= 1
             if not self.shapes[shape]:
                 del self.shapes[shape]

@@ -22,10 +22,13 @@ import os
 import struct
 import sys
 from contextlib import AbstractContextManager
+from functools import partial
 from itertools import compress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.streams.context import BY_INTEREST
 from pubsub.mqtt.channel import WillMessage
 from pubsub.mqtt.encoding import decode, encode, pack_ids, unpack_ids
@@ -147,6 +150,12 @@ class Records:
         self._replaced: list[int] = []
         self._together: AbstractContextManager[None] | None = None
         self._last_seq = stream.store.last_seq
+        store: Any = stream.store
+        self._remove_each = (
+            partial(store.remove_each, firsts=False) if is_compiled_store(store) else None
+        )
+        if isinstance(store, FileStream):
+            store.log.is_queue = True
 
     def together(self) -> None:
         """A crash leaves all or nothing of what is stored from now until :meth:`flush`."""
@@ -200,7 +209,7 @@ class Records:
         seqs = sorted(filter(None, seqs))
         read = getattr(stream.store, "subjects_of", None)
         existing = [*compress(seqs, read(seqs) if read else map(stream.store.subject_of, seqs))]
-        stream.remove_all(existing, BY_INTEREST, awaited=awaited)
+        stream.remove_all(existing, BY_INTEREST, self._remove_each, awaited=awaited)
         stream.count()
 
     @property

@@ -85,25 +85,25 @@ def _malformed(seq: int, error: Exception) -> StoreFailed:
 
 def _read(state: SessionStore, message: StoredMessage) -> int:
     """Read a record. Return the sequence of one that is not needed, or 0."""
-    seq = message.seq
-    kind, name = message.subject.split(b".")
+    seq, _, subject, _, payload = message
+    kind, name = subject.split(b".")
     try:
         if kind == b"s":
-            session = read_session(name, message.payload)
+            session = read_session(name, payload)
             session.record_seq = seq
             if (earlier := state.sessions.get(session.client_id)) is not None:
                 del state.named[earlier.name]
             state.add(session)
             return earlier.record_seq if earlier is not None else 0
         if kind == b"g":
-            group = read_group(name, message.payload)
+            group = read_group(name, payload)
             replaced = state.groups.get(group.key, group).progress_seq
             state.groups[group.key], group.progress_seq = group, seq
             return replaced
         if name not in state.named:
             return seq
         session = state.named[name]
-        read_progress(session, message.payload)
+        read_progress(session, payload)
         replaced, session.progress_seq = session.progress_seq, seq
     except (struct.error, ValueError) as error:
         raise _malformed(seq, error) from None
@@ -113,12 +113,13 @@ def _read(state: SessionStore, message: StoredMessage) -> int:
 def _fill_queues(state: SessionStore) -> Steps[None]:
     store, queues = state.stream.store, state.queues
     work = 0
+    only: dict[bytes, Queue] = {}
     for part in parts(store, b"m.>", b"d.>", most=_ENTRIES):
         seqs, at = [*part], 0
         read = getattr(store, "subjects_of", None)
         subjects = read(seqs) if read else [*map(store.subject_of, seqs)]
         while at < len(seqs):
-            end = at if queues.runs is None else queues.runs.fill(queues, seqs, subjects, at)
+            end = at if queues.runs is None else queues.runs.fill(queues, seqs, subjects, at, only)
             if end > at:
                 at = end
                 yield

@@ -41,13 +41,12 @@ __all__ = ["RetainedService"]
 _PAGE, _SEARCHES = 256, 256
 #: The steps for which a request waits for messages that have arrived before it.
 _PATIENCE = 1024
+#: begins the headers that this server has written
+_OURS = b"NATS/1.0\r\nNmqtt-Pub:"
 
 
-def _contents(message: StoredMessage) -> tuple[bytes, bytes]:
+def _converted(headers: bytes, payload: bytes) -> tuple[bytes, bytes]:
     """The headers and the payload for subscribers; no payload if the message is a deletion."""
-    headers, payload = message.headers, message.payload
-    if headers.startswith(b"NATS/1.0\r\nNmqtt-Pub:"):
-        return headers, payload
     try:
         # nats-server has written it; its early versions wrote JSON
         if (text := get_header(headers, b"Nmqtt-RFlags")) is not None:
@@ -141,6 +140,9 @@ class RetainedService(StreamService):
         """Add the messages that the filter receives to a page."""
         start, skips_dollar = len(names.RETAINED), wanted.skips_dollar
         for message in messages:
-            subject, (headers, payload) = message.subject[start:], _contents(message)
-            if payload and not (skips_dollar and subject.startswith(b"$")):
+            _, _, subject, headers, payload = message
+            subject = subject[start:]
+            if headers[: len(_OURS)] != _OURS:
+                headers, payload = _converted(headers, payload)
+            if payload and not (skips_dollar and subject[:1] == b"$"):
                 page += subject, headers, payload

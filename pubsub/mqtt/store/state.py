@@ -55,10 +55,22 @@ class QueueFields:
     )
 
 
+def unpack_filters(data: bytes) -> _Filters:
+    """Reverse ``StoredSession.packed_filters``."""
+    at, filters = 0, {}
+    while at != len(data):
+        options, identifier, since, subject_size, queue_size = _FILTER.unpack_from(data, at)
+        subject = at + _FILTER.size
+        queue = subject + subject_size
+        at = queue + queue_size
+        filters[data[subject:queue], data[queue:at]] = options, identifier, since
+    return filters
+
+
 Counts, Sequences = dict, deque
 
 if COMPILED and not TYPE_CHECKING:
-    from pubsub.mqtt.native.structures import Counts, QueueFields, Sequences
+    from pubsub.mqtt.native.structures import Counts, QueueFields, Sequences, unpack_filters
 
 
 class Queue(QueueFields):
@@ -125,15 +137,9 @@ class StoredSession(Queue):
 
         :raises struct.error: they come from a malformed record.
         """
-        data, at, filters = self._filters, 0, {}
-        if not isinstance(data, bytes):
-            return data
-        while at != len(data):
-            options, identifier, since, subject_size, queue_size = _FILTER.unpack_from(data, at)
-            subject = at + _FILTER.size
-            queue = subject + subject_size
-            at = queue + queue_size
-            filters[data[subject:queue], data[queue:at]] = options, identifier, since
+        if not isinstance(self._filters, bytes):
+            return self._filters
+        filters = unpack_filters(self._filters)
         if len(filters) > _MOST_PACKED:
             self._filters = filters
         return filters
@@ -150,7 +156,7 @@ class StoredSession(Queue):
     def pack(self) -> None:
         """Free what only a session with a client needs."""
         self.flights = self.flights or _NO_FLIGHTS
-        if len(self._filters) <= _MOST_PACKED:
+        if isinstance(self._filters, dict) and len(self._filters) <= _MOST_PACKED:
             self._filters = self.packed_filters()
 
 

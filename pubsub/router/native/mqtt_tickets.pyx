@@ -485,9 +485,17 @@ cdef int enqueue(MqttPublisher client, Answer answer) except -1:
     if client.ring is None:
         if not answer.keepers:
             return write_answer(client, answer)
-        client.ring = deque()
-    client.ring.append(answer)
+        # Most devices have one message in flight, and a deque takes as long as storing that.
+        client.ring = answer
+    elif type(client.ring) is Answer:
+        client.ring = deque((client.ring, answer))
+    else:
+        client.ring.append(answer)
     return advance(client)
+
+
+cdef inline Py_ssize_t ring_size(MqttPublisher client) except -1:
+    return 0 if client.ring is None else 1 if type(client.ring) is Answer else len(client.ring)
 
 
 cdef int advance(MqttPublisher client) except -1:
@@ -495,15 +503,17 @@ cdef int advance(MqttPublisher client) except -1:
     cdef Answer answer
     if client.last_copy is not None:
         publish_last_copy(client)
-    while client.ring is not None and not (<Answer>client.ring[0]).keepers:
-        answer = client.ring.popleft()
-        if not client.ring:
+    while client.ring is not None:
+        answer = client.ring if type(client.ring) is Answer else client.ring[0]
+        if answer.keepers:
+            break
+        if ring_size(client) > 1:
+            client.ring.popleft()
+        else:
             client.ring = None
         write_answer(client, answer)
     cdef int most = client.receive_maximum // 2 if client.is_congested else client.receive_maximum
-    cdef bint congested = client.last_copy is not None or (
-        client.ring is not None and len(client.ring) > most
-    )
+    cdef bint congested = client.last_copy is not None or ring_size(client) > most
     if congested != client.is_congested and not client.conn.closed:
         client.is_congested = congested
         client.handler.congested(congested)
