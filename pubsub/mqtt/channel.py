@@ -13,7 +13,21 @@ again: see :mod:`pubsub.mqtt.clients.session`.
 
 An operation is its name, the id of a connection, and arguments. The store ignores those of a
 connection that has lost its session to another one. It sends nothing before the changes that it
-depends on are committed.
+depends on are committed. A *note* is an operation about a connection that has ended. It has a
+number in place of the id, and is repeated on each channel until the store has committed it.
+
+Two connections with one client id
+----------------------------------
+
+A CONNECT can reach the store long after its client has given up and gone to another server. It must
+not discard what the client has there. The store gives each connection an *epoch*; for a persistent
+session that is above all earlier sequences of the stream, and is committed. A connection that
+attaches again needs the latest one.
+
+A new connection that would displace another, or end a session sooner, is *contested*: the store
+names the epoch and the age of the other. The server repeats ``attach`` with that epoch only if its
+own client is the later one: see :meth:`~pubsub.mqtt.clients.session.ClientSession.contested`. Each
+age is measured on one monotonic clock, so the times of two servers are never compared.
 """
 
 from __future__ import annotations
@@ -28,9 +42,11 @@ __all__ = [
     "FROM_STORE",
     "MOST_BYTES",
     "NEARBY",
+    "NOTES",
     "SILENCE",
     "TO_RETAINED",
     "TO_STORE",
+    "WILL",
     "Attach",
     "Operation",
     "WillMessage",
@@ -65,10 +81,16 @@ class Attach(NamedTuple):
     window_bytes: int
     max_queued: int
     max_sessions: int
-    #: when the client connected, in microseconds since 1970
-    since: int
-    #: The client has had its CONNACK, so it gives way to one that has connected later.
+    #: milliseconds since CONNECT
+    age: int
+    #: The client has had its CONNACK.
     again: bool
+    #: the epoch that it has from an earlier channel, and that of a contest that it has won; or 0
+    epoch: int = 0
+    replaces: int = 0
+    #: Its server may be connected to others; or at least has several workers.
+    has_links: bool = False
+    has_others: bool = False
 
 
 class WillMessage(NamedTuple):
@@ -82,6 +104,7 @@ class WillMessage(NamedTuple):
     lifetime: int
 
 
+WILL = (bytes, bytes, bytes, int, int)
 #: subject, queue group, options as in SUBSCRIBE, subscription id
 _FILTER = (bytes, bytes, int, int)
 #: subject, headers, payload
@@ -95,8 +118,7 @@ TO_STORE = (
         {
             "ping": (int,),
             "bye": (int,),
-            "attach": (int, (bytes, str, bool, int, int, int, int, int, int, bool)),
-            "will": (int, (*_MESSAGE, int, int)),
+            "attach": (int, (bytes, str, bool, *[int] * 6, bool, int, int, bool, bool), [WILL]),
             "start": (int,),
             "subscribe": (int, [_FILTER]),
             "unsubscribe": (int, [(bytes, bytes)]),
@@ -106,9 +128,15 @@ TO_STORE = (
             "released": (int, bytes),
             "sync": (int,),
             "detach": (int, int, bool),
+            # the notes
+            "left": (int, bytes, int, int, bool),
+            "discard": (int, bytes, int),
+            "settle_will": (int, int, int),
         }
     ],
 )
+
+NOTES = ("left", "discard", "settle_will")
 
 #: The number of the list, 0 to end the channel, and operations. See ``MqttAccount``.
 FROM_STORE = (
@@ -119,7 +147,10 @@ FROM_STORE = (
             "stream": (int, str, [str]),
             "in_use": (int,),
             "welcome": (int,),
-            "attached": (int, bool, bytes, [_FILTER], bytes, int),
+            "attached": (int, bool, bytes, [_FILTER], bytes, int, int),
+            "contested": (int, int, int, bool),
+            "committed": (int, int),
+            "noted": (int,),
             "ended": (int, int),
             "deliver": (int, [(int, int, int, *_MESSAGE)]),
             "synced": (int,),

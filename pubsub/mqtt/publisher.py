@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 
 from pubsub.errors import MessageNotStored, quoted
 from pubsub.jetstream.patterns import PatternTree
@@ -20,17 +21,21 @@ from pubsub.wire.mqtt.headers import is_retained, qos_of, retained_headers, with
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
-    from twisted.python.failure import Failure
 
     from pubsub.accounts.registry import Accounts
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.interfaces import InternalMessage, IRouter
     from pubsub.mqtt.channel import WillMessage
 
-__all__ = ["Publisher", "StreamSubjects"]
+__all__ = ["EVERYWHERE", "TO_RETAIN", "TO_SESSIONS", "Publisher", "StreamSubjects"]
 
 #: Seconds for the acknowledgements of a message: the default of ``js_api_timeout``.
 _TIMEOUT = 5.0
+
+#: The places of a message, as bits: its subject, the retained messages, and the session store.
+_TO_SUBJECT, TO_RETAIN, TO_SESSIONS = 1, 2, 4
+EVERYWHERE = 7
+_STORED = b'{"stream"'
 
 
 class StreamSubjects:
@@ -61,6 +66,7 @@ class Publisher(InternalClient):
 
     :param max_payload: returns that of the server.
     :ivar prefix: begins the subjects on which only this client receives.
+    :ivar domain: that of the streams whose acknowledgements count.
     """
 
     _log = Logger()
@@ -77,6 +83,7 @@ class Publisher(InternalClient):
         super().__init__(router, account, clock)
         self.prefix = names.SERVERS + os.urandom(8).hex().encode()
         self.streams = StreamSubjects()
+        self.domain = ""
         self._accounts = accounts
         self._faults = faults
         self._max_payload = max_payload
@@ -121,8 +128,15 @@ class Publisher(InternalClient):
         return answer
 
     def _answered(self, message: InternalMessage) -> None:
-        if (answer := self.pieces.join(message.payload)) is not None:
-            self._end(message.subject, answer)
+        if (answer := self.pieces.join(message.payload)) is None:
+            return
+        # a message also reaches the domains behind leaf node connections
+        if answer.startswith(b"{"):
+            domain = answer.partition(b',"domain":"')[2].partition(b'"')[0]
+            has_origin = answer.startswith(_STORED) or (domain and answer.startswith(b'{"error"'))
+            if has_origin and domain != self.domain.encode():
+                return
+        self._end(message.subject, answer)
 
     def _end(self, reply: bytes, result: bytes) -> None:
         if reply in self._requests:
@@ -133,31 +147,36 @@ class Publisher(InternalClient):
         return self._accounts.mapped(self._account, subject)
 
     def distribute(
-        self, subject: bytes, headers: bytes, payload: bytes, *, sessions: bool = True
+        self, subject: bytes, headers: bytes, payload: bytes, places: int = EVERYWHERE
     ) -> Deferred[bytes]:
         """Publish a message with the headers of MQTT, and its copies.
 
         The Deferred fires when all that keep the message have committed it, with the first of their
         acknowledgements or ``b""``. It may fail with :class:`~pubsub.errors.MessageNotStored`.
-
-        :param sessions: false if the session store has the message already.
         """
-        qos, copies = qos_of(headers), []
-        if qos and self.streams.listens(subject):
-            copies.append((subject, headers))
-        else:
-            self.publish(subject, payload, headers=headers)
-        if is_retained(headers):
-            copies.append(
-                (names.RETAINED + subject, retained_headers(headers, subject, not payload))
-            )
-        if qos and sessions:
-            copies.append((names.MESSAGES + subject, headers))
-        calls = [self.call(to, payload, _TIMEOUT, block) for to, block in copies]
-        return gatherResults(calls).addCallback(_first_acknowledgement)
+        calls = self._send_copies(subject, headers, payload, places)
+        return gatherResults([*calls.values()]).addCallback(_first_acknowledgement)
 
-    def publish_will(self, will: WillMessage, now: float) -> None:
-        """Publish a will, and log if it is not stored."""
+    def _send_copies(
+        self, subject: bytes, headers: bytes, payload: bytes, places: int
+    ) -> dict[int, Deferred[bytes]]:
+        qos, calls = qos_of(headers), {}
+        if places & _TO_SUBJECT:
+            if qos and self.streams.listens(subject):
+                calls[_TO_SUBJECT] = self.call(subject, payload, _TIMEOUT, headers)
+            else:
+                self.publish(subject, payload, headers=headers)
+        if places & TO_RETAIN and is_retained(headers):
+            block = retained_headers(headers, subject, not payload)
+            calls[TO_RETAIN] = self.call(names.RETAINED + subject, payload, _TIMEOUT, block)
+        if places & TO_SESSIONS and qos:
+            calls[TO_SESSIONS] = self.call(names.MESSAGES + subject, payload, _TIMEOUT, headers)
+        return calls
+
+    def publish_will(
+        self, will: WillMessage, now: float, places: int = EVERYWHERE
+    ) -> Deferred[int]:
+        """Publish a will, and log if it is not stored. The result is the places to try again."""
         headers = will.headers
         if will.lifetime:
             headers = with_lines(headers, b"Nmqtt-Expires:%d\r\n" % (now + will.lifetime))
@@ -165,7 +184,21 @@ class Publisher(InternalClient):
             self.mapped(will.subject),
             with_time_of_death(will.subject, will.payload, now),
         )
-        self.distribute(subject, headers, payload).addErrback(self.report, subject)
+        calls = self._send_copies(subject, headers, payload, places)
+
+        def answered(answers: list[bytes]) -> int:
+            try:
+                _first_acknowledgement(answers)
+            except MessageNotStored:
+                self.report(Failure(), subject)
+            # each attempt for a stream that is full would reach the subscribers, too
+            return sum(
+                place
+                for place, answer in zip(calls, answers, strict=True)
+                if not answer or not (answer.startswith(_STORED) or place == _TO_SUBJECT)
+            )
+
+        return gatherResults([*calls.values()]).addCallback(answered)
 
     def report(self, failure: Failure, subject: bytes) -> None:
         """Log a failure of :meth:`distribute` that no client receives."""
@@ -187,7 +220,7 @@ class Publisher(InternalClient):
 
 def _first_acknowledgement(answers: list[bytes]) -> bytes:
     for answer in answers:
-        if not answer.startswith(b'{"stream"'):
+        if not answer.startswith(_STORED):
             raise MessageNotStored(
                 answer[:256].decode(errors="replace") or "no answer of JetStream"
             )

@@ -73,7 +73,7 @@ class ITickets(Interface):
         'bytes: the same for messages with RETAIN; with b"", the default, these are a fault'
     )
     domain = Attribute(
-        "bytes: the JetStream domain whose answers count for these copies, which also reach the "
+        "bytes: the JetStream domain whose answers count, since messages also reach the "
         'domains behind leaf node connections; b"" by default'
     )
 

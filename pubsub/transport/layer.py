@@ -45,6 +45,11 @@ class TransportLayer:
         self.disconnecting = False
         below.registerProducer(_Output(self), True)
 
+    @property
+    def below(self) -> Any:
+        """The connection with the encoded data."""
+        return self._below
+
     # methods that the subclasses define
 
     def add_input(self, data: bytes) -> None:

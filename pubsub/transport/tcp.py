@@ -25,6 +25,7 @@ except ImportError:  # not compiled, or not on Linux
     accept = hang_up = None
 
 from pubsub.transport.accepting import RestingPort
+from pubsub.transport.layer import TransportLayer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILink
 
-__all__ = ["ListeningPort", "AcceptedConnection", "listen_tcp", "round_trip", "watch"]
+__all__ = ["ListeningPort", "AcceptedConnection", "listen_tcp", "peer_state", "round_trip", "watch"]
 
 #: Connections that may wait in the kernel between two accepts, so that thousands of clients can
 #: reconnect at once after a restart (nats-server: the system's maximum).
@@ -45,6 +46,8 @@ _BETWEEN_PROBES = 2
 
 #: the position of ``tcpi_rtt`` in Linux's ``struct tcp_info``
 _RTT_AT = 68
+#: the same for ``tcpi_last_data_recv``; and the value of ``tcpi_state``, its first byte
+_LAST_DATA_AT, _ESTABLISHED = 52, 1
 
 
 def watch(connection: socket.socket, unacknowledged: float) -> None:
@@ -67,21 +70,34 @@ def watch(connection: socket.socket, unacknowledged: float) -> None:
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
+def peer_state(transport: Any) -> tuple[float, bool]:
+    """Return the seconds since data has arrived, and whether the peer has closed since, even if
+    neither was read yet. If the kernel does not tell, that is 0.0 and False."""
+    info = _tcp_info(transport)
+    milliseconds = int.from_bytes(info[_LAST_DATA_AT : _LAST_DATA_AT + 4], sys.byteorder)
+    return milliseconds / 1000, bool(info) and info[0] != _ESTABLISHED
+
+
 def round_trip(transport: Any) -> float:
     """Return the round trip that the kernel has measured, in seconds; 0.0 if it is unknown.
 
     The kernel measures it when the connection is made, so it is known before any data.
     """
+    return int.from_bytes(_tcp_info(transport)[_RTT_AT:], sys.byteorder) / 1e6
+
+
+def _tcp_info(transport: Any) -> bytes:
     option = getattr(socket, "TCP_INFO", None)
+    while isinstance(transport, TransportLayer):
+        transport = transport.below
     handle = getattr(transport, "getHandle", None)
     if option is None or handle is None or not sys.platform.startswith("linux"):
-        return 0.0
+        return b""
     try:
-        info = handle().getsockopt(socket.IPPROTO_TCP, option, _RTT_AT + 4)
-    except OSError:
-        return 0.0
-    microseconds = int.from_bytes(info[_RTT_AT:], sys.byteorder)
-    return microseconds / 1e6
+        return bytes(handle().getsockopt(socket.IPPROTO_TCP, option, _RTT_AT + 4))
+    except (AttributeError, OSError):
+        # it is closed, or is no TCP socket
+        return b""
 
 
 class NativeConnection(tcp.Connection):

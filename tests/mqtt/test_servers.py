@@ -109,14 +109,38 @@ def test_a_clean_start_without_the_store_discards_later(
     start: Start, free_port: Callable[[], int]
 ) -> None:
     hub = _hub(start, port := free_port())
-    hub.offline("a", "t")
-    hub.offline("b", "t")
-    hub.server.stop()
+    for name in "abc":
+        hub.offline(name, "t")
     leaf = start(_remote(port), "js_domain: hub, js_api_timeout: 2s", jetstream=False)
-    leaf.device("a").leave()
-    hub.server.start()
     wait_for(leaf.has_sessions, "the session store")
-    assert [leaf.session(each).present for each in "ab"] == [False, True]
+    # two ticks of the store pass, which announce its commits
+    assert leaf.device(keepalive=2).end() is None
+    hub.server.stop()
+    leaf.device("a").leave()
+    leaf.device("b").leave()
+    leaf.server.pause()
+    hub.server.start()
+    hub.offline("b", "newer")
+    leaf.server.resume()
+    wait_for(leaf.has_sessions, "the session store")
+    assert [leaf.session(each).present for each in "abc"] == [False, True, True]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other kernels do not tell when data arrived")
+def test_a_clean_start_that_has_waited_in_its_socket_spares_a_later_session(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    hub = _hub(start, port := free_port())
+    leaf = start(_remote(port), "js_domain: hub", jetstream=False)
+    wait_for(leaf.has_sessions, "the session store")
+    leaf.server.pause()
+    (abandoned := leaf.open(5)).request("a")
+    assert hub.device(keepalive=1).end() is None, "that lets the kernel's time pass"
+    hub.offline("a", "t")
+    hub.device().publish("t", b"acknowledged")
+    leaf.server.resume()
+    assert abandoned.read()[1][1] == 0x89
+    assert leaf.session("a").payloads(1) == [b"acknowledged"]
 
 
 def _hub(start: Start, port: int, **more: object) -> Site:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -16,7 +15,7 @@ from zope.interface.verify import verifyObject
 from pubsub.embed import serve
 from pubsub.interfaces import ConnectionAttempt, Identity, Permissions
 from pubsub.jetstream.interfaces import IStreamService
-from pubsub.mqtt.channel import TO_STORE, Attach
+from pubsub.mqtt.channel import TO_STORE
 from pubsub.mqtt.clients.protocol import MqttProtocol
 from pubsub.mqtt.encoding import encode
 from pubsub.mqtt.pieces import Pieces, cut
@@ -53,6 +52,7 @@ _STORED = [
             "0005 0000000000000001 04 10000000  0006 0000000000000000 00 00000000  0009"
         ),
     ),
+    (b"w.w", b"", b'\x01[{"":1},7,{"":1},[{"":1},{"":0},{"":4},0,0]]\nxawgone'),
     (b"g.m", b"", b'\x01[{"":1},{"":3},4,[4]]\nug/u'),
 ]
 
@@ -93,9 +93,20 @@ def _write(directory: Path, records: list[tuple[bytes, bytes, bytes]]) -> None:
         inside.call(lambda server: [store.append(1, *each) for each in records])
 
 
+def _listening(inside: Inside) -> closing[Nats]:
+    nats = Nats(inside.server.port)
+    nats.subscribe("w")
+    return closing(nats)
+
+
 def test_records_of_version_1_are_read(tmp_path: Path) -> None:
     _write(tmp_path, _STORED)
-    with _running(tmp_path) as inside, inside.device(clean=False) as device:
+    with (
+        _running(tmp_path) as inside,
+        _listening(inside) as nats,
+        inside.device(clean=False) as device,
+    ):
+        assert nats.receive() == ("w", "", b"", b"gone")
         assert device.expect(PUBREL) == b"\x00\x06"
         assert device.receive()[:6] == ("t", b"in flight", 2, False, True, 5)
         assert device.payloads(3) == [b"queued", b"retained", b"returned"]
@@ -111,19 +122,6 @@ def test_records_of_a_later_version_are_refused_untouched(tmp_path: Path) -> Non
         assert "has version 2, this server reads 1" in problem.text
         store = inside.stream().stream.store
         assert store.messages == store.last_seq == len(_STORED) + 1
-
-
-@pytest.mark.parametrize(("age", "is_kept"), [(1, True), (3600, False)])
-def test_a_late_clean_start_spares_a_newer_session(tmp_path: Path, age: int, is_kept: bool) -> None:
-    """An hour is no delay, but the clock of the other server."""
-    with _running(tmp_path) as inside, closing(Nats(inside.server.port)) as nats:
-        request = Attach(b"a", "", True, 0, 1, 1, 0, 0, int((time.time() - age) * 1e6), False)
-        with inside.device(clean=False) as device:
-            device.subscribe("t")
-        address = inside.stream().service.address.decode()
-        inside.publish(address, encode((b"$MQTT.JSA.x", 1, [("attach", 1, request)])))
-        nats.request("$MQTT.pub.t")
-        assert is_kept == bool(inside.stream().service.state.named)
 
 
 def _random(chance: Random, shape: Any) -> Any:

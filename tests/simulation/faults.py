@@ -32,7 +32,6 @@ class Faults:
 
     :ivar loss: the share of frames that are lost, and of those that are repeated or late.
     :ivar interval: the mean seconds between two faults.
-    :ivar may_skew: whether the wall clocks may differ.
     :ivar read_only: the machine whose clients do not publish at present.
     :ivar ailing: the machines whose disk is full or failing, or has a flipped bit. Their servers
         may refuse to start.
@@ -46,7 +45,6 @@ class Faults:
         # its own, so that another kind of fault does not change the cluster of each seed
         self._chance = chance = Random(simulation.chance.getrandbits(64))
         self.loss = 0.0
-        self.may_skew = True
         self.read_only: Machine | None = None
         self.ailing: dict[Machine, str] = {}
         self.damaged: set[Machine] = set()
@@ -183,7 +181,7 @@ class Faults:
     def clock_jump(self, machine: Machine) -> None:
         if self._chance.random() < 0.5:
             machine.process.jump(self._chance.choice((0.5, 3.0, 30.0)))
-        elif self.may_skew:
+        else:
             self.has_skewed = True
             machine.skew = self._chance.uniform(-60, 60)
 

@@ -7,6 +7,7 @@ peer of a machine without power sees nothing until it writes to that machine aft
 
 from __future__ import annotations
 
+import struct
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
@@ -149,6 +150,7 @@ class _End:
         self._network = network
         self._unread: deque[bytes] = deque()
         self._under_way = 0
+        self._last_data, self._is_established = network.scheduler.now, True
         self._is_transmitting = self._is_paused = self._is_full = False
         self._producer: Any = None
 
@@ -161,6 +163,14 @@ class _End:
 
     def getPeer(self) -> IPv4Address:
         return self.peer.host
+
+    def getHandle(self) -> _End:
+        return self
+
+    def getsockopt(self, level: int, option: int, size: int) -> bytes:
+        """``TCP_INFO``, with the state and the milliseconds since data has arrived."""
+        silence = int((self._network.scheduler.now - self._last_data) * 1000)
+        return struct.pack("B51xI", 1 if self._is_established else 8, silence).ljust(size, b"\0")
 
     def write(self, data: bytes) -> None:
         if data and self.connected and not self.disconnecting:
@@ -227,7 +237,9 @@ class _End:
         if peer.connected:
             for _ in range(network.scheduler.chance.randint(1, 2 * len(self.queue))):
                 if self.queue:
-                    peer._unread.append(self.queue.popleft())
+                    peer._unread.append(data := self.queue.popleft())
+                    peer._is_established = bool(data)
+                    peer._last_data = network.scheduler.now if data else peer._last_data
             peer.reactor.arrive(peer._read)
             self.transmit()
         elif network.reaches(peer.host.host, self.host.host) and not peer.queue:

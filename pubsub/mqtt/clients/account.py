@@ -15,14 +15,11 @@ from pubsub.wire.mqtt.topics import to_subject
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.interfaces import InternalMessage
-    from pubsub.mqtt.channel import Attach, Operation
+    from pubsub.mqtt.channel import Operation
     from pubsub.mqtt.clients.session import ClientSession
     from pubsub.router.mqtt_interfaces import IMqttRouter
 
 __all__ = ["MqttAccount"]
-
-#: Clean starts that are kept for the next channel: some megabytes, and milliseconds to queue them.
-_DISCARDS = 10_000
 
 
 class MqttAccount:
@@ -39,7 +36,6 @@ class MqttAccount:
         self._by_client_id: dict[bytes, ClientSession] = {}
         self._by_inbox: dict[bytes, ClientSession] = {}
         self._inboxes = b""
-        self._discards: dict[bytes, tuple[int, Attach]] = {}
         self._is_in_use = False
         #: the streams that a new channel names before its ``welcome``
         self._named = StreamSubjects()
@@ -62,7 +58,7 @@ class MqttAccount:
     def add(self, session: ClientSession) -> None:
         """Add a client, and close the one that has had its id."""
         if (earlier := self._by_client_id.get(session.client_id)) is not None:
-            earlier.ended(Reason.SESSION_TAKEN_OVER)
+            earlier.expel(Reason.SESSION_TAKEN_OVER)
         self.sessions[session.cid] = self._by_client_id[session.client_id] = session
         self.idle = 0
 
@@ -70,11 +66,6 @@ class MqttAccount:
         """Remove a client that was closed."""
         del self.sessions[session.cid], self._by_client_id[session.client_id]
         self._by_inbox.pop(session.inbox, None)
-
-    def discard_later(self, cid: int, request: Attach) -> None:
-        """Tell the next store of a clean session that has come and gone without one."""
-        if len(self._discards) < _DISCARDS or request.client_id in self._discards:
-            self._discards[request.client_id] = cid, request
 
     def tick(self) -> None:
         """Do the work of each second."""
@@ -103,7 +94,7 @@ class MqttAccount:
 
     def _received(self, operation: Operation) -> None:
         name, cid, *arguments = operation
-        if name in ("deliver", "synced", "attached", "ended"):
+        if name in ("deliver", "synced", "attached", "contested", "ended"):
             if cid in self.sessions:
                 getattr(self.sessions[cid], name)(*arguments)
         elif name == "stream":
@@ -117,10 +108,6 @@ class MqttAccount:
             self.tickets.domain = self.channel.domain.encode()
             self._use_streams()
             self.update_copies()
-            while self._discards:
-                cid, request = self._discards.popitem()[1]
-                self.channel.send(("attach", cid, request))
-                self.channel.send(("detach", cid, 0, False))
             self._context.deadlines.spread(lambda each: each.attach(), [*self.sessions.values()])
 
     def _use_streams(self) -> None:

@@ -18,6 +18,8 @@ from pubsub.mqtt.channel import Attach
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.deliveries import Deliveries
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
+from pubsub.mqtt.publisher import EVERYWHERE
+from pubsub.transport.tcp import peer_state
 from pubsub.wire.mqtt.reasons import Reason
 
 if TYPE_CHECKING:
@@ -38,6 +40,12 @@ _CONFIRMED = frozenset({"subscribe", "unsubscribe", "put", "received", "released
 #: A persistent session waits for the next store so many times ``js_api_timeout``: the first request
 #: may go to the dead leader, and the next leader has to read the stream.
 _PATIENCE = 4
+#: Two connections that begin within so many seconds have no order: the kernel's clock is coarse.
+_SIMULTANEOUS = 0.02
+#: Clean starts that are kept for the next channel: some megabytes.
+_DISCARDS = 10_000
+#: On a single server, the store gets all connections in their order.
+_ANY_EPOCH = 1 << 62
 
 
 class ClientSession:
@@ -50,10 +58,13 @@ class ClientSession:
     """
 
     __slots__ = (
+        "_arrived",
+        "_asked",
         "_channel",
         "_deadline",
+        "_epoch",
         "_is_clean",
-        "_is_known",
+        "_is_will_held",
         "_syncs",
         "_unconfirmed",
         "_window",
@@ -88,8 +99,12 @@ class ClientSession:
         self.deliveries: Deliveries | None = None
         self.is_closed = self.has_identifiers = False
         self._is_clean = request.clean or not request.client_id
-        #: whether a store has answered ``attach``
-        self._is_known = False
+        #: 0 until a store has given it the session
+        self._epoch = 0
+        #: when CONNECT has arrived, and when the last ``attach`` was sent, on the reactor's clock
+        self._arrived = self._asked = client.context.clock.seconds()
+        #: whether the store may have the will, if that has no delay
+        self._is_will_held = False
         self._window = connect.window_of(request, options)
         #: the number of the channel on which it has sent ``attach``
         self._channel = 0
@@ -149,14 +164,15 @@ class ClientSession:
         if self.is_closed or self.is_attached or not channel.is_open:
             return
         self._channel = channel.number
-        self.send("attach", self._request())
+        self._ask()
         unconfirmed, self._unconfirmed = self._unconfirmed, []
         for name, _, *arguments in unconfirmed:
             self.send(name, *arguments)
 
-    def _request(self) -> Attach:
-        client, options = self.client, self.client.context.options
-        return Attach(
+    def _ask(self, replaces: int = 0) -> None:
+        client, options, will = self.client, self.client.context.options, self.will
+        self._asked = client.context.clock.seconds()
+        request = Attach(
             self.client_id,
             client.identity.user,
             not self.name if client.is_accepted else self._is_clean,
@@ -165,9 +181,28 @@ class ClientSession:
             min(_WINDOW_BYTES, options.max_pending // 4),
             options.mqtt.max_queued,
             options.mqtt.max_sessions,
-            int(client.last_connect * 1e6),
+            max(int((self._asked - self._arrived) * 1000), 0),
             client.is_accepted,
+            self._epoch,
+            replaces,
+            options.has_links,
+            self._has_others,
         )
+        if will is not None and not will.delay:
+            # a store in this process ends with it, and has a successor only in a cluster
+            self._is_will_held |= bool(options.cluster.port) or not self.account.channel.is_nearby
+        self.send("attach", request, [will] if will and (will.delay or self._is_will_held) else [])
+
+    @property
+    def _has_others(self) -> bool:
+        options = self.client.context.options
+        return options.has_links or options.workers != 1
+
+    def _look_at_socket(self) -> bool:
+        """Learn for how long CONNECT has waited there; return whether the client has closed."""
+        silence, has_closed = peer_state(self.client.transport)
+        self._arrived = min(self._arrived, self.client.context.clock.seconds() - silence)
+        return has_closed
 
     def check(self) -> None:
         """Wait for the next channel if this one has ended, or close a client that cannot."""
@@ -191,6 +226,7 @@ class ClientSession:
     def _stop_waiting(self) -> None:
         self._deadline = None
         if self._is_clean and not self.expiry:
+            self._look_at_socket()
             self.client.accept(self, is_present=False)
             self.go_on()
         else:
@@ -207,14 +243,42 @@ class ClientSession:
 
     # the operations of the store
 
+    def contested(self, epoch: int, age: int, is_persistent: bool) -> None:
+        """Replace another connection, or its session, unless that may be the later one.
+
+        :param age: the least milliseconds since that has begun.
+        """
+        client = self.client
+        # after CONNACK, the socket does not show whether the client has been there to read it
+        may_be_gone = client.is_accepted or self._look_at_socket()
+        is_certain = epoch <= self.account.channel.committed_before(self._arrived - _SIMULTANEOUS)
+        may_judge = not (is_persistent and may_be_gone)
+        # the store has measured the age at some time between the question and now
+        limit = self._arrived + age / 1000
+        if self.deliveries is not None:
+            # the store has ignored the operations since ``attach``
+            self.ended(Reason.SERVER_BUSY)
+        elif is_certain or (may_judge and client.context.clock.seconds() <= limit + _SIMULTANEOUS):
+            self._ask(epoch)
+        elif may_judge and self._asked <= limit and not client.is_accepted:
+            self._ask()
+        elif client.is_accepted and not is_persistent:
+            self.ended(Reason.SESSION_TAKEN_OVER)
+        else:
+            client.log(LogLevel.warn, "CONNECT is late: its client id may have been used since")
+            self.ended(Reason.SERVER_BUSY)
+
     def attached(
-        self, is_present: bool, name: bytes, filters: Sequence[Any], held: bytes, number: int
+        self,
+        is_present: bool,
+        name: bytes,
+        filters: Sequence[Any],
+        held: bytes,
+        number: int,
+        epoch: int,
     ) -> None:
         """The client has its session."""
-        client, will = self.client, self.will
-        self._is_known = True
-        if will is not None and (will.delay or not self.account.channel.is_nearby):
-            self.send("will", will)
+        client, self._epoch, self._asked = self.client, epoch, 0.0
         if client.is_accepted:
             if name != self.name:
                 self._give_up()
@@ -234,6 +298,15 @@ class ClientSession:
 
     def ended(self, reason: int) -> None:
         """The store has refused the session, or has taken it away."""
+        will = self.will
+        if will and self._is_will_held and self._epoch and self.client.may_publish(will.subject):
+            # only the store knows whether it has published the will already
+            self.will, self._is_will_held = None, False
+            self.account.channel.note("settle_will", self.cid, EVERYWHERE)
+        self.expel(reason)
+
+    def expel(self, reason: int) -> None:
+        """Close the connection, which cannot have its session."""
         client, state = self.client, ClosedState.SESSION_UNAVAILABLE
         if reason == Reason.SESSION_TAKEN_OVER:
             state = ClosedState.DUPLICATE_CLIENT_ID
@@ -280,11 +353,18 @@ class ClientSession:
         client, will = self.client, self.will
         if will is not None and not (client.is_accepted and client.may_publish(will.subject)):
             will = None
-        self.send("detach", self.expiry, will is not None)
+        channel = self.account.channel
+        if self.name and client.context.options.has_links:
+            channel.note("left", self.client_id, self._epoch, self.expiry, will is not None)
+        else:
+            self.send("detach", self.expiry, will is not None)
         if will is not None and not will.delay:
-            self.account.channel.send(will)
-        if client.is_accepted and not self._is_known:
-            self.account.discard_later(self.cid, self._request())
+            channel.send_will(will, self.cid * self._is_will_held)
+        elif self._is_will_held:
+            channel.note("settle_will", self.cid, 0)
+        if client.is_accepted and not self._epoch and len(channel.notes) < _DISCARDS:
+            seq = channel.committed_before(self._arrived - _SIMULTANEOUS)
+            channel.note("discard", self.client_id, seq if self._has_others else _ANY_EPOCH)
         self.is_closed = True
         self.account.remove(self)
         client.context.deadlines.cancel(self._deadline)

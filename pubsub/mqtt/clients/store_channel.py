@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.internet.defer import ensureDeferred
 from twisted.logger import Logger
@@ -34,12 +34,20 @@ _FIRST_PAUSE, _LONGEST_PAUSE = 0.01, 0.5
 _FIRST_WAIT = 0.25
 #: The seconds of silence that two ticks and a round trip may take, whatever ``js_api_timeout`` is.
 _LEAST_SILENCE = 3
+#: The announcements of commits that are kept. There is at most one in a second.
+_COMMITS = 32
 
 _SILENT = "their store does not answer"
 _NO_STORE = (
     f"no pubsub server runs the stream {names.STATE_STREAM} at present; if its domain is one of "
     "nats-server, give this server JetStream with a domain of its own"
 )
+
+
+class _Will(NamedTuple):
+    message: WillMessage
+    #: that of its connection if the store may hold it, or 0
+    cid: int
 
 
 class StoreChannel:
@@ -50,6 +58,7 @@ class StoreChannel:
     :ivar number: counts the channels.
     :ivar problem: why it is not open.
     :ivar is_refused: the account has no JetStream, so there is no use in waiting.
+    :ivar notes: by number, those that no store has confirmed.
     :ivar retained: the subject for requests of retained messages.
     """
 
@@ -76,6 +85,12 @@ class StoreChannel:
         #: Wills are among the operations, so that one is published before the next CONNACK.
         self._outgoing: deque[Operation] = deque()
         self._incoming: deque[Operation] = deque()
+        self.notes: dict[int, Operation] = {}
+        self._last_note = self._seconds_open = 0
+        #: the connections whose wills wait for their acknowledgements
+        self._publishing: set[int] = set()
+        #: when the store has announced which sequence
+        self._commits: deque[tuple[float, int]] = deque(maxlen=_COMMITS)
         self._work = EndOfTurnCall(context.clock, self._do_work)
         self._rest: Deadline | None = None
         publisher.subscribe(publisher.prefix + b".c.*", self._message_received)
@@ -96,11 +111,16 @@ class StoreChannel:
         publisher, options = self._publisher, self._context.options
         try:
             self.retained, _ = await locate(publisher, options, names.RETAINED_STREAM)
-            self._store, self.domain = await locate(publisher, options, names.STATE_STREAM)
+            store, self.domain = await locate(publisher, options, names.STATE_STREAM)
         except StreamUnavailable as error:
             self.is_refused = error.code == errors.NOT_ENABLED_FOR_ACCOUNT.number
             self._end(str(error))
             return
+        if self._store not in (store, b""):
+            # sequences and epochs mean nothing in another stream
+            self._commits.clear()
+            self.notes.clear()
+        self._store, publisher.domain = store, self.domain
         self.is_refused = self.is_nearby = False
         self.number += 1
         self._subject = b"%b.c.%d" % (publisher.prefix, self.number)
@@ -128,10 +148,15 @@ class StoreChannel:
 
     def _opened(self) -> None:
         self._context.deadlines.cancel(self._deadline)
+        self.is_open, self._seconds_open, self.problem = True, 0, ""
+        self._outgoing += self.notes.values()
+
+    def _has_lasted(self) -> None:
+        """A channel that ends at once is one more failed attempt, for the pauses and the log."""
         if self._is_reported:
             text = "Account {account}: MQTT sessions are available again"
             self._log.info(text, account=self._publisher.link.account)
-        self.is_open, self._is_reported, self._attempts, self.problem = True, False, 0, ""
+        self._is_reported, self._attempts = False, 0
 
     def _end(self, problem: str) -> None:
         context, was_open = self._context, self.is_open
@@ -143,7 +168,7 @@ class StoreChannel:
                 self._store, encode((subject, self._sent + 1, [("bye", 0)]))
             )
         self._incoming.clear()
-        self._outgoing = deque(each for each in self._outgoing if isinstance(each, WillMessage))
+        self._outgoing = deque(each for each in self._outgoing if type(each) is _Will)
         if self._is_stopped:
             return
         self.problem = problem
@@ -162,6 +187,9 @@ class StoreChannel:
         """Exchange a sign of life with a store in another process."""
         if self._outgoing:
             self._work.plan()
+        self._seconds_open += 1
+        if self.is_open and self._seconds_open == 2:
+            self._has_lasted()
         if self.is_open and not self.is_nearby:
             self._silence += 1
             if self._silence > max(self._context.options.mqtt.js_api_timeout, _LEAST_SILENCE):
@@ -172,6 +200,11 @@ class StoreChannel:
     def close(self) -> None:
         """Send the rest, and end the channel."""
         self._is_stopped = True
+        # Earlier wills may be lost, so the store keeps them. The last ones precede their notes.
+        self._publishing.clear()
+        self.flush()
+        while self._publishing:
+            self.note("settle_will", self._publishing.pop(), 0)
         self.flush()
         self._end("")
         self._work.cancel()
@@ -180,10 +213,25 @@ class StoreChannel:
     # operations
 
     def send(self, operation: Operation) -> None:
-        """Send an operation at the end of this turn if the channel is open, or publish a will."""
-        if self.is_open or isinstance(operation, WillMessage):
+        """Send an operation at the end of this turn, if the channel is open."""
+        if self.is_open:
             self._outgoing.append(operation)
             self._work.plan()
+
+    def note(self, name: str, *arguments: object) -> None:
+        """Send an operation until a store has committed it."""
+        self._last_note += 1
+        operation = self.notes[self._last_note] = name, self._last_note, *arguments
+        self.send(operation)
+
+    def send_will(self, will: WillMessage, cid: int) -> None:
+        """Publish a will. With the id of its connection, tell the store afterwards."""
+        self._outgoing.append(_Will(will, cid))
+        self._work.plan()
+
+    def committed_before(self, time: float) -> int:
+        """A sequence that the store had committed at a time of the reactor's clock."""
+        return max((seq for at, seq in self._commits if at < time), default=0)
 
     @property
     def _may_send(self) -> bool:
@@ -194,16 +242,24 @@ class StoreChannel:
         """Send now, until a time of the reactor's clock."""
         while (outgoing := self._outgoing) and self._may_send:
             operations: list[Operation] = []
-            while (
-                outgoing and len(operations) < _OPERATIONS and type(outgoing[0]) is not WillMessage
-            ):
+            while outgoing and len(operations) < _OPERATIONS and type(outgoing[0]) is not _Will:
                 operations.append(outgoing.popleft())
             if operations:
                 self._publish(operations)
             else:
-                self._publisher.publish_will(WillMessage(*outgoing.popleft()), self._context.wall())
+                self._publish_will(*outgoing.popleft())
             if self._context.clock.seconds() >= end:
                 return
+
+    def _publish_will(self, will: WillMessage, cid: int) -> None:
+        published = self._publisher.publish_will(will, self._context.wall())
+        if cid:
+            self._publishing.add(cid)
+            published.addCallback(self._settle_will, cid)
+
+    def _settle_will(self, places: int, cid: int) -> None:
+        self._publishing.discard(cid)
+        self.note("settle_will", cid, places)
 
     def _publish(self, operations: list[Operation]) -> None:
         self._sent += 1
@@ -247,6 +303,10 @@ class StoreChannel:
                     continue
                 if operation[0] == "welcome":
                     self._opened()
+                elif operation[0] == "noted":
+                    self.notes.pop(operation[1], None)
+                elif operation[0] == "committed":
+                    self._commits.append((seconds(), operation[2]))
                 self._received(operation)
             self.flush(seconds() + TURN / 2)
         finally:

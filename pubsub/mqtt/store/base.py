@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from pubsub.jetstream.fields import render_moment
 from pubsub.mqtt import names
 from pubsub.mqtt.store.sweeper import Sweeper
+from pubsub.steps import awaited
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -63,6 +65,16 @@ class StreamService:
                 return
             yield waiting
         steps.close()
+
+    def taken_over(self) -> Steps[None]:
+        """Wait until a previous leader has stopped answering from its own state.
+
+        :raises StoreFailed: a commit has failed.
+        """
+        if self.stream.replication is not None:
+            done: Deferred[None] = Deferred()
+            self.stream.commits.after_takeover(lambda: done.callback(None), done.errback)
+            yield from awaited(done)
 
     def failed(self, failure: Failure) -> None:
         """Handle an error of this server."""

@@ -36,6 +36,7 @@ def create_service(
     publisher = Publisher(
         router, accounts, account.name, account.clock, account.faults, lambda: options().max_payload
     )
+    publisher.domain = account.domain
     if config.name == names.RETAINED_STREAM:
         return RetainedService(hosted, publisher)
-    return SessionService(hosted, account, router, publisher, lambda: options().mqtt)
+    return SessionService(hosted, account, router, publisher, options)

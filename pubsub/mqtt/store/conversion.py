@@ -15,8 +15,8 @@ from twisted.logger import Logger
 from pubsub.jetstream.streams.fetching import fetched
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import FOREVER
+from pubsub.mqtt.publisher import TO_SESSIONS
 from pubsub.mqtt.store.reading import parts
-from pubsub.mqtt.store.records import new_name
 from pubsub.mqtt.store.state import RELEASED, StoredSession
 from pubsub.steps import awaited, sort
 from pubsub.store_interfaces import StoreFailed
@@ -117,7 +117,7 @@ class _Conversion:
 
     def _add_session(self, record: Mapping[str, Any]) -> Steps[None]:
         state, since = self._state, self._state.stream.store.last_seq
-        session = StoredSession(new_name(), record["id"].encode(), since)
+        session = StoredSession(state.new_name(), record["id"].encode(), since)
         session.expiry = FOREVER
         filters = record.get("subs") or {}
         granted: dict[int, int] = {}
@@ -167,5 +167,5 @@ class _Conversion:
             state.queues.add(seq, found)
         session.held = {*(session.held or ()), int(packet_id)}
         self._write(session)
-        published = self._publisher.distribute(subject, headers, message.payload, sessions=False)
+        published = self._publisher.distribute(subject, headers, message.payload, ~TO_SESSIONS)
         published.addErrback(self._publisher.report, subject)

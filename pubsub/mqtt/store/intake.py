@@ -122,13 +122,17 @@ class SessionIntake:
         whether it is new; ``None`` if it is of no persistent session here.
 
         :raises ApiError: an earlier message is missing; or this one is from an earlier connection,
-            and its repetition was released already.
+            and its repetition was released already or its session has ended.
         """
         try:
             name, *numbers = publisher_of(headers)
             packet_id, number = map(int, numbers)
-            session, records = self._state.named[name], self._state.records
-        except (KeyError, ValueError):
+        except ValueError:
+            return None
+        session, records = self._state.named.get(name), self._state.records
+        if session is None:
+            if name.startswith(self._state.mark):
+                raise ApiError(errors.STREAM_STORE_FAILED, "the publisher's session has ended")
             return None
         if not (0 < packet_id <= 0xFFFF and 0 <= number < 1 << 63):
             return None

@@ -9,10 +9,11 @@ subject                     content
 ``s.NAME``                  a session: client id, user, expiry, limit, filters, delayed will
 ``p.NAME``                  its progress: cursor, messages in flight, held packet ids, offline since
 ``g.NAME``                  the progress of a shared subscription with a persistent member
+``w.w``                     a will that the next store may have to publish; one record for each
 =========================== =======================================================================
 
-``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. The last
-three kinds begin with the version of their format, and replace earlier records with their subject.
+``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. All but
+messages begin with the version of their format, and with a name replace the earlier such record.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.streams.context import BY_INTEREST
-from pubsub.mqtt.channel import WillMessage
+from pubsub.mqtt.channel import WILL, WillMessage
 from pubsub.mqtt.encoding import decode, encode, pack_ids, unpack_ids
 from pubsub.mqtt.store.state import Flight, Group, Queue, StoredSession
 
@@ -45,8 +46,7 @@ _VERSION = 1
 #: expiry, ``max_queued``; the sizes of the client id, the user and the will, which follow, as do
 #: the packed filters
 _SESSION = struct.Struct(">BQQIII")
-_WILL = (bytes, bytes, bytes, int, int)
-#: cursor, running number, offline since, last connection, dropped; the size of the flights, after
+#: cursor, running number, offline since, epoch, dropped; the size of the flights, after
 #: which the held packet ids follow
 _PROGRESS = struct.Struct(">BQQQQQI")
 _GROUP = (bytes, bytes, int, [int])
@@ -80,7 +80,7 @@ def read_session(name: bytes, data: bytes) -> StoredSession:
     session.user = sys.intern(data[user:will].decode("utf-8", "surrogatepass"))
     session.expiry, session.max_queued = expiry, max_queued
     if will_size:
-        session.will = WillMessage(*decode(data[will:at], _WILL))
+        session.will = WillMessage(*decode(data[will:at], WILL))
     return session
 
 
@@ -191,16 +191,21 @@ class Records:
     def _write(self, queue: Queue) -> None:
         is_kept = bool(queue.name) and not queue.ended
         if isinstance(queue, StoredSession) and self.changed.pop(queue, True) is None and is_kept:
-            queue.record_seq = self._replace(queue.record_seq, b"s." + queue.name, _session(queue))
+            queue.record_seq = self.replace(queue.record_seq, b"s." + queue.name, _session(queue))
         if self.moved.pop(queue, True) is None and is_kept:
             if isinstance(queue, StoredSession):
                 kind, data = b"p.", _progress(queue)
             else:
                 assert isinstance(queue, Group)
                 kind, data = b"g.", encode((*queue.key, queue.cursor, [*queue.unsettled]))
-            queue.progress_seq = self._replace(queue.progress_seq, kind + queue.name, data)
+            queue.progress_seq = self.replace(queue.progress_seq, kind + queue.name, data)
 
-    def _replace(self, seq: int, subject: bytes, data: bytes) -> int:
+    def remove(self, seq: int) -> None:
+        """Remove a record with the next :meth:`flush`."""
+        self._replaced.append(seq)
+
+    def replace(self, seq: int, subject: bytes, data: bytes) -> int:
+        """Write a record in place of another, or of none for 0; return its sequence."""
         self._replaced.append(seq)
         return int(self._stream.store.append(self._stream.now(), subject, b"", data))
 

@@ -41,7 +41,7 @@ def recover(state: SessionStore) -> Steps[None]:
     def read(records: list[StoredMessage]) -> None:
         stale.extend([seq for each in records if (seq := _read(state, each))])
 
-    for kind in (b"s.*", b"p.*", b"g.*"):
+    for kind in (b"s.*", b"p.*", b"g.*", b"w.*"):
         for part in parts(store, kind):
             yield from load_all(store, part, read, partial(_report_loss, store))
     counts = state.queues.counts
@@ -95,6 +95,9 @@ def _read(state: SessionStore, message: StoredMessage) -> int:
                 del state.named[earlier.name]
             state.add(session)
             return earlier.record_seq if earlier is not None else 0
+        if kind == b"w":
+            state.wills.read(seq, message.payload)
+            return 0
         if kind == b"g":
             group = read_group(name, payload)
             replaced = state.groups.get(group.key, group).progress_seq

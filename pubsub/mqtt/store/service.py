@@ -16,7 +16,16 @@ from zope.interface import implementer
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import MOST_BYTES, NEARBY, SILENCE, TO_STORE, Attach, Operation
+from pubsub.mqtt.channel import (
+    MOST_BYTES,
+    NEARBY,
+    NOTES,
+    SILENCE,
+    TO_STORE,
+    Attach,
+    Operation,
+    WillMessage,
+)
 from pubsub.mqtt.encoding import decode, encode
 from pubsub.mqtt.publisher import Publisher
 from pubsub.mqtt.sparkplug import BIRTHS
@@ -40,7 +49,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IDelayedCall
 
-    from pubsub.config.options import MqttOptions
+    from pubsub.config.options import Options
     from pubsub.interfaces import IRouter
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.host import HostedStream
@@ -69,7 +78,7 @@ class SessionService(StreamService):
         account: JetStreamAccount,
         router: IRouter,
         publisher: Publisher,
-        options: Callable[[], MqttOptions],
+        options: Callable[[], Options],
     ) -> None:
         super().__init__(hosted, lambda message: expires_at(message.headers))
         self.problem = ""
@@ -79,7 +88,7 @@ class SessionService(StreamService):
         self._options = options
         self._opening: SessionStore | None = None
         self._servers: dict[bytes, ClientServer] = {}
-        self._seconds = self._next_attempt = 0
+        self._seconds = self._next_attempt = self._announced = 0
         self._is_in_use = self._is_awake = False
         self._writing: IDelayedCall | None = None
         self._sink = MessageSink(router, account.name, account.clock, account.slices, self._receive)
@@ -99,12 +108,14 @@ class SessionService(StreamService):
 
     def _open(self) -> None:
         self._opening = SessionStore(self.stream, self._publisher, self._run_change, self.wake)
+        self._opening.has_links = self._options().has_links
         self.run(self._read(self._opening))
 
     def _read(self, state: SessionStore) -> Steps[None]:
         try:
             streams = yield from self._watch.read_all()
             yield from recover(state)
+            yield from self.taken_over()
             yield from convert(state, self._account, self._publisher, streams)
         except (ApiError, StoreFailed) as error:
             text = f"The MQTT sessions of account {self._account.name} are unavailable: {error}"
@@ -117,7 +128,7 @@ class SessionService(StreamService):
         self.state, self._intake, self.problem = state, SessionIntake(state), ""
         self._listen((names.MESSAGES + b">", self.address))
         # only now, since a will that is due needs the store
-        self._run_change(state.limit_offline(self._options()))
+        self._run_change(state.limit_offline(self._options().mqtt))
 
     def _listen(self, subjects: Sequence[bytes]) -> None:
         self.subjects = subjects
@@ -128,6 +139,7 @@ class SessionService(StreamService):
         self.epoch += 1
         if self._opening is not None:
             self._opening.deadlines.stop()
+            self._opening.wills.is_stopped = True
         if self._writing is not None and self._writing.active():
             self._writing.cancel()
         self.state = self._opening = self._writing = None
@@ -165,10 +177,17 @@ class SessionService(StreamService):
         super().tick()
         for server in [*self._servers.values()]:
             server.silence += 1
-            if server.silence > SILENCE and (id(self._router), server.subject) not in NEARBY:
+            if (id(self._router), server.subject) in NEARBY:
+                state.wills.keep_alive(server.name)
+            elif server.silence > SILENCE:
                 self._drop(state, server, is_dead=True)
-        if state.options != self._options():
-            self._run_change(state.limit_offline(self._options()))
+        self.run(state.wills.watch(self._options().mqtt.js_api_timeout))
+        if self._announced != (seq := self.stream.store.last_seq):
+            self._announced = seq
+            news = {server: [("committed", 0, seq)] for server in self._servers.values()}
+            self.stream.commits.after(partial(self._send_all, news), confirmed=False)
+        if state.options != self._options().mqtt:
+            self._run_change(state.limit_offline(self._options().mqtt))
         if self._seconds % _REFRESH == 0:
             self.run(self._watch.refresh())
         queues = state.queues
@@ -244,7 +263,14 @@ class SessionService(StreamService):
         except ValueError as error:
             self.report_invalid(error)
             return
-        server = self._servers.get(subject) or self._welcome(subject)
+        state.wills.keep_alive(subject.rpartition(b".")[0])
+        if (server := self._servers.get(subject)) is None:
+            # A deposed leader gets the lists for its successor, too, and must not answer them.
+            if number == 1:
+                self.stream.commits.after(partial(self._welcome, subject, self.epoch))
+            else:
+                self.stream.commits.after(partial(self._reset, subject))
+            return
         server.received, server.silence = server.received + 1, 0
         if server.received != number:
             operations = [("bye", 0)]
@@ -256,30 +282,33 @@ class SessionService(StreamService):
                 server.prompt.append(("pong", 0))
             elif name == "attach":
                 if cid not in server.attachments:
-                    state.attach(server, cid, Attach(*arguments[0]))
+                    wills = [WillMessage(*each) for each in arguments[1] if is_publishable(each[0])]
+                    state.attach(server, cid, Attach(*arguments[0]), wills[0] if wills else None)
+            elif name in NOTES:
+                getattr(state, name)(server, *arguments)
+                state.queues.output[server].append(("noted", cid))
             elif cid in server.attachments:
                 getattr(state, name)(server.attachments[cid], *arguments)
 
-    def _welcome(self, subject: bytes) -> ClientServer:
+    def _welcome(self, subject: bytes, epoch: int) -> None:
+        if epoch != self.epoch or subject in self._servers:
+            return
         server = self._servers[subject] = ClientServer(subject)
+        server.received, self._announced = 1, 0
         server.prompt += [
             ("stream", 0, *each) for each in self._publisher.streams.by_stream.items()
         ]
         server.prompt += [("in_use", 0)] * self._is_in_use + [("welcome", 0)]
-        return server
+        self._send_prompt()
 
     def _drop(self, state: SessionStore, server: ClientServer, *, is_dead: bool) -> None:
-        """End a channel. A server that is alive publishes the wills of its clients itself."""
+        """End a channel. A server that is alive will attach its clients again."""
         del self._servers[server.subject]
         self._reset(server.subject)
 
         def detach(cid: int) -> None:
-            if (attachment := server.attachments.get(cid)) is None:
-                return
-            if is_dead:
-                state.abandon(attachment)
-            else:
-                state.detach(attachment, attachment.session.expiry, True)
+            if (attachment := server.attachments.get(cid)) is not None:
+                state.detach(attachment, attachment.session.expiry, True, 0 if is_dead else SILENCE)
 
         self._run_change(for_each([*server.attachments], detach))
 

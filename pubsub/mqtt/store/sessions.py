@@ -16,10 +16,12 @@ shared subscriptions. It has no name and no records, and expires at once.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections import deque
 from collections.abc import Callable, Sequence
-from itertools import chain
+from functools import partial
+from itertools import chain, count
 from typing import TYPE_CHECKING, Any
 
 from pubsub.config.options import MqttOptions
@@ -27,12 +29,15 @@ from pubsub.connection.deadlines import Deadlines
 from pubsub.jetstream.errors import ApiError
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
+from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.mqtt.store.expiries import Expiries
 from pubsub.mqtt.store.queues import Queues
 from pubsub.mqtt.store.records import Records, new_name
 from pubsub.mqtt.store.state import Attachment, ClientServer, Group, Queue, StoredSession
+from pubsub.mqtt.store.wills import Wills
 from pubsub.router.subjects import is_publishable, is_valid
 from pubsub.steps import for_each
+from pubsub.values.digests import short_hash
 from pubsub.wire.mqtt.reasons import Reason
 
 if TYPE_CHECKING:
@@ -46,6 +51,13 @@ __all__ = ["SessionStore"]
 _RECORDS = 256
 
 
+def _is_contested(known: StoredSession, request: Attach) -> bool:
+    """Whether a request would do harm if it was earlier than the session's last connection."""
+    if known.since in (request.epoch, request.replaces) or (request.epoch and known.name):
+        return False
+    return known.attachment is not None or request.clean or request.expiry < known.expiry
+
+
 class SessionStore:
     """The state that follows from the stream, and the attached clients.
 
@@ -53,6 +65,8 @@ class SessionStore:
     :param wake: called after a change that no operation has caused.
     :ivar sessions: all sessions by client id.
     :ivar named: the persistent ones by name.
+    :ivar mark: begins their names, unlike those of other domains and accounts.
+    :ivar has_links: whether this server may be connected to others.
     :ivar ended: the client ids of those that have ended since :meth:`await_ends`.
     """
 
@@ -74,10 +88,20 @@ class SessionStore:
         self.groups: dict[tuple[bytes, bytes], Group] = {}
         self.deadlines = Deadlines(stream.clock)
         self.options = MqttOptions()
-        self._publisher = publisher
+        self.has_links = False
+        self.wills = Wills(stream, self.records, publisher, self.deadlines, wake)
+        account = stream.account
+        self.mark = short_hash(f"{account.domain} {account.name} {stream.store.created}", 6)
+        self._opened = stream.clock.seconds()
+        #: above all sequences, and unlike those of other stores
+        self._numbers = count(1 << 62 | int.from_bytes(os.urandom(7), "big"))
         self._run = run
         self._wake = wake
         self._expiries = Expiries(self.deadlines, self._pass_deadline)
+
+    def new_name(self) -> bytes:
+        """Return a name for a persistent session."""
+        return self.mark + new_name()
 
     def _milliseconds(self) -> int:
         return self.stream.now() // 1_000_000
@@ -93,44 +117,93 @@ class SessionStore:
 
     # the life of a session
 
-    def attach(self, server: ClientServer, cid: int, request: Attach) -> None:
+    def attach(
+        self, server: ClientServer, cid: int, request: Attach, will: WillMessage | None
+    ) -> None:
         """Give a connection its session, and take that from any other."""
-        known = self.sessions.get(request.client_id)
-        if refusal := self._refusal(known, request):
+        known, now = self.sessions.get(request.client_id), self.stream.clock.seconds()
+        is_will_stored = will is not None and not will.delay and request.has_links
+        refusal = self._refusal(known, request)
+        if is_will_stored and request.epoch and not self.wills.is_held(server.name, cid):
+            # it was announced as gone, and announces its return only on a new connection
+            refusal = refusal or Reason.SERVER_BUSY
+        if refusal:
             server.prompt.append(("ended", cid, refusal))
             return
+        connected = now - request.age / 1000
+        if known is not None and (known.connected is not None or request.has_others):
+            other = self._opened if known.connected is None else known.connected
+            if _is_contested(known, request):
+                age = max(int((now - other) * 1000), 0)
+                server.prompt.append(("contested", cid, known.since, age, bool(known.name)))
+                return
+            connected = max(connected, other)
+        session = self._take(known, request)
+        session.attachment = server.attachments[cid] = Attachment(server, cid, session, request)
+        session.connected = connected
+        answer = partial(
+            self._answer, session.attachment, request, session is known, is_will_stored
+        )
+        if request.again:
+            self.wills.outdate(request.client_id)
+            answer()
+        else:
+            self.wills.precede(request.client_id, answer)
+        if will is not None and will.delay:
+            session.will = will
+            self.records.changed[session] = self.records.urgent[session] = None
+        elif will is not None:
+            self._hold_will(server.name, cid, session, will, is_will_stored)
+
+    def _take(self, known: StoredSession | None, request: Attach) -> StoredSession:
+        """Return the session for a new connection, with its epoch."""
         if known is not None and known.attachment is not None:
             self.expel(known.attachment, Reason.SESSION_TAKEN_OVER)
         if known is not None and request.clean and not known.ended:
             self.end(known)
+        last_seq = self.stream.store.last_seq
         if known is None or known.ended:
-            name = new_name() if request.expiry else b""
-            session = StoredSession(name, request.client_id, self.stream.store.last_seq)
+            name = self.new_name() if request.expiry else b""
+            session = StoredSession(name, request.client_id, last_seq)
             self.add(session)
         else:
             session = known
-        session.attachment = server.attachments[cid] = Attachment(server, cid, session, request)
         if session.name:
             self._resume(session, request)
-        session.max_queued, session.since = request.max_queued, request.since
+            earlier = known.since if known is not None and known.name else 0
+            session.since = request.epoch or max(last_seq, earlier) + 1
+        else:
+            session.since = request.epoch or next(self._numbers)
+        session.max_queued = request.max_queued
+        return session
+
+    def _answer(
+        self, attachment: Attachment, request: Attach, is_present: bool, is_stored: bool
+    ) -> None:
+        session, server = attachment.session, attachment.server
+        if session.attachment is not attachment:
+            return
         known_filters = () if request.again else session.filters.items()
         filters = [(*key, *each[:2]) for key, each in known_filters]
-        held = pack_ids(session.held or ())
-        answer = "attached", cid, session is known, session.name, filters, held, session.number
-        # the CONNACK of a clean session also confirms an end that an earlier attempt has begun
-        ends = self.ended, *self._ending
-        is_stored = session.name or any(request.client_id in each for each in ends)
-        (self.queues.output[server] if is_stored else server.prompt).append(answer)
+        numbers = pack_ids(session.held or ()), session.number, session.since
+        answer = "attached", attachment.cid, is_present, session.name, filters, *numbers
+        # The CONNACK of a clean session also confirms an end that an earlier attempt has begun, and
+        # that no later leader has a session with this id.
+        must_wait = is_stored or session.name or self.stream.commits.is_in_doubt
+        if must_wait or any(request.client_id in each for each in (self.ended, *self._ending)):
+            self.queues.output[server].append(answer)
+        else:
+            server.prompt.append(answer)
 
     def _refusal(self, known: StoredSession | None, request: Attach) -> int:
-        # A request may have waited for a channel, and then on it, while its client has connected to
-        # another server. A greater difference is one of the clocks, and must not lock a client out.
-        behind = (known.since - request.since) / 1e6 if known is not None else 0.0
-        if behind > 0 and (request.again or behind <= self.options.js_api_timeout + SILENCE + 1):
-            return Reason.SESSION_TAKEN_OVER
-        if request.again and not request.clean and not (known is not None and known.name):
-            # the client has to learn from a CONNACK that its session is gone
-            return Reason.SERVER_BUSY
+        if request.epoch and request.clean:
+            # it has discarded all earlier sessions
+            return Reason.SESSION_TAKEN_OVER if known is not None and known.name else 0
+        if request.epoch:
+            if known is None:
+                # the client has to learn from a CONNACK that its session is gone
+                return Reason.SERVER_BUSY
+            return Reason.SESSION_TAKEN_OVER if known.since > request.epoch else 0
         if request.expiry and not (known is not None and known.name):
             is_full = 0 < request.max_sessions <= len(self.named)
             if is_full or not self.has_space(_RECORDS + len(request.client_id)):
@@ -143,6 +216,9 @@ class SessionStore:
         if stored != (request.user, request.expiry, request.max_queued, None):
             self.records.changed[session] = self.records.urgent[session] = None
         self.records.moved[session] = None
+        if request.has_links and not request.epoch:
+            # the next store has to refuse the earlier connections
+            self.records.urgent[session] = None
         session.user, session.expiry = sys.intern(request.user), request.expiry
         session.will, session.offline_since = None, 0
 
@@ -157,15 +233,8 @@ class SessionStore:
         attachment.server.prompt.append(("ended", attachment.cid, reason))
         self.detach(attachment, attachment.session.expiry, True)
 
-    def abandon(self, attachment: Attachment) -> None:
-        """Detach a session whose server is gone, and so cannot publish the will."""
-        session = attachment.session
-        if session.will is not None and not session.will.delay:
-            self._publish_will(session)
-        self.detach(attachment, session.expiry, True)
-
-    def detach(self, attachment: Attachment, expiry: int, with_will: bool) -> None:
-        """The connection has ended. Its server publishes a will without a delay."""
+    def detach(self, attachment: Attachment, expiry: int, with_will: bool, grace: int = 0) -> None:
+        """The connection or its channel has ended; see :meth:`go_offline`."""
         session = attachment.session
         del attachment.server.attachments[attachment.cid]
         session.attachment = None
@@ -173,6 +242,9 @@ class SessionStore:
             if key[1]:
                 self.groups[key].free.pop(session, None)
         self.queues.take_back(session)
+        self._leave(session, expiry, with_will, grace)
+
+    def _leave(self, session: StoredSession, expiry: int, with_will: bool, grace: int = 0) -> None:
         is_delayed = session.will is not None and session.will.delay > 0
         if not (is_delayed and with_will):
             session.will = None
@@ -182,7 +254,7 @@ class SessionStore:
         if expiry != session.expiry or (is_delayed and not with_will):
             session.expiry = expiry
             self.records.changed[session] = self.records.urgent[session] = None
-        self.go_offline(session)
+        self.go_offline(session, grace)
 
     def limit_offline(self, options: MqttOptions) -> Steps[None]:
         """Plan the times of all offline sessions, within the limits of this server. An operator
@@ -192,19 +264,23 @@ class SessionStore:
         def plan(session: StoredSession) -> None:
             if not (session.ended or session.attachment):
                 self._expiries.cancel(session)
-                self.go_offline(session)
+                self.go_offline(session, SILENCE * self.has_links)
 
         return for_each([*self.named.values()], plan)
 
-    def go_offline(self, session: StoredSession) -> None:
-        """Begin or continue the times until the will and the expiry."""
+    def go_offline(self, session: StoredSession, grace: int = 0) -> None:
+        """Begin or continue the times until the will and the expiry.
+
+        :param grace: the seconds before they begin, if the client may still be connected.
+        """
         now, most = self._milliseconds(), self.options.max_queued
         # of equal numbers, ``min`` returns the first: one object for all sessions
         session.expiry = min(self.options.longest_session or FOREVER, session.expiry)
         if most > 0:
             session.max_queued = min(session.max_queued or most, most)
-        if not session.offline_since:
-            session.offline_since = now
+        # a later time is from a clock that was ahead
+        if not 0 < session.offline_since <= now + SILENCE * 1000:
+            session.offline_since = now + grace * 1000
             self.records.moved[session] = None
         seconds = min(session.expiry, FOREVER if session.will is None else session.will.delay)
         if seconds < FOREVER:
@@ -225,7 +301,15 @@ class SessionStore:
     def _publish_will(self, session: StoredSession) -> None:
         will, session.will = session.will, None
         if will is not None:
-            self._publisher.publish_will(will, self._milliseconds() / 1000)
+            number = next(self._numbers)
+            self._hold_will(b"", number, session, will, True)
+            self.wills.settle(b"", number, EVERYWHERE)
+
+    def _hold_will(
+        self, server: bytes, cid: int, session: StoredSession, will: WillMessage, durably: bool
+    ) -> None:
+        durably = durably and self.has_space(_RECORDS + len(will.payload))
+        self.wills.hold(server, cid, session.client_id, will, durably=durably)
 
     def end(self, session: StoredSession) -> None:
         """Remove a session without a connection."""
@@ -287,16 +371,36 @@ class SessionStore:
             self.queues.index.remove(key[0], group)
             self._discard(group, group.returned)
 
-    # the other operations of a connection
+    # the notes of a server
 
-    def will(self, attachment: Attachment, fields: Sequence[Any]) -> None:
-        """Hold the will: for its delay, or in case the server of the connection fails."""
-        will = WillMessage(*fields)
-        if is_publishable(will.subject):
-            attachment.session.will = will
-            if will.delay:
-                self.records.changed[attachment.session] = None
-                self.records.moved[attachment.session] = None
+    def left(
+        self, server: ClientServer, client_id: bytes, epoch: int, expiry: int, with_will: bool
+    ) -> None:
+        """The same as :meth:`detach`, but also after the channel of the connection has ended."""
+        session = self.sessions.get(client_id)
+        if session is None or session.since != epoch:
+            return
+        if session.attachment is not None:
+            self.detach(session.attachment, expiry, with_will)
+        else:
+            self._expiries.cancel(session)
+            session.offline_since = 0
+            self._leave(session, expiry, with_will)
+
+    def discard(self, server: ClientServer, client_id: bytes, seq: int) -> None:
+        """A clean session has come and gone without a store, after a sequence was committed."""
+        session = self.sessions.get(client_id)
+        if session is not None and session.name and session.since <= seq:
+            if session.attachment is not None:
+                self.expel(session.attachment, Reason.SESSION_TAKEN_OVER)
+            if not session.ended:
+                self.end(session)
+
+    def settle_will(self, server: ClientServer, cid: int, places: int) -> None:
+        """A will was published or withdrawn, except in these places."""
+        self.wills.settle(server.name, cid, places)
+
+    # the other operations of a connection
 
     def start(self, attachment: Attachment) -> None:
         """Begin to send: the client has its CONNACK, and forbidden filters are removed."""

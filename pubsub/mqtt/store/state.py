@@ -96,6 +96,7 @@ class StoredSession(Queue):
         "_filters",
         "attachment",
         "client_id",
+        "connected",
         "deadline",
         "flights",
         "held",
@@ -110,8 +111,10 @@ class StoredSession(Queue):
         self.expiry = self.record_seq = 0
         #: milliseconds since 1970; 0 while it is attached
         self.offline_since = 0
-        #: when its last client has connected, in microseconds
+        #: the epoch of its last connection
         self.since = 0
+        #: when that began at the latest, on the reactor's clock; ``None`` before this store
+        self.connected: float | None = None
         self._filters: _Filters | bytes = filters
         #: by packet id, in the order in which they were sent; read-only while it is packed
         self.flights: dict[int, Flight] = {}
@@ -182,6 +185,8 @@ class ClientServer:
 
     def __init__(self, subject: bytes) -> None:
         self.subject = subject
+        #: the same for all its channels
+        self.name = subject.rpartition(b".")[0]
         #: the numbers of the last lists of operations, and the seconds since one was received
         self.received = self.sent = self.silence = 0
         self.attachments: dict[int, Attachment] = {}

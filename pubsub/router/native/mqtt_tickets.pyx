@@ -188,7 +188,10 @@ cdef Answer keeper_answered(NativeTickets tickets, Span subject, Span text):
     cdef Answer answer = tickets.open.get(key)
     if answer is None or keeper & (keeper - 1) or not answer.keepers & keeper:
         return None
-    if keeper != STREAM and not is_from_domain(text, tickets.domain):
+    # the refusal of a stream names no domain
+    if not is_from_domain(text, tickets.domain) and (
+        keeper != STREAM or starts_with(text.data, <int>text.size, b'{"stream":', 10)
+    ):
         return None
     if starts_with(text.data, <int>text.size, b'{"error":', 9):
         fail(answer, text.data[:text.size])

@@ -118,7 +118,8 @@ class PythonTickets:
             if answer is None or keeper & (keeper - 1) or not answer.keepers & keeper:
                 continue
             domain = payload.partition(b',"domain":"')[2].partition(b'"')[0]
-            if keeper != _STREAM and domain != self.domain:
+            # the refusal of a stream names no domain
+            if domain != self.domain and (keeper != _STREAM or payload.startswith(b'{"stream":')):
                 continue
             if payload.startswith(b'{"error":'):
                 if keeper == _STREAM and answer.is_held and payload.startswith(_INVALID):

@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.mqtt.clients import connect
 from pubsub.mqtt.publisher import StreamSubjects
+from pubsub.mqtt.store import sessions
 from pubsub.mqtt.store.intake import SessionIntake
 from pubsub.mqtt.store.retained import RetainedService
 from pubsub.mqtt.store.sessions import SessionStore
 from pubsub.mqtt.store.state import Sequences
+from pubsub.mqtt.store.wills import Wills
 from tests.simulation.controls import only
 
 if TYPE_CHECKING:
@@ -78,11 +80,13 @@ def pubcomp_without_a_record(simulation: MqttSimulation) -> None:
 
 def forget_held_packet_ids(simulation: MqttSimulation) -> None:
     hooks = _roaming(simulation)
-    hooks.after(SessionStore, "go_offline", lambda _, session: setattr(session, "held", None))
+    hooks.after(
+        SessionStore, "go_offline", lambda _, session, *grace: setattr(session, "held", None)
+    )
 
 
 def resume_with_new_packet_ids(simulation: MqttSimulation) -> None:
-    def renumber(_: SessionStore, session: StoredSession) -> None:
+    def renumber(_: SessionStore, session: StoredSession, *grace: int) -> None:
         session.flights = {key + 100 * bool(each[0]): each for key, each in session.flights.items()}
 
     _roaming(simulation).after(SessionStore, "go_offline", renumber)
@@ -92,6 +96,8 @@ def resume_in_reverse(simulation: MqttSimulation) -> None:
     def reverse(_: SessionStore, attachment: Attachment) -> None:
         attachment.repeats.reverse()
 
+    for device in simulation.devices:
+        device.slowness = 0.3
     _roaming(simulation).after(SessionStore, "start", reverse)
 
 
@@ -105,6 +111,23 @@ def send_a_backlog_in_reverse(simulation: MqttSimulation) -> None:
 
 def ignore_receive_maximum(simulation: MqttSimulation) -> None:
     _roaming(simulation).around(connect, "window_of", lambda *_: 1000)
+
+
+def let_any_connect_win(simulation: MqttSimulation) -> None:
+    only(simulation, "pause").around(sessions, "_is_contested", lambda *_: False)
+
+
+def take_any_copy(simulation: MqttSimulation) -> None:
+    only(simulation, "isolation").around(SessionStore, "new_name", lambda *_: sessions.new_name())
+
+
+def forget_wills(simulation: MqttSimulation) -> None:
+    only(simulation, "power_cut_of_all").around(Wills, "read", lambda *_: None)
+
+
+def never_expire(simulation: MqttSimulation) -> None:
+    simulation.actions += [simulation.visit] * 10
+    only(simulation, "step_down").around(SessionStore, "_pass_deadline", lambda *_: None)
 
 
 MQTT_CONTROLS: dict[str, Callable[[Any], None]] = {
@@ -122,5 +145,9 @@ MQTT_CONTROLS: dict[str, Callable[[Any], None]] = {
         resume_in_reverse,
         send_a_backlog_in_reverse,
         ignore_receive_maximum,
+        let_any_connect_win,
+        take_any_copy,
+        forget_wills,
+        never_expire,
     )
 }

@@ -22,7 +22,7 @@ from tests.mqtt.device import (
 )
 from tests.simulation.model import require
 from tests.simulation.mqtt.connection import MqttConnection
-from tests.simulation.mqtt.model import AREAS, SHARED, Inbox, Message
+from tests.simulation.mqtt.model import AREAS, SHARED, WILLS, Inbox, Message
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
@@ -32,6 +32,8 @@ __all__ = ["Device"]
 
 #: The lowest free one is used, so an id that a server holds by mistake soon swallows a message.
 _IDS = range(1, 17)
+#: the most seconds that a CONNECT is under way
+_TRANSIT = 0.2
 _NAMES = {PUBACK: "PUBACK", PUBREC: "PUBREC", PUBREL: "PUBREL", PUBCOMP: "PUBCOMP"}
 _NAMES |= {CONNACK: "CONNACK", SUBACK: "SUBACK", UNSUBACK: "UNSUBACK", DISCONNECT: "DISCONNECT"}
 #: the reasons for DISCONNECT that do not blame the device
@@ -53,13 +55,16 @@ class Device:
         self.name, self._qos = name, qos
         self.version = chance.choice((4, 5))
         self._window = chance.choice((2, 10, 1000)) if self.version == 5 else 0xFFFF
-        self._slowness = chance.choice((0.0, 0.005, 0.05))
+        self.slowness = chance.choice((0.0, 0.005, 0.05))
         self._connection: MqttConnection | None = None
         self._is_accepted = self._has_session = self._discards = False
-        self._away_until = self._heard = 0.0
+        self._away_until = self._heard = self._dialled = 0.0
+        #: the share of its connections that end without a word, as when its network changes
+        self.silence = 0.5
         #: the seconds of silence after which it tries another server, while there are faults
         self._patience = chance.choice((0.3, 1.5, 60.0))
         self.lacks_store = False
+        self._will = b""
         self.inbox = Inbox(name)
         self.retained: dict[str, Message] = {}
         #: its own messages by packet id; ``None`` after PUBREC
@@ -118,7 +123,11 @@ class Device:
 
     def _leave(self) -> None:
         if self._connection is not None:
-            self._connection.leave(silently=self._chance.random() < 0.5)
+            # No server could tell a Clean Start that the network delays from a later one.
+            may_be_overtaken = self._discards and self._simulation.now < self._dialled + _TRANSIT
+            self._connection.leave(
+                silently=self._chance.random() < self.silence and not may_be_overtaken
+            )
         self._connection, self._is_accepted = None, False
         self._answers, self._in_flight = deque(), set()
 
@@ -126,11 +135,15 @@ class Device:
         """Give up the connection, and connect to a server; by default to any."""
         self._leave()
         self._heard, self.lacks_store = self._simulation.now, False
+        self._dialled = self._heard
         machine = machine or self._chance.choice(self._simulation.cluster.machines)
-        self._note(f"connects to {machine}, version {self.version}{', clean' * self._discards}")
-        hello = text("MQTT") + struct.pack(">BBH", self.version, 0xC0 | self._discards << 1, 0)
+        self._will = b"%b %d" % (self.name.encode(), self._simulation.count())
+        clean = ", clean" * self._discards
+        self._note(f"connects to {machine}, version {self.version}, will {self._will!r}{clean}")
+        hello = text("MQTT") + struct.pack(">BBH", self.version, 0xCC | self._discards << 1, 0)
         hello += self._properties(expiry(86_400) + struct.pack(">BH", 0x21, self._window))
-        hello += text(self.name) + text("A") + text("secret")
+        hello += text(self.name) + self._properties() + text(WILLS) + text(self._will)
+        hello += text("A") + text("secret")
         self._connection = MqttConnection(machine, hello, self._got)
 
     def sleep(self) -> None:
@@ -149,6 +162,8 @@ class Device:
     def _accepted(self, is_present: bool) -> None:
         simulation = self._simulation
         require(is_present or not self._has_session, 11, f"{self.name} has lost its session")
+        if WILLS in simulation.mourner.inbox.subscribed:
+            simulation.wills.accepted[self._will] = self._connection
         simulation.totals["sessions resumed"] += is_present
         if self._discards:
             require(not is_present, 11, f"{self.name} has a session after a clean start")
@@ -268,6 +283,12 @@ class Device:
         end, qos = 2 + body[1], first >> 1 & 3
         packet_id = int.from_bytes(body[end : end + 2], "big")
         start = end + 2 + (1 + body[end + 2] if self.version == 5 else 0)
+        if body[2:end] == WILLS.encode():
+            self._note(f"gets the will {body[start:]!r}")
+            self._simulation.wills.received[body[start:]] += 1
+            self._simulation.totals["wills"] += 1
+            self._answer_later(PUBACK, packet_id, None)
+            return
         message = self._simulation.message_with(body[start:])
         self._note(f"gets {message} as {packet_id}, flags {first & 15:04b}")
         what = f"{self.name} gets {message} as {packet_id}"
@@ -308,7 +329,7 @@ class Device:
 
     def _answer_later(self, kind: int, packet_id: int, message: Message | None) -> None:
         self._answers.append((kind, packet_id, message))
-        delay = self._simulation.cluster.scheduler.delay(self._slowness)
+        delay = self._simulation.cluster.scheduler.delay(self.slowness)
         self._simulation.after(delay, self._answer, self._connection)
 
     def _answer(self, connection: MqttConnection) -> None:

@@ -6,15 +6,19 @@ each filter selects one.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
 from tests.simulation.model import require
+from tests.simulation.mqtt.connection import MqttConnection
 
-__all__ = ["AREAS", "SHARED", "STREAMED", "Inbox", "Message", "check_retained"]
+__all__ = ["AREAS", "SHARED", "STREAMED", "WILLS", "Inbox", "Message", "Wills", "check_retained"]
 
 #: the area of the shared subscription, and the one on which a stream listens
 SHARED, STREAMED = "jobs", "DEVICES"
+#: the topic of all wills
+WILLS = "wills"
 AREAS = ("a", "b", STREAMED)
 
 
@@ -89,6 +93,26 @@ class Inbox:
                 require(False, 13, f"{self.name} gets {each} after {other}")
             if each.sent >= latest.get(each.sender, each).sent:
                 latest[each.sender] = each
+
+
+class Wills:
+    """The wills, by their payloads.
+
+    :ivar accepted: the connections that have had a CONNACK.
+    :ivar unprotected: those whose server has answered without the store.
+    """
+
+    def __init__(self) -> None:
+        self.accepted: dict[bytes, MqttConnection] = {}
+        self.unprotected: set[bytes] = set()
+        self.received: Counter[bytes] = Counter()
+
+    def trouble(self) -> str:
+        """A will that is missing, or whose connection is open; ``""`` if there is none."""
+        for will, connection in self.accepted.items():
+            if connection.is_open == (will in self.received) and will not in self.unprotected:
+                return f"the will of {will!r} is {'false' if connection.is_open else 'missing'}"
+        return ""
 
 
 def check_retained(found: dict[str, Message], published: Iterable[Message]) -> None:

@@ -8,6 +8,8 @@
 13. Messages arrive in order, except for those that their publisher had to repeat. A resumed session
     gets its unacknowledged ones first.
 14. The servers keep to the protocol: packet ids, QoS, Receive Maximum.
+15. The will of a connection is published if, and only if, that ends without DISCONNECT.
+16. A session ends after its expiry.
 
 When the faults end, all devices get their answers, and the store is left without messages (8).
 """
@@ -25,7 +27,17 @@ from tests.jetstream.store.model import messages_of
 from tests.simulation.model import require
 from tests.simulation.mqtt.connection import PORT
 from tests.simulation.mqtt.device import Device
-from tests.simulation.mqtt.model import AREAS, SHARED, STREAMED, Inbox, Message, check_retained
+from tests.simulation.mqtt.model import (
+    AREAS,
+    SHARED,
+    STREAMED,
+    WILLS,
+    Inbox,
+    Message,
+    Wills,
+    check_retained,
+)
+from tests.simulation.mqtt.visitor import Visitor
 from tests.simulation.simulation import Simulation
 from tests.simulation.workloads import Workload
 
@@ -50,6 +62,7 @@ class MqttSimulation(Simulation):
 
     :ivar published: all messages by their payloads.
     :ivar group: what the members of the shared subscription have received.
+    :ivar mourner: the device that subscribes to the wills.
     :ivar qualities: the QoS with which devices publish.
     :ivar actions: what they may do next; repetitions make an action more likely.
     """
@@ -72,7 +85,8 @@ class MqttSimulation(Simulation):
             Device(self, f"d{n}", qos) for n, qos in enumerate((shared, shared, 3 - shared))
         ]
         self._fickle = [Device(self, f"d{n}", choice((1, 2))) for n in range(3, choice((4, 6)))]
-        self._devices = [*self._steady, *self._fickle]
+        self.devices = [*self._steady, *self._fickle]
+        self.wills, self.mourner = Wills(), self._steady[2]
         self.actions: list[Callable[[], object]] = [
             *[self._publish] * 40,
             *[self.change] * 4,
@@ -81,8 +95,7 @@ class MqttSimulation(Simulation):
         ]
         if choice((False, True)):
             self.actions += [lambda: choice(self._fickle).discard()] * 2
-            # a documented limit: only the wall clocks tell that a clean start is out of date
-            self.faults.may_skew = False
+        self.actions += [self.visit] * choice((0, 3))
         block = (
             f"port: {PORT}, stream_replicas: {self.workloads[0].config['num_replicas']}, "
             f"js_api_timeout: {choice((1, 2, 5))}s, max_ack_pending: {choice((8, 1024))}"
@@ -125,12 +138,14 @@ class MqttSimulation(Simulation):
         own.create()
         for device in self._steady[:2]:
             device.change(SHARED, True)
-        self._join(self._devices)
+        self.mourner.change(WILLS, True)
+        self._join(self.devices)
         for each in internal:
             each.config = self.insist(f"STREAM.INFO.{each.name}")["config"]
 
     def _answering_alone(self, session: ClientSession) -> None:
-        for device in self._devices:
+        self.wills.unprotected.add(session.will.payload)
+        for device in self.devices:
             device.lacks_store |= device.name.encode() == session.client_id
 
     def _join(self, devices: Sequence[Device]) -> None:
@@ -141,24 +156,29 @@ class MqttSimulation(Simulation):
         self.settle()
 
     def _publish(self) -> None:
-        device = self.chance.choice(self._devices)
+        device = self.chance.choice(self.devices)
         for _ in range(self.chance.choice((1, 1, 1, 1, 2, 6))):
             device.publish()
+
+    def visit(self) -> None:
+        choice = self.chance.choice
+        visitor = Visitor(self, choice(self.cluster.machines), choice((0, 1, 3)), choice((0, 0, 2)))
+        self.after(3 * self.chance.random(), visitor.vanish)
 
     def change(self) -> None:
         choice = self.chance.choice
         choice(self._fickle).change(choice(AREAS), choice((True, False)))
 
     def move(self) -> None:
-        self.chance.choice(self._devices).move()
+        self.chance.choice(self.devices).move()
 
     def sleep(self) -> None:
-        self.chance.choice(self._devices).sleep()
+        self.chance.choice(self.devices).sleep()
 
     def _require_commit(self, workload: Any) -> None:
         is_whole = all(each.is_up for each in self.cluster)
         if is_whole or not any(each.model.was_single for each in self.workloads):
-            self._probe(self.chance.choice(self._devices), STREAMED)
+            self._probe(self.chance.choice(self.devices), STREAMED)
 
     def _probe(self, device: Device, area: str) -> None:
         probes: list[Message | None] = []
@@ -172,7 +192,7 @@ class MqttSimulation(Simulation):
         self.wait(is_acknowledged, lambda: f"a message is acknowledged: {device.trouble()}")
 
     def _trouble(self) -> str:
-        if trouble := next(filter(None, (each.trouble() for each in self._devices)), ""):
+        if trouble := next(filter(None, (each.trouble() for each in self.devices)), ""):
             return trouble
         store = self.leader_store(STATE_STREAM)
         subjects = map(store.subject_of, range(store.first_seq, store.last_seq + 1))
@@ -183,14 +203,27 @@ class MqttSimulation(Simulation):
         """Wait until no device and no message waits."""
         self.wait(lambda: not self._trouble(), lambda: f"all is delivered: {self._trouble()}")
 
+    def _unexpired(self) -> str:
+        self.leader_store(STATE_STREAM)
+        (leader,) = self.cluster.serving(STATE_STREAM)
+        state = leader.server.jetstream.accounts["A"].streams[STATE_STREAM].service.state
+        if state is None:
+            return "the sessions are not read"
+        return next((f"{each!r} remains" for each in state.sessions if b"visitor" in each), "")
+
     def _check_workloads(self) -> None:
+        for invariant, trouble in ((16, self._unexpired), (15, self.wills.trouble)):
+            end = self.now + 60
+            while found := trouble():
+                require(self.now < end, invariant, found)
+                self.run(0.5)
         # these show which filters the sessions have in the end
         for area in (*AREAS, SHARED):
-            self._probe(self.chance.choice(self._devices), area)
+            self._probe(self.chance.choice(self.devices), area)
         self.settle()
         self.watch.compare_replicas()
         published = self.published.values()
-        for device in self._devices:
+        for device in self.devices:
             device.inbox.check_complete(published)
             device.inbox.check_order()
         self.group.check_complete(published)
@@ -205,7 +238,7 @@ class MqttSimulation(Simulation):
 
     def _check_retained(self) -> None:
         newcomer = Device(self, "newcomer", 1)
-        self._devices.append(newcomer)
+        self.devices.append(newcomer)
         self._join([newcomer])
         # retained messages may follow their SUBACK at any distance
         topics = {

@@ -25,7 +25,7 @@ pytestmark = needs_engine
 _SEEDS = (3, 38)
 #: What these have to reach, or they would prove little.
 _PATHS = (
-    *("acks", "UNSUBACKs", "retained messages", "sessions resumed", "sessions discarded"),
+    *("acks", "wills", "UNSUBACKs", "retained messages", "sessions resumed", "sessions discarded"),
     *("messages repeated by devices", "messages repeated by servers", "sessions recovered"),
 )
 
@@ -76,6 +76,8 @@ def _slow(control: str, finding: str) -> object:
         _slow("resume-with-new-packet-ids", "12: .* twice"),
         ("resume-in-reverse", "13: .* resumes with"),
         _slow("send-a-backlog-in-reverse", "13: .* after"),
+        _slow("forget-wills", "15: .* is missing"),
+        _slow("never-expire", "16: .* remains"),
         _slow("ignore-receive-maximum", "14: .* Receive Maximum"),
     ],
 )

@@ -13,6 +13,7 @@ from tests.simulation.model import Violation
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.model import STREAMED
 from tests.simulation.mqtt.simulation import MqttSimulation
+from tests.simulation.mqtt.visitor import Visitor
 
 pytestmark = needs_engine
 
@@ -72,6 +73,103 @@ def a_clean_start_arrives_after_its_repetition(it: Situation) -> None:
     it.move_to(it.leader)
 
 
+def _abandon_a_clean_start(it: Situation, silence: float) -> None:
+    it.device.silence = silence
+    it.device.discard(it.edge)
+    it.device.change("a", True)
+    it.run(0.25)
+    it.move_to(it.leader)
+    it.device.publish("a")
+    it.run(0.05)
+
+
+def a_paused_server_reads_a_clean_start_late(it: Situation) -> None:
+    it.edge.pause()
+    _abandon_a_clean_start(it, 1.0)
+    it.edge.pause(False)
+
+
+def a_late_clean_start_has_a_clock_that_is_ahead(it: Situation) -> None:
+    it.edge.skew = 50
+    it.cluster.partition(it.edge)
+    _abandon_a_clean_start(it, 1.0)
+
+
+def only_its_closed_socket_shows_that_a_clean_start_is_late(it: Situation) -> None:
+    it.cluster.partition(it.edge)
+    _abandon_a_clean_start(it, 0.0)
+    it.leader.process.jump(0.5)
+
+
+def a_device_comes_from_a_server_whose_clock_is_ahead(it: Situation) -> None:
+    it.leader.skew = 5
+    it.move_to(it.leader)
+    it.device.move(it.edge)
+    it.run(0.04)
+    assert it.device.is_connected
+
+
+def a_copy_arrives_after_its_session_was_discarded(it: Situation) -> None:
+    a_copy_arrives_after_its_repetition_was_released(it)
+    it.device.discard(it.leader)
+    it.wait(lambda: not it.device.trouble(), it.device.trouble)
+
+
+def the_leader_dies_with_its_clients(it: Situation) -> None:
+    polite, *others = (Visitor(it, it.leader, *each) for each in ((), (), (5,), (2, 1)))
+    it.run(0.05)
+    polite.disconnect()
+    it.run(0.05)
+    it.leader.power_cut()
+    it.run(30)
+    assert [it.wills.received[each.will] for each in (polite, *others)] == [0, 1, 1, 1]
+    it.faults.start(it.leader)
+
+
+def the_leader_shuts_down_with_its_clients(it: Situation) -> None:
+    visitor = Visitor(it, it.leader)
+    it.run(0.05)
+    it.leader.stop()
+    it.run(20)
+    assert it.wills.received[visitor.will] == 1
+    it.faults.start(it.leader)
+
+
+def short_sessions_outlast_their_leader(it: Situation) -> None:
+    staying, *polite = (Visitor(it, it.edge, 1, delay) for delay in (1, 1, 0))
+    it.run(0.05)
+    it.leader.power_cut()
+    for each in polite:
+        each.disconnect()
+    it.run(20)
+    assert staying.connection.is_open
+    assert not any(each.will in it.wills.received for each in (staying, *polite))
+    staying.vanish()
+    it.faults.start(it.leader)
+
+
+def a_server_is_taken_for_dead(it: Situation) -> None:
+    visitor = Visitor(it, it.edge)
+    it.run(0.05)
+    it.edge.pause()
+    it.run(13)
+    it.edge.pause(False)
+    it.wait(lambda: not visitor.connection.is_open, "the client has to announce its return")
+    it.run(3)
+    assert it.wills.received[visitor.will] == 1
+
+
+def a_deposed_leader_wakes_up(it: Situation) -> None:
+    it.leader.pause()
+    it.run(8)
+    channel = it.edge.server.mqtt.broker.accounts["A"].channel
+    it.wait(lambda: channel.is_open, "the next store")
+    number = channel.number
+    it.leader.pause(False)
+    it.run(1)
+    assert (channel.is_open, channel.number) == (True, number)
+
+
 def an_unsubscribe_arrives_after_the_next_subscribe(it: Situation) -> None:
     it.cluster.partition(it.edge)
     it.device.change("a", False)
@@ -117,6 +215,16 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
     [
         a_copy_arrives_after_its_repetition_was_released,
         a_clean_start_arrives_after_its_repetition,
+        a_paused_server_reads_a_clean_start_late,
+        a_late_clean_start_has_a_clock_that_is_ahead,
+        only_its_closed_socket_shows_that_a_clean_start_is_late,
+        a_device_comes_from_a_server_whose_clock_is_ahead,
+        a_copy_arrives_after_its_session_was_discarded,
+        the_leader_dies_with_its_clients,
+        the_leader_shuts_down_with_its_clients,
+        short_sessions_outlast_their_leader,
+        a_server_is_taken_for_dead,
+        a_deposed_leader_wakes_up,
         an_unsubscribe_arrives_after_the_next_subscribe,
         a_stream_stores_a_message_but_its_answer_is_lost,
         a_stream_refuses_a_message_for_good,
@@ -128,7 +236,16 @@ def test_the_guarantees_hold_if(script: Callable[[Situation], None]) -> None:
     Situation(script).live()
 
 
-def test_a_puback_before_the_commit_is_found() -> None:
-    situation = Situation(a_leader_dies_with_a_message_that_only_it_has)
-    with pytest.raises(Violation, match="invariant 10: d0 lacks"):
-        situation.live(MQTT_CONTROLS["puback-before-the-commit"])
+@pytest.mark.parametrize(
+    ("script", "control", "finding"),
+    [
+        (a_leader_dies_with_a_message_that_only_it_has, "puback-before-the-commit", "10: d. lacks"),
+        (a_paused_server_reads_a_clean_start_late, "let-any-connect-win", "10: d3 lacks"),
+        (a_copy_arrives_after_its_session_was_discarded, "take-any-copy", "12: .* twice"),
+    ],
+)
+def test_a_control_is_found(
+    script: Callable[[Situation], None], control: str, finding: str
+) -> None:
+    with pytest.raises(Violation, match=f"invariant {finding}"):
+        Situation(script).live(MQTT_CONTROLS[control])
