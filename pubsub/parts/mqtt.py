@@ -104,7 +104,7 @@ class Mqtt(ServerPart):
         self._tcp = context = MqttContext(clients, self.broker)
         self._websocket = MqttContext(clients, self.broker, websocket=True)
         self._prepared = self.prepare(options)
-        self._use(self._prepared)
+        self._use(options, self._prepared)
         self._tls = LinkTls(self._prepared.tls, "mqtt")
         self._rate: HandshakeRate | None = None
         if self.tls is not None:
@@ -114,9 +114,11 @@ class Mqtt(ServerPart):
             context.allow_handshake = self._rate.allow
         clients.accounts.listen(self.broker.account_changed)
 
-    def _use(self, prepared: Prepared) -> None:
+    def _use(self, options: Options, prepared: Prepared) -> None:
         self._prepared = prepared
-        self._tcp.own_authenticator = self._websocket.own_authenticator = prepared.authenticators
+        self.broker.longest_connect = options.longest_connect
+        for context in (self._tcp, self._websocket):
+            context.use(options, prepared.authenticators)
 
     def accept_websocket(self, listener: WebSocketContext, tls: TlsDetails | None) -> MqttProtocol:
         """Create the protocol of a client of the WebSocket port."""
@@ -217,7 +219,7 @@ class Mqtt(ServerPart):
         old = self._prepared
         reload.afterwards.append(lambda: self.discard(old))
         self._tls.replace(prepared.tls)
-        self._use(prepared)
+        self._use(reload.new, prepared)
         for account in self.broker.accounts.values():
             account.update_copies()
 

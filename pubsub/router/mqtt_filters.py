@@ -12,6 +12,7 @@ is put into each *shape* that the client's filters have: ``a/+/b/#`` has the sha
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from pubsub.router.mqtt_interfaces import Grant
@@ -32,6 +33,7 @@ PARENT = b" fwc"
 MAX_SHAPES = 256
 #: A new filter is compared with up to so many others. More of them are taken to overlap.
 _COMPARED = 16
+_GRANTED = (Reason.SUCCESS, Reason.GRANTED_QOS_1, Reason.GRANTED_QOS_2)
 
 
 def grant_of(sids: Sequence[bytes]) -> Grant:
@@ -47,7 +49,14 @@ def grant_of(sids: Sequence[bytes]) -> Grant:
 
 
 def _shape_of(subject: bytes) -> bytes:
+    if b"*" not in subject and b">" not in subject:
+        return b"=" * (subject.count(b".") + 1)
     return b"".join([token if token in (b"*", b">") else b"=" for token in subject.split(b".")])
+
+
+@lru_cache(maxsize=MAX_SHAPES)
+def _only(shape: bytes) -> dict[bytes, int]:
+    return {shape: 1}
 
 
 def _key_of(wanted: Filter) -> bytes:
@@ -58,7 +67,8 @@ class MqttFilters:
     """Turns the filters of a client into subscriptions of its link.
 
     :ivar sids: by subject; those of shared subscriptions by subject and queue group.
-    :ivar shapes: the number of filters with each shape, without the shared ones.
+    :ivar shapes: the number of filters with each shape, without the shared ones. It is replaced at
+        each change, since clients with one filter share it.
     :ivar may_overlap: False if no message matches two of these.
     """
 
@@ -100,16 +110,18 @@ class MqttFilters:
         old = self.sids.get(key)
         if old is None and not wanted.queue:
             shape = _shape_of(key)
-            self.shapes[shape] = self.shapes.get(shape, 0) + 1
+            shapes = self.shapes
+            self.shapes = {**shapes, shape: shapes.get(shape, 0) + 1} if shapes else _only(shape)
             if len(self.shapes) > 1 and not self.may_overlap:
                 self.may_overlap = len(self.sids) > _COMPARED or self._overlaps(wanted)
         self.sids[key] = sid
         # The new one first, so that other servers see no gap in the interest.
-        for subject, each in zip(wanted.subjects, (sid, sid + PARENT), strict=False):
-            self._link.subscribe(subject, wanted.queue, each)
+        self._link.subscribe(wanted.subject, wanted.queue, sid)
+        if wanted.subject.endswith(b".>"):
+            self._link.subscribe(wanted.subject[:-2], wanted.queue, sid + PARENT)
         if old is not None and old != sid:
             self._end(old)
-        return Reason(options & 3)
+        return _GRANTED[options & 3]
 
     def _overlaps(self, wanted: Filter) -> bool:
         others = [each for key in self.sids if b" " not in key for each in Filter(key).subjects]
@@ -122,7 +134,7 @@ class MqttFilters:
             return False
         if not wanted.queue:
             shape = _shape_of(wanted.subject)
-            self.shapes[shape] -= 1
+            self.shapes = {**self.shapes, shape: self.shapes[shape] - 1}
             if not self.shapes[shape]:
                 del self.shapes[shape]
                 self.may_overlap &= len(self.shapes) > 1

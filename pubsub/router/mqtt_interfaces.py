@@ -50,7 +50,11 @@ class IMqttRouter(Interface):
     """The members of an :class:`~pubsub.interfaces.IRouter` that can serve MQTT clients."""
 
     def mqtt_link(link: ILink, handler: IMqttHandler, max_packet: int) -> IMqttLink:
-        """Let a new CLIENT link speak MQTT; see :attr:`IMqttLink.max_packet`."""
+        """Let a new CLIENT link speak MQTT; see :attr:`IMqttLink.max_packet`.
+
+        While its input is paused, it does not read from a bound socket. If there is input, it calls
+        ``ILinkHandler.throttle(True)``, and the handler pauses the transport.
+        """
 
     def mqtt_tickets(account: str, prefix: bytes) -> ITickets:
         """Create the tickets of an account. Their subjects are below ``prefix``, which no other

@@ -7,7 +7,6 @@ Other methods are those of plugins, which are called for each packet.
 from __future__ import annotations
 
 import base64
-import copy
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -71,7 +70,7 @@ class EnhancedAuth:
             return
         data = properties.get(Property.AUTHENTICATION_DATA, b"")
         if self.method == NKEY:
-            client.nonce, client.connect = exchange.state, copy.copy(client.connect)
+            client.nonce = exchange.state
             client.connect.sig = base64.urlsafe_b64encode(data).rstrip(b"=").decode()
         self._decide(replace(exchange, data=data, step=exchange.step + 1))
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.mqtt.channel import FOREVER, WillMessage
 from pubsub.router.mqtt_interfaces import MqttSettings
-from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
+from pubsub.wire.connect import ConnectOptions
 from pubsub.wire.mqtt.headers import to_headers
 from pubsub.wire.mqtt.packets import connack
 from pubsub.wire.mqtt.properties import Properties, Property
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 __all__ = [
     "NKEY",
+    "MqttConnectOptions",
     "announced",
     "check_connect",
-    "connect_options",
     "keepalive_of",
     "limited_expiry",
     "requested_expiry",
@@ -34,8 +34,26 @@ __all__ = [
 #: The Authentication Method with which a client signs a nonce.
 NKEY = b"nkey"
 
-#: the options of the link, as a NATS client would set them
-_BASE = DEFAULT_CONNECT.updated(b'{"verbose":false,"pedantic":false,"headers":true}')
+
+class MqttConnectOptions(ConnectOptions):
+    """CONNECT for authenticators and pages. As in nats-server, the password is also a token or a
+    JWT. Unlike those of NATS clients, it is never shared."""
+
+    __slots__ = ()
+
+    echo = headers = True
+    verbose = pedantic = tls_required = new_account = no_responders = False
+    name = lang = version = account = remote_account = proxy_sig = ""
+    protocol = 0
+
+    def __init__(self, request: Connect, client_id: bytes) -> None:
+        user = (request.username or b"").decode()
+        password = (request.password or b"").decode("utf-8", "surrogateescape")
+        self.client_id, self.nkey, self.sig = client_id.decode(), "", ""
+        self.jwt = password if password.startswith("eyJ") and password.count(".") == 2 else ""
+        if request.properties and request.properties.get(Property.AUTHENTICATION_METHOD) == NKEY:
+            self.nkey, user, password = "" if self.jwt else user, "", ""
+        self.user, self.password, self.auth_token = user, password, password
 
 
 def check_connect(request: Connect, options: MqttOptions, client_id: bytes) -> None:
@@ -52,19 +70,6 @@ def check_connect(request: Connect, options: MqttOptions, client_id: bytes) -> N
         raise MqttFault(Reason.PACKET_TOO_LARGE, f"CONNACK does not fit into {most} bytes")
 
 
-def connect_options(request: Connect, client_id: bytes) -> ConnectOptions:
-    """The fields for authenticators. As in nats-server, the password is also a token or a JWT."""
-    user = (request.username or b"").decode()
-    password = (request.password or b"").decode("utf-8", "surrogateescape")
-    is_jwt = password.startswith("eyJ") and password.count(".") == 2
-    fields = {"client_id": client_id.decode(), "jwt": password if is_jwt else ""}
-    if request.properties.get(Property.AUTHENTICATION_METHOD) != NKEY:
-        fields.update(user=user, password=password, auth_token=password)
-    elif not is_jwt:
-        fields["nkey"] = user
-    return _BASE.completed(fields)
-
-
 def requested_expiry(request: Connect) -> int:
     """The seconds for which the client wants its session to be kept."""
     if request.version < 5:
@@ -74,20 +79,22 @@ def requested_expiry(request: Connect) -> int:
 
 def limited_expiry(seconds: int, options: MqttOptions) -> int:
     """The seconds for which it is kept."""
-    return min(seconds, options.longest_session or FOREVER)
+    return seconds and min(seconds, options.longest_session or FOREVER)
 
 
 def keepalive_of(request: Connect, options: MqttOptions) -> int:
     """The keepalive in seconds, 0 for none. Only MQTT 5 can tell a client of a shorter one."""
-    most = ceil(options.max_keepalive) if request.version == 5 else 0
-    return min(request.keepalive or most, most or request.keepalive)
+    if request.version < 5 or not (most := ceil(options.max_keepalive)):
+        return request.keepalive
+    return min(request.keepalive or most, most)
 
 
 def window_of(request: Connect, options: MqttOptions) -> int:
     """The most unacknowledged messages to the client."""
-    return min(
-        int(request.properties.get(Property.RECEIVE_MAXIMUM, 0xFFFF)), options.max_ack_pending
-    )
+    most = options.max_ack_pending
+    if request.properties:
+        return min(int(request.properties.get(Property.RECEIVE_MAXIMUM, most)), most)
+    return most
 
 
 def will_of(request: Connect) -> WillMessage | None:
@@ -107,17 +114,21 @@ def settings_of(
     request: Connect, options: MqttOptions, session: bytes, inbox: bytes
 ) -> MqttSettings:
     """The settings of the link."""
-    given, aliases = request.properties, options.max_topic_aliases
+    given, max_packet_out, aliases_out = request.properties, 0, 0
+    aliases_in = options.max_topic_aliases if request.version == 5 else 0
+    if given:
+        max_packet_out = given.get(Property.MAXIMUM_PACKET_SIZE, 0)
+        aliases_out = min(given.get(Property.TOPIC_ALIAS_MAXIMUM, 0), aliases_in)
     return MqttSettings(
-        version=request.version,
-        window=window_of(request, options),
-        receive_maximum=options.receive_maximum,
-        max_packet_out=given.get(Property.MAXIMUM_PACKET_SIZE, 0),
-        aliases_in=aliases if request.version == 5 else 0,
-        aliases_out=min(given.get(Property.TOPIC_ALIAS_MAXIMUM, 0), aliases),
-        max_qos=1 if options.reject_qos2_publish else 2,
-        session=session,
-        inbox=inbox,
+        request.version,
+        window_of(request, options),
+        options.receive_maximum,
+        max_packet_out,
+        aliases_in,
+        aliases_out,
+        1 if options.reject_qos2_publish else 2,
+        session,
+        inbox,
     )
 
 

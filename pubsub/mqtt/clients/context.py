@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from operator import attrgetter
+from typing import TYPE_CHECKING, cast
 
+from pubsub.client.context import ClientContext
 from pubsub.client.listeners import ListenerContext, listener_options
 from pubsub.mqtt.clients.account import MqttAccount
 
 if TYPE_CHECKING:
-    from pubsub.client.context import ClientContext
     from pubsub.config.options import Options
-    from pubsub.interfaces import IMessageHook
+    from pubsub.interfaces import IAuthenticator, IMessageHook
+    from pubsub.router.mqtt_interfaces import IMqttRouter
 
 __all__ = ["Broker", "MqttContext", "mqtt_options"]
 
@@ -40,6 +42,9 @@ class Broker:
     def __init__(self, clients: ClientContext, hook: Callable[[], IMessageHook | None]) -> None:
         self._clients = clients
         self.hook = hook
+        self.router = cast("IMqttRouter", clients.router)
+        #: kept here, since the option looks at all users
+        self.longest_connect = clients.options.longest_connect
         self.accounts: dict[str, MqttAccount] = {}
         self.is_leaving = self.is_closed = False
 
@@ -67,17 +72,43 @@ class Broker:
             self.accounts.popitem()[1].close()
 
 
-class MqttContext(ListenerContext):
-    """The context of the MQTT clients of one listener."""
+class MqttContext:
+    """The :class:`ClientContext` of the MQTT clients of one listener.
+
+    A CONNECT reads its attributes dozens of times, so these are plain ones, or properties that
+    run no Python code.
+    """
+
+    required = ListenerContext.required
+    policy = ClientContext.policy
 
     def __init__(self, shared: ClientContext, broker: Broker, *, websocket: bool = False) -> None:
-        super().__init__(shared, _websocket_options if websocket else mqtt_options)
-        self.broker = broker
+        self._shared, self.broker = shared, broker
+        self._adapt = _websocket_options if websocket else mqtt_options
         self.start_tls, self.tls_details = shared.start_tls, shared.tls_details
+        self.chain_refusal = shared.chain_refusal
         self.allow_handshake: Callable[[], bool] | None = None
         #: there is no INFO for it; AUTH has its own
         self.nonce = str
-        # each connection reads these often, and they never change
         self.router, self.registry, self.accounts = shared.router, shared.registry, shared.accounts
         self.deadlines, self.wall, self.slices = shared.deadlines, shared.wall, shared.slices
         self.next_cid, self.clock, self.users = shared.next_cid, shared.clock, shared.users
+        self.use(shared.options, None)
+
+    def use(self, options: Options, authenticator: IAuthenticator | None) -> None:
+        """Take the server's options, and the authenticator of the block if that has its own."""
+        self.options, self._authenticator = self._adapt(options), authenticator
+
+    @property
+    def authenticator(self) -> IAuthenticator:
+        """The current authenticator."""
+        return self._authenticator or self._shared.authenticator
+
+    admission = property(attrgetter("_shared.admission"))
+    alternates = property(attrgetter("_shared.alternates"))
+    faults = property(attrgetter("_shared.faults"))
+    info = property(attrgetter("_shared.info"))
+    monotonic = property(attrgetter("_shared.monotonic"))
+    observer = property(attrgetter("_shared.observer"))
+    reloading = property(attrgetter("_shared.reloading"))
+    synchronize = property(attrgetter("_shared.synchronize"))

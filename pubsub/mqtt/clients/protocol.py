@@ -47,8 +47,8 @@ if TYPE_CHECKING:
     from pubsub.connection.handshake_settings import TlsDetails
     from pubsub.interfaces import Identity, ILink, SubscriptionInfo
     from pubsub.mqtt.channel import WillMessage
-    from pubsub.mqtt.clients.context import Broker, MqttContext
-    from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter
+    from pubsub.mqtt.clients.context import MqttContext
+    from pubsub.router.mqtt_interfaces import IMqttLink
 
 __all__ = ["MqttProtocol", "MqttWebSocketProtocol"]
 
@@ -101,8 +101,10 @@ class MqttProtocol(ClientProtocol):
 
     __slots__ = (
         "_auth",
+        "_has_left",
         "_keepalive",
         "_repeats",
+        "broker",
         "is_accepted",
         "mqtt",
         "request",
@@ -124,16 +126,12 @@ class MqttProtocol(ClientProtocol):
     ) -> None:
         super().__init__(cast("ClientContext", context), connection_type)
         self.version = self._keepalive = 0
-        self.is_accepted = False
+        self.broker = context.broker
+        self.is_accepted = self._has_left = False
         self.request: packets.Connect | None = None
         self.session: ClientSession | None = None
         self._auth: EnhancedAuth | None = None
         self._repeats: Repeats | None = None
-
-    @property
-    def broker(self) -> Broker:
-        """The MQTT clients of this process."""
-        return cast("MqttContext", self.context).broker
 
     # the start
 
@@ -142,8 +140,8 @@ class MqttProtocol(ClientProtocol):
 
     def configure_link(self, link: ILink) -> None:
         """Let the link speak MQTT."""
-        longest = self.context.options.longest_connect + 2 * _FIELD
-        self.mqtt = cast("IMqttRouter", self.context.router).mqtt_link(link, self, longest)
+        broker = self.broker
+        self.mqtt = broker.router.mqtt_link(link, self, broker.longest_connect + 2 * _FIELD)
 
     def await_connect(self, required: bool) -> None:
         """Limit the time for CONNECT, or for the next AUTH that belongs to it."""
@@ -154,6 +152,33 @@ class MqttProtocol(ClientProtocol):
             self.await_step(options.authorization.timeout if is_set else _CONNECT_SECONDS)
 
     _be_ready = await_connect
+
+    # pausing input
+
+    def pause_input(self, reason: int) -> None:
+        """Stop processing input. A client that waits for an answer seldom sends any, so the reactor
+        goes on watching a socket of the router until that calls :meth:`throttle`."""
+        if not self.native or self.link is None:
+            super().pause_input(reason)
+            return
+        if reason & self._UNSERVED:
+            self.link.pause_input()
+        elif not self.paused & ~self._UNSERVED:
+            self.transport.pauseProducing()
+        self.paused |= reason
+
+    def resume_input(self, reason: int) -> None:
+        """Remove a reason for not processing input."""
+        if not self.native or self.link is None:
+            super().resume_input(reason)
+        elif self.paused & reason and self.closed_state is None:
+            before, unserved = self.paused, self._UNSERVED
+            self.paused &= ~reason if before & unserved & ~reason else ~(reason | self.BUSY)
+            if before & ~unserved and not self.paused & ~unserved:
+                self.transport.resumeProducing()
+            if before & unserved and not self.paused & unserved:
+                self.link.resume_input()
+            self.context.router.flush()
 
     # the events of the link (IMqttHandler)
 
@@ -198,12 +223,15 @@ class MqttProtocol(ClientProtocol):
     # CONNECT
 
     def _connect(self, body: bytes) -> None:
-        self.version = packets.connect_version(body)
-        self.request = request = packets.parse_connect(body)
+        try:
+            self.request = request = packets.parse_connect(body)
+        except MqttFault:
+            self.version = packets.connect_version(body)
+            raise
         self.version = request.version
         self.last_connect = self.context.wall()
         client_id = request.client_id or os.urandom(11).hex().encode()
-        self.connect = connect.connect_options(request, client_id)
+        self.connect = connect.MqttConnectOptions(request, client_id)
         connect.check_connect(request, self.context.options.mqtt, client_id)
         if (method := request.properties.get(Property.AUTHENTICATION_METHOD)) is not None:
             self._auth = EnhancedAuth(self, method)
@@ -320,13 +348,23 @@ class MqttProtocol(ClientProtocol):
     def _disconnect(self, body: bytes) -> None:
         reason, properties = packets.parse_disconnect(body, self.version)
         if (session := self.session) is not None:
-            expiry = properties.get(Property.SESSION_EXPIRY_INTERVAL, session.expiry)
-            if expiry and not session.expiry:
-                raise protocol_error("DISCONNECT has a session expiry, but CONNECT had none")
-            session.expiry = connect.limited_expiry(expiry, self.context.options.mqtt)
-            if reason == Reason.SUCCESS:
+            if (expiry := properties.get(Property.SESSION_EXPIRY_INTERVAL)) is not None:
+                if expiry and not session.expiry:
+                    raise protocol_error("DISCONNECT has a session expiry, but CONNECT had none")
+                session.expiry = connect.limited_expiry(expiry, self.context.options.mqtt)
+            if not reason:
                 session.will = None
-        self.close(ClosedState.CLIENT_CLOSED)
+        self._has_left = True
+        super().close(ClosedState.CLIENT_CLOSED)
+
+    def _close_slowly(self) -> None:
+        """After DISCONNECT, spare the reactor another turn and three system calls if possible."""
+        link = self.link
+        if self._has_left and self.native and link is not None and not link.pending_bytes:
+            link.close()
+            self.transport.connectionLost(connectionDone)
+        else:
+            super()._close_slowly()
 
     def _remove_forbidden(self, link: ILink, subscription: SubscriptionInfo) -> None:
         """Close the connection, since MQTT has no way to end one subscription."""

@@ -35,6 +35,8 @@ _log = Logger()
 MAX_FILTERS, _MAX_FILTER_BYTES = 10_000, 1024 * 1024
 #: filters in one step
 _PART = 32
+#: So few take less time than planning steps for them.
+_AT_ONCE = 4
 
 
 def _each_part(
@@ -45,6 +47,12 @@ def _each_part(
 ) -> None:
     """Process the filters of a packet, in steps if they are many."""
     client = session.client
+    client.pause_input(client.WAITING)
+    if len(items) <= _AT_ONCE:
+        act(items)
+        if not session.is_closed:
+            then()
+        return
 
     def steps() -> Steps[None]:
         for at in range(0, len(items), _PART):
@@ -62,7 +70,6 @@ def _each_part(
             _log.failure("{peer} - Subscribing has failed", failure, peer=client.label())
             client.close(ClosedState.SESSION_UNAVAILABLE, Reason.UNSPECIFIED_ERROR)
 
-    client.pause_input(client.WAITING)
     client.context.slices.begin(steps()).addErrback(failed)
 
 

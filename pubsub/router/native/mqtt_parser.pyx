@@ -41,7 +41,9 @@ from pubsub.router.native.types cimport MQTT, Conn
 # pubsub.wire.mqtt.packets
 cdef enum:
     CONNECT = 1
+    SUBSCRIBE = 8
     PINGREQ = 12
+    DISCONNECT = 14
 
 cdef size_t most_levels = MAX_LEVELS
 
@@ -247,7 +249,7 @@ cdef int read_acknowledgement(NativeMqttLink client, int first, Span body) excep
 
 cdef int read_other(NativeMqttLink client, int first, Span body) except -1:
     cdef Conn* conn = client.conn
-    if first != PINGREQ << 4:
+    if first not in (PINGREQ << 4, CONNECT << 4, SUBSCRIBE << 4 | 2, DISCONNECT << 4):
         packets.check_first_byte(first, body.data[:body.size], client.version)
     if first >> 4 == PINGREQ and client.tickets is not None:
         if body.size:

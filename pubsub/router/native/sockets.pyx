@@ -19,7 +19,7 @@ from pubsub.router.native.output cimport (
 )
 from pubsub.router.native.parser cimport body_progress, forget_tail, keep_input, parse, parse_input
 from pubsub.router.native.turns cimport begin_slice, plan_turn, slice_over, spend, wait_for_turn
-from pubsub.router.native.types cimport BATCHED, READ_SIZE, Body, Conn, Core
+from pubsub.router.native.types cimport BATCHED, PAUSED_BY_HANDLER, READ_SIZE, Body, Conn, Core
 
 
 cdef extern from "sys/uio.h" nogil:
@@ -125,6 +125,10 @@ cdef int read_descriptor(Conn* conn) except? -1:
     if conn.parsing or conn.waiting or conn.core.reading:
         # The buffer is in use, because a handler runs the reactor or reads by itself; or earlier
         # input has to be processed first. The kernel keeps the new input.
+        return 0
+    if conn.mqtt != NULL and conn.paused & PAUSED_BY_HANDLER:
+        # see IMqttRouter.mqtt_link
+        (<object>conn.handler).throttle(True)
         return 0
     begin_slice(conn.core)
     conn.parsing = conn.core.reading = True

@@ -100,5 +100,5 @@ class FieldReader:
 
     def finish(self) -> None:
         """Check that nothing is left."""
-        if self:
+        if self._at < len(self._data):
             raise malformed("bytes follow the last field")

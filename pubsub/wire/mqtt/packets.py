@@ -168,12 +168,12 @@ def connect_version(body: bytes) -> int:
 def parse_connect(body: bytes) -> Connect:
     """Parse CONNECT. The caller decides about an empty client id."""
     fields = FieldReader(body)
-    versions, version = _PROTOCOLS.get(fields.binary()), fields.take(1)[0]
+    versions, (version, flags, high, low) = _PROTOCOLS.get(fields.binary()), fields.take(4)
     if versions is None:
         raise malformed("the protocol is not MQTT")
     if version not in versions:
         raise MqttFault(Reason.UNSUPPORTED_PROTOCOL_VERSION, f"unknown protocol level {version}")
-    flags, keepalive = divmod(fields.number(3), 0x10000)
+    keepalive = high << 8 | low
     if (
         (version > 3 and flags & 1)
         or flags & _WILL_QOS == _WILL_QOS
@@ -182,7 +182,7 @@ def parse_connect(body: bytes) -> Connect:
     ):
         raise malformed(f"CONNECT has the flags {flags:08b}")
     properties = _properties(fields, version, "CONNECT")
-    if (
+    if properties and (
         Property.AUTHENTICATION_DATA in properties
         and Property.AUTHENTICATION_METHOD not in properties
     ):
@@ -318,7 +318,7 @@ def connack(
         return _packet(CONNACK, b"%c%c%b" % (session_present, reason, write_properties(properties)))
     if reason not in _RETURN_CODES:
         return b""
-    return _packet(CONNACK, b"%c%c" % (session_present and version == 4, _RETURN_CODES[reason]))
+    return b"\x20\2%c%c" % (session_present and version == 4, _RETURN_CODES[reason])
 
 
 def publish_head(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import cached_property
 from math import ceil
 
 from pubsub.config.blocks.tls.options import TlsOptions
@@ -44,7 +45,7 @@ class MqttOptions:
     #: no option: for workers, whose options have no routes
     default_replicas: int = field(default=1, compare=False)
 
-    @property
+    @cached_property
     def longest_session(self) -> int:
         """The most seconds for which a session is kept without a client; 0 for no limit."""
         return max(ceil(self.session_expiry or self.consumer_inactive_threshold), 0)
