@@ -175,5 +175,7 @@ CLUSTERED = [
         lambda d, s: d.ours is MISSING and _has_stepped_down(d, s)),
     Row(r"answers[-\d]+", "a fast batch ends with its leader, so the next one does not confirm it",
         lambda d, s: s.request == "step_down" and d.ours is MISSING and "$FI" in str(d.theirs)),
+    Row(r"answers[-\d.]+body\.msgs", "nor does such a batch slow the start of the next one",
+        lambda d, s: d.theirs == 1 and _has_stepped_down(d, s), diverges=True),
 ]
 # fmt: on
