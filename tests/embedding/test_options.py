@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import re
 import threading
+import time
 from datetime import timedelta
 from pathlib import Path
 
+import nats
 import pytest
 
 from pubsub.config.build import configure
@@ -15,6 +17,7 @@ from pubsub.embed import serve
 from pubsub.embedding.options import load_options
 from pubsub.errors import ConfigError, PubSubError
 from pubsub.server import PubSubServer
+from tests.auth.jwt.world import World
 from tests.embedding.clients import PONG, REFUSED, log_in, options_of, store
 
 
@@ -131,3 +134,28 @@ def test_failed_start_names_its_reason_and_leaves_nothing(keywords, message, tmp
         serve(**keywords).start()
     assert set(threading.enumerate()) <= threads
     assert not any(tmp_path.iterdir())
+
+
+def test_an_operator_s_account_keeps_its_stream_from_one_server_to_the_next(tmp_path):
+    world = World(now=time.time())
+    limits = dict.fromkeys(("conn", "subs", "payload", "data", "disk_storage", "streams"), -1)
+    options = {
+        "operator": world.operator_jwt(),
+        "resolver": {"type": "full", "dir": str(tmp_path / "jwt")},
+        "resolver_preload": {
+            world.account.public_key: world.account_jwt(limits=limits),
+            world.system.public_key: world.account_jwt(world.system, name="SYS"),
+        },
+        "jetstream": {"store_dir": str(tmp_path)},
+    }
+    login = {
+        "user_jwt_cb": world.user_jwt(bearer_token=True).encode,
+        "signature_cb": lambda nonce: b"",
+    }
+
+    async def store():
+        async with serve(**options) as server, await nats.connect(server.url, **login) as client:
+            await client.jetstream().add_stream(name="S")
+            return (await client.jetstream().publish("S")).seq
+
+    assert [asyncio.run(store()) for _ in range(2)] == [1, 2]
