@@ -52,7 +52,9 @@ _log = Logger()
 cdef double QUICK = 0.001
 # For so many seconds after that, the queue is assumed to have room still.
 cdef double LATELY = 0.002
-# If the reactor has had to wait all the same, it does not try for so many times as long.
+# A disk that has taken these seconds for a sync may stall again.
+cdef double STALLED = 0.02
+# After that, or if the reactor has had to wait, it does not try for so many times as long.
 cdef double RESTRAINT = 100
 
 # A file to sync, and the result: 0 or an errno.
@@ -84,6 +86,28 @@ cdef int sync_file(int descriptor) noexcept nogil:
     return 0
 
 
+cdef class DiskPace:
+    """Decides when the reactor may pass a write to the disk. All times are in seconds."""
+
+    cdef double free_from
+    cdef double free_until
+
+    cpdef void synced(self, double began, double ended) noexcept:
+        """Record a sync of the thread."""
+        self.free_until = ended + LATELY if ended - began < QUICK else 0
+        if ended - began >= STALLED:
+            self.passed(began, ended)
+
+    cpdef void passed(self, double began, double ended) noexcept:
+        """Record that the reactor has passed a write."""
+        if ended - began >= QUICK:
+            self.free_from = max(self.free_from, began + RESTRAINT * (ended - began))
+
+    cpdef bint is_free(self, double now) noexcept:
+        """Whether the disk is expected to take a write at once."""
+        return self.free_from <= now < self.free_until
+
+
 cdef class Syncer:
     """Syncs several files at a time.
 
@@ -105,12 +129,14 @@ cdef class Syncer:
     cdef int woken
     cdef int end
     cdef int ended
-    # between these times, ``start_writing`` may use the disk
-    cdef double free_from
-    cdef double free_until
+    # the times of the last sync
+    cdef double sync_began
+    cdef double sync_ended
+    cdef readonly DiskPace pace
 
     def __init__(self, reactor):
         self.reactor = reactor
+        self.pace = DiskPace()
         self.woken, self.wake = os.pipe()
         self.ended, self.end = os.pipe()
         OwnedThread(target=self.run, name="sync").start()
@@ -122,14 +148,12 @@ cdef class Syncer:
     def run(self):
         """The main function of the thread."""
         cdef int i
-        cdef double began, now
         with nogil:
             while next_byte(self.woken):
-                began = seconds()
+                self.sync_began = seconds()
                 for i in range(self.count):
                     self.files[i].error = sync_file(self.files[i].descriptor)
-                now = seconds()
-                self.free_until = now + LATELY if now - began < QUICK else 0
+                self.sync_ended = seconds()
                 write(self.end, b"x", 1)
         os.close(self.woken)
         os.close(self.end)
@@ -142,12 +166,10 @@ cdef class Syncer:
         before. It could also wait to allocate space: the changes must be a few overwritten bytes.
         """
         cdef double began = seconds()
-        if self.waiting is not None or not self.free_from <= began < self.free_until:
+        if self.waiting is not None or not self.pace.is_free(began):
             return False
         cdef bint is_done = start_writeback(descriptor) == 0
-        cdef double took = seconds() - began
-        if took >= QUICK:
-            self.free_from = began + RESTRAINT * took
+        self.pace.passed(began, seconds())
         return is_done
 
     def sync(self, list descriptors not None, ended not None):
@@ -186,6 +208,7 @@ cdef class Syncer:
     def doRead(self):
         cdef int i
         next_byte(self.ended)
+        self.pace.synced(self.sync_began, self.sync_ended)
         waiting = self.waiting
         self.waiting = None
         try:
