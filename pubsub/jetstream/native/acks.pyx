@@ -107,9 +107,9 @@ cdef class CompiledAcks:
         cdef const char* reply = subject + entry.slen
         cdef const char* payload = reply + entry.rlen + entry.hlen
         cdef const char* at = subject + self.start
-        cdef uint64_t count
-        cdef uint64_t seq
-        cdef uint64_t consumer_seq
+        cdef uint64_t count = 0
+        cdef uint64_t seq = 0
+        cdef uint64_t consumer_seq = 0
         cdef bint is_plain = not entry.plen or (entry.plen == 4 and not memcmp(payload, b"+ACK", 4))
         if not is_plain and (entry.rlen or not postpones(payload, entry.plen)):
             return False
