@@ -517,7 +517,13 @@ class Consumer:
         if not is_stored:
             self.store.update(go_json(self.record.to_json()))
             self._stream.commits.changed()
-        if any(getattr(before, name) != getattr(config, name) for name in _FOR_PENDING):
+        changed = [name for name in _FOR_PENDING if getattr(before, name) != getattr(config, name)]
+        is_shifted = (
+            changed == ["ack_wait"]
+            and not config.backoff
+            and self._progress.shift_waits(before.wait_after(1), config.wait_after(1))
+        )
+        if changed and not is_shifted:
             yield from self._update_pending(before.deliver_subject != config.deliver_subject)
         if before.filters != config.filters:
             yield from self._removed.drop_missing()

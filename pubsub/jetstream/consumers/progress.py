@@ -50,7 +50,7 @@ class _Pending:
         self.consumer_seq = consumer_seq
         #: when the wait for the acknowledgement began, nanoseconds since 1970
         self.time = time
-        #: when to deliver the message again, in seconds of the reactor's clock
+        #: when to deliver the message again, in seconds of the reactor's clock, without the shift
         self.deadline = deadline
 
 
@@ -160,6 +160,8 @@ class Progress:
         #: A heap of deadlines, each with a stream sequence and the messages that have the deadline,
         #: the first message last. Entries that no longer agree with ``pending`` are ignored.
         self._deadlines: list[tuple[float, int, list[int]]] = []
+        #: the seconds to add to each of these deadlines, and to those in ``pending``
+        self._shift = 0.0
         if first_seq:
             self._begin_at(first_seq)
 
@@ -192,7 +194,7 @@ class Progress:
 
     def _clear(self) -> None:
         self.pending, self.counts, self._again = SequenceDict(), SequenceDict(), _Redeliveries()
-        self._deadlines, self.marks = [], {}
+        self._deadlines, self.marks, self._shift = [], {}, 0.0
 
     def free(self, slices: Slices) -> None:
         """Free the state in steps, before the consumer starts again or is deleted."""
@@ -306,6 +308,7 @@ class Progress:
         """Change and write pending messages; :meth:`_store_position` has to follow. Each keeps the
         consumer sequence of its first delivery, which the floor depends on."""
         pending, write = self.pending, self._store.delivered
+        deadline -= self._shift
         for seq in seqs:
             known = pending[seq]
             known.time, known.deadline = time, deadline
@@ -347,7 +350,7 @@ class Progress:
     def delivered_all(self, seqs: Sequence[int], now: int, deadline: float) -> None:
         """Record the deliveries of new messages, whose acknowledgements are due at the deadline."""
         if COMPILED:
-            delivered_all(self, [*seqs], now, deadline)
+            delivered_all(self, [*seqs], now, deadline - self._shift)
             return
         for seq in seqs:
             self.delivered(seq, now, deadline)
@@ -360,9 +363,18 @@ class Progress:
 
     def wait(self, seq: int, deadline: float) -> None:
         """Set another deadline for a pending message, until the next restart."""
-        self.pending[seq].deadline = deadline
+        self.pending[seq].deadline = deadline = deadline - self._shift
         self._again.discard(seq)
         heapq.heappush(self._deadlines, (deadline, seq, [seq]))
+
+    def shift_waits(self, before: float, wait: float) -> bool:
+        """Move all deadlines at once, as the seconds that each message may wait have changed;
+        return whether that was possible. Messages that are due already need new times."""
+        shift = self._shift + wait - before
+        if self._again or max(before, wait, abs(shift)) > _LONGEST:
+            return False
+        self._shift = shift
+        return True
 
     def set_waits(
         self, seqs: Iterable[int], wait_after: Callable[[int], float], seconds: float, now: int
@@ -383,7 +395,7 @@ class Progress:
                     continue
                 if known.time != time:
                     time = known.time
-                    deadline = seconds + (time - now) / _SECOND + wait
+                    deadline = seconds + (time - now) / _SECOND + wait - self._shift
                     groups.append([])
                 known.deadline = deadline
                 groups[-1].append(seq)
@@ -436,7 +448,7 @@ class Progress:
             last = max(last, item[1].deadline)
 
         yield from for_each(current_items(self.pending), compare)
-        return last
+        return last + self._shift
 
     def needs(self, seq: int, explicit: bool) -> bool:
         """Whether a delivered message has to stay in the stream.
@@ -479,7 +491,7 @@ class Progress:
         while deadlines:
             deadline, _, seqs = deadlines[0]
             if skip_done(seqs, self.pending, self._again.numbers, deadline):
-                return deadline
+                return deadline + self._shift
             heapq.heappop(deadlines)
         return None
 
@@ -489,8 +501,8 @@ class Progress:
         found: set[int] = set()
         deadline = self.next_deadline()
         while deadline is not None and deadline <= now and len(found) < most:
-            seqs, again = self._deadlines[0][2], self._again.numbers
-            while len(found) < most and skip_done(seqs, self.pending, again, deadline):
+            (kept, _, seqs), again = self._deadlines[0], self._again.numbers
+            while len(found) < most and skip_done(seqs, self.pending, again, kept):
                 found.add(seqs.pop())
             deadline = self.next_deadline()
         return sorted(found)
@@ -583,8 +595,8 @@ class Progress:
     def doubt(self, seqs: Iterable[int], now: int) -> None:
         """Deliver these messages again, as they may be unacknowledged, and write the complete
         progress."""
-        numbers = count(self.floor[0] + 1)
-        self.remember([Dropped(seq, _Pending(next(numbers), now, 0.0), 0) for seq in seqs])
+        numbers, past = count(self.floor[0] + 1), -self._shift
+        self.remember([Dropped(seq, _Pending(next(numbers), now, past), 0) for seq in seqs])
         self.damaged = False
 
     def rewind(self, seq: int) -> None:
@@ -605,7 +617,7 @@ class Progress:
                 self.counts[seq] = deliveries
             if known is not None:
                 self.pending[seq] = known
-                self.wait(seq, known.deadline)
+                self.wait(seq, known.deadline + self._shift)
         if self.pending:
             ordered = sorted(self.pending.items())
             self.pending = SequenceDict(dict(ordered))

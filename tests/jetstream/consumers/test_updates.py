@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.fields import render_moment
 from tests.jetstream.consumers.servers import HOUR, SECOND, exists, fetch, sequences, standing
 from tests.jetstream.world import START, World
@@ -77,13 +78,46 @@ def test_lower_max_deliver_gives_up_a_message_that_is_due(filled: World) -> None
     assert [event.json["deliveries"] for event in events] == [3]
 
 
-def test_many_pending_messages_are_updated_in_several_turns(filled: World) -> None:
+@pytest.mark.parametrize("wait", [30, 3600])
+@pytest.mark.parametrize("then", ["nothing", "progress", "update"])
+def test_deadlines_from_before_and_after_a_new_wait_agree(
+    filled: World, wait: int, then: str
+) -> None:
+    filled.consumer(ack_wait=100 * SECOND)
+    got = filled.pull({"batch": 9})
+    filled.advance(10)
+    filled.consumer(ack_wait=wait * SECOND)
+    filled.publish("S.a")
+    if then == "progress":
+        filled.send(got[1].reply, b"+WPI")
+    elif then == "update":
+        filled.consumer(ack_wait=wait * SECOND, max_deliver=9)
+    for seconds, count in ((wait - 10.5, 2), (1, 3), (9, 3), (1, 4), (wait - 11, 4), (2, 5)):
+        filled.advance(seconds)
+        assert sequences(got) == [1, 2, 1, 2, 1][:count]
+
+
+def test_new_ack_wait_visits_no_pending_message(
+    filled: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    visited: list[int] = []
+    monkeypatch.setattr(Progress, "set_waits", lambda _, seqs, *clocks: visited.extend(seqs))
+    filled.consumer(ack_wait=SECOND)
+    fetch(filled)
+    filled.consumer(ack_wait=HOUR)
+    assert not visited
+    filled.consumer(backoff=[HOUR])
+    assert visited == [1]
+
+
+@pytest.mark.parametrize("update", [{"ack_wait": SECOND}, {"backoff": [SECOND]}])
+def test_many_pending_messages_are_updated(filled: World, update: dict[str, Any]) -> None:
     for _ in range(999):
         filled.client().publish(b"S.a", b"")
     filled.consumer(ack_wait=HOUR)
     assert len(fetch(filled, 1000)) == 1000
     filled.advance(10)
-    filled.consumer(ack_wait=SECOND)
+    filled.consumer(**update)
     assert sequences(fetch(filled, 1000)) == [*range(1, 1001)]
 
 
