@@ -290,7 +290,8 @@ class Sender:
                 progress.passed(seqs[-1], len(seqs))
                 # an update of the stream may have changed its retention
                 self._retention.acknowledged_all(seqs)
-            self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
+            if self._config.is_stored or self._stream.replication is not None:
+                self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
             target.ran(len(seqs), size)
         return len(seqs)
 
