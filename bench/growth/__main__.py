@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pubsub
 from bench import plots, publishing
+from bench.generator import Failure
 from bench.growth import picture
 from bench.growth.report import render, results
 from bench.growth.rows import ROWS, Content, Row
@@ -24,6 +25,8 @@ _TITLE = "Growth"
 _PICTURE = "docs/topics/growth.png"
 #: With a larger divisor, a bucket has fewer keys than groups.
 _MOST_SCALE = 1000
+#: nats-server 2.15.4 copies messages of its 200 sources twice after about one restart in six.
+_PEER_ATTEMPTS = 4
 
 
 class _Sites:
@@ -41,15 +44,31 @@ class _Sites:
             self._content = row.content
         figures: dict[str, float] = {}
         for name, size in row.content.sizes(self._scale).items():
-            try:
-                figures[name] = row.measure(self._site(row.content, server, size))
-            except BaseException:
-                # its state is unknown, so the next row fills a new one
-                if site := self._sites.pop((server, size), None):
-                    site.close()
-                raise
+            figures[name] = self._figure(row, server, size)
             figures[f"n {name}"] = size
         return figures
+
+    def _figure(self, row: Row, server: Server, size: int) -> float:
+        for _ in range(_PEER_ATTEMPTS - 1 if row.fills and not server.ours else 0):
+            try:
+                return self._attempt(row, server, size)
+            except Failure as error:
+                print(f"repeated: {row.name} on {server.label}: {error}", file=sys.stderr)
+        return self._attempt(row, server, size)
+
+    def _attempt(self, row: Row, server: Server, size: int) -> float:
+        if row.fills:
+            self._drop(server, size)
+        try:
+            return row.measure(self._site(row.content, server, size))
+        except BaseException:
+            # its state is unknown, so the next row fills a new one
+            self._drop(server, size)
+            raise
+
+    def _drop(self, server: Server, size: int) -> None:
+        if site := self._sites.pop((server, size), None):
+            site.close()
 
     def _site(self, content: Content, server: Server, size: int) -> Site:
         if (server, size) not in self._sites:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from bench.growth import buckets, consumers, streams
@@ -51,18 +51,22 @@ class Row:
     unit: str = CPU
     #: whether the figure includes the start or the memory of an empty server
     whole_process: bool = False
+    #: whether each round needs a newly filled server
+    fills: bool = False
 
 
-def _filling(name: str, title: str, content: Content, *, touches_all: bool = True) -> Row:
-    return Row(name, title, content, lambda site: site.filling, touches_all, 1)
+def _filling(
+    name: str, title: str, content: Content, rounds: int = 1, *, touches_all: bool = True
+) -> Row:
+    return Row(name, title, content, lambda site: site.filling, touches_all, rounds, fills=True)
 
 
 def _memory(name: str, title: str, content: Content, *, touches_all: bool = True) -> Row:
     return Row(name, title, content, lambda site: site.filled_memory, touches_all, 1, MEMORY, True)
 
 
-def _restart(name: str, content: Content, measure: Callable[[Site], float]) -> Row:
-    return Row(name, "restart", content, measure, True, 1, whole_process=True)
+def _restart(name: str, content: Content, measure: Callable[[Site], float], rounds: int = 3) -> Row:
+    return Row(name, "restart", content, measure, True, rounds, whole_process=True)
 
 
 def _memory_after_restart(site: Site) -> float:
@@ -89,7 +93,7 @@ _TEN_SUBJECTS = partial(streams.filter_from_middle, wildcard=True)
 ROWS = (
     _filling("consumers", "create them", _WAITING),
     Row("wake", "one message to one of them", _WAITING, consumers.wake_one, False),
-    _filling("keys", "put them", _KEYS),
+    _filling("keys", "put them", _KEYS, 3),
     Row("watch", "start a watch or key list", _KEYS, buckets.start_watch, True),
     Row("watch-read", "then 20,000 keys of it", _KEYS, buckets.read_keys, False),
     Row("watch-key", "watch *.key", _KEYS, buckets.watch_key, False),
@@ -97,10 +101,10 @@ ROWS = (
     Row("purge", "purge 1,000 by a filter", _KEYS, buckets.purge_by_filter, False),
     Row("purge-each", "purge 1,000 one by one", _KEYS, buckets.purge_each, False),
     _restart("keys-restart", _KEYS, buckets.restart),
-    Row("first-watch", "restart, and watch *.key", _KEYS, buckets.first_watch, True, 1, CPU, True),
+    Row("first-watch", "restart, and watch *.key", _KEYS, buckets.first_watch, True, 3, CPU, True),
     Row("filter", "consumer of a subject, from the middle", _LOG, _ONE_SUBJECT, False),
     Row("filter-wildcard", "consumer of a wildcard, from the middle", _LOG, _TEN_SUBJECTS, False),
-    _restart("log-restart", _LOG, streams.restart_log),
+    _restart("log-restart", _LOG, streams.restart_log, 1),
     Row("log-memory", "memory after a restart", _LOG, _memory_after_restart, True, 1, MEMORY, True),
     _filling("deletes", "delete them", _DELETES),
     Row("subjects", "stream info with all of them", _SUBJECTS, streams.list_subjects, True),
@@ -108,11 +112,12 @@ ROWS = (
     Row("restore", "restore it", _SUBJECTS, streams.restore, True),
     _memory("age-memory", "memory", _AGING),
     _restart("ids-restart", _IDS, streams.restart_ids),
-    _filling("sources", "100,000 messages through them", _SOURCES, touches_all=False),
-    _restart("sources-restart", _SOURCES, streams.restart_sources),
+    _filling("sources", "100,000 messages through them", _SOURCES, 5, touches_all=False),
+    # nats-server does other work at its first restart than at further ones
+    replace(_restart("sources-restart", _SOURCES, streams.restart_sources, 5), fills=True),
     _filling("churn", "create and drop them", _CHURN),
     _memory("churn-memory", "memory afterwards", _CHURN, touches_all=False),
-    _filling("pending", "deliver them", _PENDING),
+    _filling("pending", "deliver them", _PENDING, 3),
     _memory("pending-memory", "memory", _PENDING),
     Row("pending-ack", "acknowledge one, deliver one", _PENDING, consumers.acknowledge, False),
     _restart("pending-restart", _PENDING, consumers.restart_unacknowledged),

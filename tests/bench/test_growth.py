@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 import shlex
 import time
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from bench.generator import Failure
 from bench.growth import __main__ as command
 from bench.growth import picture
 from bench.growth.report import results
@@ -103,6 +106,32 @@ def test_rows_are_measured(rows: list[str], capsys: pytest.CaptureFixture[str]) 
     lines = [cells(line) for line in capsys.readouterr().out.splitlines() if "(``" in line]
     assert len(lines) == len(rows)
     assert all(float(line[1].split()[0].replace(",", "")) > 0 for line in lines)
+
+
+@pytest.mark.parametrize(("name", "fillings"), [("keys", 4), ("age-memory", 2)])
+def test_each_round_of_a_filling_has_new_servers(
+    name: str, fillings: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site, fill, server = Mock(), Mock(), Mock()
+    monkeypatch.setattr(command, "Site", site)
+    (row,) = (each for each in ROWS if each.name == name)
+    row = replace(row, content=replace(row.content, fill=fill))
+    sites = command._Sites(1)
+    sites.measure(row, server)
+    sites.measure(row, server)
+    sites.close()
+    assert fill.call_count == site.return_value.close.call_count == fillings
+
+
+@pytest.mark.parametrize(("ours", "attempts"), [(True, 1), (False, 4)])
+def test_only_a_peer_gets_further_attempts(
+    ours: bool, attempts: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = Mock(side_effect=Failure("wrong count"))
+    monkeypatch.setattr(command, "Site", site)
+    with pytest.raises(Failure):
+        command._Sites(1).measure(ROWS[0], Mock(ours=ours))
+    assert site.call_count == attempts
 
 
 def test_row_fails_if_the_work_was_not_done(
