@@ -128,12 +128,13 @@ def test_unconfigured_modules_are_not_imported(start: Start, free_port: Callable
     assert sorted(loaded.intersection(UNUSED)) == []
 
 
-def test_a_single_jetstream_imports_no_replication(
+def test_a_single_jetstream_imports_no_replication_or_backups(
     start: Start, free_port: Callable[[], int], tmp_path: Path
 ) -> None:
     loaded = loaded_by(start, free_port, "-js", "-sd", str(tmp_path))
     unused = ("catalog.meta", "catalog.moves", "catalog.operations", "replicas", "shards")
     assert "pubsub.jetstream.service" in loaded
+    assert not [name for name in loaded if name.startswith("pubsub.jetstream.backups.")]
     assert not loaded & {*UNUSED, "zoneinfo", *(f"pubsub.jetstream.{each}" for each in unused)}
 
 

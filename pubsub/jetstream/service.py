@@ -27,7 +27,6 @@ from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices
 from pubsub.store_interfaces import StoreFailed, StoreProblem
-from pubsub.wire.long_json import prepare_decoding
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -135,7 +134,6 @@ class JetStream:
 
         :raises pubsub.store_interfaces.StoreFailed: a store cannot be read.
         """
-        prepare_decoding()
         self._is_open = True
         self._server.router.add_subscription_listener(self)
         if self._server.system_account:

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson
-from pubsub.jetstream.backups.filling import INCOMPLETE
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.streams.config import INCOMPLETE
 from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
 from pubsub.steps import complete
 from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem

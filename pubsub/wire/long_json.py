@@ -25,7 +25,6 @@ __all__ = [
     "InvalidSyntax",
     "JsonArray",
     "decode_long",
-    "prepare_decoding",
     "read_payload",
     "release",
     "syntax_error",
@@ -101,12 +100,6 @@ def _items(array: bool) -> re.Pattern[bytes]:
     """The expression for the items of an array or an object. Most servers do not need it, and
     compiling it would delay their start by milliseconds."""
     return re.compile(rb"(?:%b%b%b)+" % (b"" if array else _NAME, _VALUE, _NEXT))
-
-
-def prepare_decoding() -> None:
-    """Compile the expressions now, so that clients do not wait for that at the first long text."""
-    for array in (True, False):
-        _items(array)
 
 
 class InvalidSyntax(InvalidJson):

@@ -10,9 +10,6 @@ from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.requests import Answer, ApiRequest, Body, Row
 from pubsub.jetstream.api.streams import describe_stream, with_level
-from pubsub.jetstream.backups.packing import FILES, PACKERS
-from pubsub.jetstream.backups.receiving import Restore
-from pubsub.jetstream.backups.sending import Backup
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
 from pubsub.jetstream.names import is_reserved
@@ -38,6 +35,9 @@ class _SnapshotRequest(JsonFields):
 
 
 def _snapshot(request: ApiRequest) -> Answer:
+    from pubsub.jetstream.backups.packing import FILES, PACKERS
+    from pubsub.jetstream.backups.sending import Backup
+
     body = request.read(_SnapshotRequest)
     hosted = request.stream()
     target = body.deliver_subject.encode()
@@ -85,6 +85,8 @@ class _RestoreRequest(JsonFields):
 
 
 def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
+    from pubsub.jetstream.backups.receiving import Restore
+
     # ``state`` is ignored: the archive contains it, too
     config = request.read(_RestoreRequest, lenient=True).config
     if config.name != request.names[0]:

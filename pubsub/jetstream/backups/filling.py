@@ -49,6 +49,7 @@ from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.names import MAX_NAME, is_record, is_valid_name
 from pubsub.jetstream.origins.identity import add_ancestor
 from pubsub.jetstream.origins.positions import is_origin_record
+from pubsub.jetstream.streams.config import INCOMPLETE
 from pubsub.router.subjects import is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
 from pubsub.wire.long_json import decode_long, release
@@ -70,8 +71,6 @@ if TYPE_CHECKING:
 
 __all__ = ["INCOMPLETE", "StreamFiller"]
 
-#: the stored configuration of a stream whose contents are not complete
-INCOMPLETE = b""
 #: many messages have the same subjects; long ones are not remembered
 _is_publishable, _SHORT = lru_cache(4096)(is_publishable), 256
 #: The memory that a consumer takes without messages, about.

@@ -28,6 +28,8 @@ OLD, NEW = "old", "new"
 FILE, MEMORY = "file", "memory"
 #: values of ``persist_mode``
 DEFAULT, ASYNC = "default", "async"
+#: the stored configuration of a stream whose restore or import is not complete
+INCOMPLETE = b""
 
 
 @dataclass(frozen=True)

@@ -88,7 +88,8 @@ def _numbers(unit: str) -> dict[str, int]:
 
 
 def test_numbers_are_those_of_python() -> None:
-    assert _numbers("replay") == {"APPLIED": records.APPLIED}
+    kinds = ("PROGRESS_CHANGED", "SYNCED", "APPLIED", "ALL_SYNCED")
+    assert _numbers("replay") == {name: getattr(records, name) for name in kinds}
     for name, value in _numbers("records").items():
         if name != "HEADERS_LENGTH":
             assert getattr(records, name) == value

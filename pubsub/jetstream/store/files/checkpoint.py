@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import records
-from pubsub.jetstream.store.files.consumers import apply_progress
+from pubsub.jetstream.store.files.consumers import apply_changes, apply_progress
 from pubsub.jetstream.store.progress import KeptProgress
 
 if TYPE_CHECKING:
@@ -178,6 +178,12 @@ class RecoveredConsumers:
         _apply(self.all, record)
         if self._newer is not None:
             _apply(self._newer, record)
+
+    def apply_changes(self, name: bytes, payload: bytes) -> None:
+        """The same for an entry of the kind PROGRESS_CHANGED."""
+        for consumers in (self.all, self._newer):
+            if consumers and (known := consumers.get(name.decode())):
+                apply_changes(known[1], payload)
 
     def damaged(self) -> None:
         """Continue after entries that cannot be read."""

@@ -167,6 +167,8 @@ class StreamLog:
         self._named = False
         #: the segment whose last entry from before the start may not be on disk, until a sync
         self._inherited = ""
+        #: that entry, if a journal can repeat it
+        self._inherited_write: Write | None = None
         #: whole entries, which belong at the end of the active segment; a new one's header first
         self._buffer = bytearray()
         self._unsynced: dict[str, int | None] = {}
@@ -257,6 +259,18 @@ class StreamLog:
         self._marked = self._written_mark = marked
         if self.synced != end:
             self._inherited = self.active.path
+
+    def read_inherited(self) -> None:
+        """Keep the last entry for a journal, if it may not be on disk. Otherwise the first commit
+        of each stream after a start needs a sync of its own. The file must have no frames.
+
+        :raises OSError: the entry cannot be read.
+        """
+        active, at = self.active, offset_of(self.synced)
+        if self._inherited:
+            data = self.files.disk.read(self.files.descriptor(active.path), active.size - at, at)
+            if records.read_record(data, 0, self.salt) is not None:
+                self._inherited_write = Write(self.stream_id, active.number, at, data)
 
     def add(
         self,
@@ -491,10 +505,16 @@ class StreamLog:
         held, active = self.held, self.active
         self._sync_end = place_at(active.number, active.size) if held is None else held.end
         writes, self._writes, self._write_size = self._writes, [], 0
-        inherited, self._inherited = self._inherited, ""
-        if inherited:
-            self._syncing.setdefault(inherited, None)
-        return SyncWork(self._syncing, names, writes, bool(inherited))
+        work = SyncWork(self._syncing, names, writes)
+        if self._inherited:
+            self._syncing.setdefault(self._inherited, None)
+            last = self._inherited_write
+            if writes and last and writes[0][1:3] == (last.segment, last.offset + len(last.data)):
+                writes[0] = last._replace(data=last.data + writes[0].data)
+            else:
+                work.has_gap = True
+            self._inherited, self._inherited_write = "", None
+        return work
 
     def end_sync(self, succeeded: bool) -> None:
         """End the sync that was started."""

@@ -100,15 +100,19 @@ class Contents:
         elif kind == records.SYNCED:
             if record.payload:
                 self._pass(records.unpack_number(record.payload))
-            self.synced = place_at(seq, record.time)
-            if place == self.synced:
-                self.marked = place + size + records.UNCOUNTED
-            if place == self.position.end:
-                self.position.end += size + records.UNCOUNTED
+            self.apply_mark(seq, record.time, place, size + records.UNCOUNTED)
         elif kind == records.APPLIED:
             self.position.apply(record, place + size + records.UNCOUNTED)
         elif kind != records.GROUP:
             self.consumers.apply(record)
+
+    def apply_mark(self, segment: int, offset: int, place: int, size: int) -> None:
+        """Apply an entry, with a place and a size, that says up to where the log was on disk."""
+        self.synced = place_at(segment, offset)
+        if place == self.synced:
+            self.marked = place + size
+        if place == self.position.end:
+            self.position.end += size
 
     def remove(self, record: Record, remove: Callable[[Iterable[int]], object]) -> None:
         """Remove the messages in a removal entry."""
@@ -148,7 +152,8 @@ class Contents:
     ) -> int:
         """Apply a run of consecutive messages; return the offset of the first other entry.
 
-        This is only a shortcut: :meth:`apply` has the same effect for each of them.
+        This is only a shortcut: :meth:`apply` has the same effect for each of them. Compiled code
+        also passes the most frequent other entries.
 
         :param place: the place of the first byte of ``data``.
         :param joined: whether the segment lacks entries, so that their numbers have gaps.

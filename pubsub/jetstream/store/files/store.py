@@ -241,6 +241,9 @@ class FileStore:
         log = StreamLog(self._files, directory, id_of(directory))
         log.resume(contents.segments, contents.entry)
         log.all_synced(contents.synced, contents.marked)
+        with contextlib.suppress(OSError):
+            if self._disk.needs_journal and self._framed.is_plain(log.active.path):
+                log.read_inherited()
         log.least_number = contents.new_segment
         if not contents.consumers.in_checkpoint:
             log.checkpoint = log.active.number

@@ -374,7 +374,7 @@ class FileStream(ReplicatedStream):
     def compress(self, enabled: bool) -> None:
         """Compress older segments from now on, or no further ones."""
         self._packer.compress(enabled)
-        if self.log.segments:
+        if len(self.log.segments) > 1:
             self._upkeep.wake()
 
     def _seal(self) -> None:

@@ -70,6 +70,19 @@ def test_many_streams_share_one_sync() -> None:
     assert files.disk.list("/store/journal") == []
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_first_commits_after_a_start_share_one_sync(seed: int) -> None:
+    """The last entry of each log is not on disk then, so the journal has to repeat it."""
+    files = make_streams()
+    commit_all(files)
+    files.settle(files.store.close())
+    open_again(files)
+    assert commit_all(files) == ["/store/journal/00000001.journal"]
+    files.disk.crash(Random(seed))
+    open_again(files)
+    assert [stream.messages for stream in files.streams.values()] == [2] * len(NAMES)
+
+
 def test_few_streams_are_synced_themselves() -> None:
     files = make_streams()
     files.streams = {name: files.streams[name] for name in NAMES[: commit.MANY - 1]}
