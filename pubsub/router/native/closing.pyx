@@ -8,9 +8,13 @@ a connection takes. The thread executes no Python code, so it never waits for th
 Until a descriptor is closed, the system does not assign its number to another connection.
 """
 
-import os
-
 from libc.string cimport memcpy
+
+from pubsub.router.native.threads cimport (
+    has_several_processors, pthread_cond_init, pthread_cond_signal, pthread_cond_t,
+    pthread_cond_wait, pthread_mutex_init, pthread_mutex_lock, pthread_mutex_t,
+    pthread_mutex_unlock, start_detached,
+)
 
 cdef extern from "sys/socket.h" nogil:
     int shutdown(int, int)
@@ -19,31 +23,6 @@ cdef extern from "sys/socket.h" nogil:
 cdef extern from "unistd.h" nogil:
     int close(int)
     int getpid()
-
-cdef extern from "signal.h" nogil:
-    ctypedef struct sigset_t:
-        pass
-    int sigfillset(sigset_t*)
-    int SIG_SETMASK
-
-cdef extern from "pthread.h" nogil:
-    ctypedef struct pthread_t:
-        pass
-    ctypedef struct pthread_attr_t:
-        pass
-    ctypedef struct pthread_mutex_t:
-        pass
-    ctypedef struct pthread_cond_t:
-        pass
-    int pthread_create(pthread_t*, const pthread_attr_t*, void* (*)(void*) noexcept nogil, void*)
-    int pthread_detach(pthread_t)
-    int pthread_mutex_init(pthread_mutex_t*, void*)
-    int pthread_mutex_lock(pthread_mutex_t*)
-    int pthread_mutex_unlock(pthread_mutex_t*)
-    int pthread_cond_init(pthread_cond_t*, void*)
-    int pthread_cond_signal(pthread_cond_t*)
-    int pthread_cond_wait(pthread_cond_t*, pthread_mutex_t*)
-    int pthread_sigmask(int, const sigset_t*, sigset_t*)
 
 cdef enum:
     # Connections that may wait for the thread; further ones are closed at once.
@@ -64,10 +43,7 @@ cdef pthread_mutex_t mutex
 cdef pthread_cond_t filled
 # The process that the thread belongs to: a forked child has no threads.
 cdef int process = 0
-# With only one processor, a thread would save nothing.
-cdef bint has_processors = (
-    len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-) > 1
+cdef bint has_processors = has_several_processors()
 
 
 def hang_up(int descriptor):
@@ -116,20 +92,11 @@ cdef void close_now(int descriptor) noexcept nogil:
 cdef bint start_thread() noexcept nogil:
     """Start the thread for this process; return whether that was possible."""
     global process
-    cdef pthread_t thread
-    cdef sigset_t every
-    cdef sigset_t before
     waiting.count = 0
     pthread_mutex_init(&mutex, NULL)
     pthread_cond_init(&filled, NULL)
-    # Signals have to interrupt the thread of the reactor.
-    sigfillset(&every)
-    pthread_sigmask(SIG_SETMASK, &every, &before)
-    cdef bint failed = pthread_create(&thread, NULL, close_waiting, NULL) != 0
-    pthread_sigmask(SIG_SETMASK, &before, NULL)
-    if failed:
+    if not start_detached(close_waiting):
         return False
-    pthread_detach(thread)
     process = getpid()
     return True
 

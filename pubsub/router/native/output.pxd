@@ -20,6 +20,7 @@ cdef void drop_output(Conn* conn) noexcept
 cdef int trace_frame(
     Conn* conn, const char* line, size_t n, const char* payload, size_t size
 ) except -1
+cdef void end_copy(Conn* conn) noexcept
 cdef int flush_descriptor(Conn* conn) noexcept
 cdef bytes pop_output(Conn* conn, size_t most)
 cdef void free_pool(Core* core) noexcept

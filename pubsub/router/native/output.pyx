@@ -11,6 +11,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memchr, memcpy, memset
 from posix.time cimport CLOCK_MONOTONIC, CLOCK_REALTIME, clock_gettime, timespec
 
+from pubsub.router.native.sending cimport take_back
 from pubsub.router.native.types cimport Block, Chunk, Conn, Core
 
 
@@ -176,6 +177,8 @@ cdef void drop_output(Conn* conn) noexcept:
         following = chunk.next
         return_chunk(conn.core, chunk)
         chunk = following
+    if conn.copy != NULL:
+        take_back(conn)
     conn.out_head = conn.out_tail = NULL
     conn.pending = 0
 
@@ -198,6 +201,12 @@ cdef void drop_written(Conn* conn, size_t n) noexcept:
         conn.out_tail = NULL
 
 
+cdef void end_copy(Conn* conn) noexcept:
+    """Drop the output that the thread of ``sending`` has written. It writes no more of it."""
+    if conn.copy != NULL:
+        drop_written(conn, take_back(conn))
+
+
 cdef int flush_descriptor(Conn* conn) noexcept:
     """Write to the socket: 0 all written, 1 the socket is full, -1 failed (errno is set)."""
     cdef iovec vectors[VECTORS]
@@ -205,6 +214,7 @@ cdef int flush_descriptor(Conn* conn) noexcept:
     cdef Chunk* chunk
     cdef size_t count
     cdef ssize_t written
+    end_copy(conn)
     while conn.pending:
         chunk = conn.out_head
         if chunk.next == NULL:

@@ -15,11 +15,14 @@ from twisted.logger import Logger
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.output cimport (
-    block_data, flush_descriptor, make_dirty, pop_output, wall_clock,
+    block_data, end_copy, flush_descriptor, make_dirty, pop_output, wall_clock,
 )
 from pubsub.router.native.parser cimport body_progress, forget_tail, keep_input, parse, parse_input
+from pubsub.router.native.sending cimport hand_over, next_returned, next_unsent, start_sending
 from pubsub.router.native.turns cimport begin_slice, plan_turn, slice_over, spend, wait_for_turn
-from pubsub.router.native.types cimport BATCHED, PAUSED_BY_HANDLER, READ_SIZE, Body, Conn, Core
+from pubsub.router.native.types cimport (
+    BATCHED, MQTT, PAUSED_BY_HANDLER, READ_SIZE, Body, Conn, Core,
+)
 
 
 cdef extern from "sys/uio.h" nogil:
@@ -41,6 +44,9 @@ cdef enum:
     WRITE = 64
     # If more links than this have output, a link that was just served is flushed at once.
     PROMPT = 64
+    # From so many links with output on, it is worth waking the thread of ``sending``. A flush
+    # without other work writes as many for it.
+    MANY = 32
     # Bytes of the answer to a PING.
     PONG = 6
     # Bytes that a handler receives at once for its transport. TLS and WebSocket need a millisecond
@@ -71,6 +77,10 @@ cdef int register_link(int fd, object link) except -1:
 
 
 cdef void unregister_link(Conn* conn) noexcept:
+    if conn.copy != NULL:
+        end_copy(conn)
+        if conn.pending and not conn.dirty:
+            make_dirty(conn)
     if conn.fd >= 0:
         if conn.fd < bound_size and bound[conn.fd] == conn.link:
             bound[conn.fd] = NULL
@@ -256,24 +266,60 @@ cdef int flush_all(Conn* conn) except -1:
     return 0
 
 
+cdef inline int flush_logged(Conn* conn) except -1:
+    spend(conn.core, WRITE + (conn.pending >> 10))
+    link = <object>conn.link
+    try:
+        flush_conn(conn)
+    except Exception:
+        _log.failure("writing to {cid} failed", cid=conn.cid)
+    return 0
+
+
+cdef int collect_copies(Core* core) except -1:
+    """Take back what the thread of ``sending`` is done with; help it if there is no other output."""
+    cdef int helped = 0 if core.dirty_head == NULL else MANY
+    cdef Conn* conn
+    while True:
+        conn = next_returned(core)
+        if conn == NULL and helped < MANY:
+            helped += 1
+            conn = next_unsent(core)
+        if conn == NULL:
+            return 0
+        end_copy(conn)
+        if conn.pending and not conn.dirty:
+            flush_logged(conn)
+
+
 cdef int flush_core(Core* core) except -1:
     """Write the pending output of all links, until the slice is over."""
     cdef Conn* conn
     begin_slice(core)
     core.spent_at_once = 0
+    cdef bint has_many = False
+    if core.has_copies:
+        collect_copies(core)
     while core.dirty_head != NULL:
         if slice_over(core):
             if core.unflushed == NULL:
                 core.unflushed = core.dirty_tail
+            start_sending(core)
             return plan_turn(core)
         conn = core.dirty_head
         remove_dirty(conn)
-        spend(core, WRITE + (conn.pending >> 10))
-        link = <object>conn.link
-        try:
-            flush_conn(conn)
-        except Exception:
-            _log.failure("writing to {cid} failed", cid=conn.cid)
+        if conn.capabilities & MQTT:
+            has_many = has_many or (core.dirty_count >= MANY and core.scheduler != NULL)
+            if has_many and conn.fd >= 0 and not (conn.writing or conn.closed) and hand_over(conn):
+                core.has_copies = True
+                continue
+        if has_many:
+            # the next link may be a stream, which takes long
+            start_sending(core)
+        flush_logged(conn)
+    if core.has_copies:
+        core.has_copies = start_sending(core)
+        plan_turn(core)
     if core.depth == 0 and len(<list>core.retired):
         (<list>core.retired).clear()
     return 0

@@ -487,6 +487,8 @@ cdef struct Conn:
     bint throttled
     # with the capability MQTT: a NativeMqttLink, which the link owns
     PyObject* mqtt
+    # the copy of its output that the thread of ``sending`` has, or NULL
+    void* copy
 
 cdef struct Core:
     # Steps of a delivery in the units above ``delivery``, which does not depend on them.
@@ -582,6 +584,8 @@ cdef struct Core:
     # IReactorTime; NULL: no work is left for later turns
     PyObject* scheduler
     bint turn_planned
+    # whether a link may have a ``copy``
+    bint has_copies
     Conn* waiting_head
     Conn* waiting_tail
     size_t waiting_count

@@ -24,6 +24,8 @@ COVERS = {
     "message": "router/test_parsing.py",
     "batches": "router/native/test_batches.py",
     "deferred_free": "router/test_reentrancy.py",
+    "threads": "router/native/test_closing.py",
+    "sending": "router/native/test_sending.py",
     "output": "router/test_output.py",
     "turns": "router/test_turns.py",
     "faults": "router/test_disturbances.py",
