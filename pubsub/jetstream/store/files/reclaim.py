@@ -9,8 +9,9 @@ cost no more than the removed messages did. On a full disk, smaller gains are wo
 from __future__ import annotations
 
 import contextlib
+from array import array
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import groupby, islice, takewhile
 from math import inf
@@ -56,6 +57,8 @@ _MANY = 8
 _SLICE, _TOGETHER = 2000, 50
 #: The number of entries to copy before other threads may run.
 _REST_AFTER = 256
+#: The bytes of a local segment that are in memory at once.
+_WINDOW = 1024 * 1024
 #: The number of ranges in an entry that removes messages: damage to it restores all of them.
 _RANGES = 32
 #: The number of wrong answers after which a copy in the archive counts as damaged: half a minute.
@@ -66,8 +69,8 @@ class _Joined(NamedTuple):
     """The result of joining segments."""
 
     data: bytearray
-    #: the sequence and offset of each message
-    moved: list[tuple[int, int]]
+    #: the sequence and offset of each message, in turns
+    moved: array[int]
     #: the offsets of entries that remove older messages
     removals: list[int]
 
@@ -86,34 +89,14 @@ def join_segments(
     :raises ValueError: an entry is damaged. Damaged entries are never copied.
     """
     out = bytearray(header)
-    moved: list[tuple[int, int]] = []
+    moved = array("Q")
     older: dict[int, list[tuple[int, int]]] = {records.ERASED: [], records.REMOVED: []}
     base, position = -1, b""
     for segment in run:
-        path = segment.path
-        descriptor = disk.open(path)
-        try:
-            # zeros that were written ahead may follow
-            data = disk.read(descriptor, segment.size, 0)
-        finally:
-            disk.close(descriptor)
-        if len(data) < segment.size:
-            raise SegmentDamaged(path, len(data))
-        at, count = records.HEADER_SIZE, 0
-        while at < len(data):
-            if at + records.FIXED > len(data):
-                raise SegmentDamaged(path, at)
-            record = records.unpack_record(data, at)
-            length, kind, seq = record[0], record[2], record[6]
-            entry = data[at : at + length]
-            if len(entry) < records.FIXED or crc32(memoryview(entry)[8:], salt) != record[1]:
-                raise SegmentDamaged(path, at)
+        for kind, seq, entry in _entries(disk, segment, salt, is_live):
             if kind == records.MESSAGE:
-                if is_live(seq):
-                    moved.append((seq, len(out)))
-                    out += entry
-                else:
-                    length = is_live.skip_removed(data, at + length, salt) - at
+                moved.extend((seq, len(out)))
+                out += entry
             elif kind == records.STREAM and base < 0:
                 # messages up to here are in older segments
                 base = seq + 1
@@ -126,10 +109,6 @@ def join_segments(
                 older[kind] += [
                     (first, min(last, base - 1)) for first, last in ranges if first < base
                 ]
-            at += length
-            count += 1
-            if not count % _REST_AFTER:
-                disk.rest()
     out += position
     parsed = records.parse_header(header)
     assert parsed is not None
@@ -145,6 +124,45 @@ def join_segments(
     flags = records.CHECKPOINT_ENDS
     records.add_record(out, records.SKIPPED, number, run[-1].last_seq, 0, flags=flags, salt=salt)
     return _Joined(out, moved, removals)
+
+
+def _entries(
+    disk: Disk, segment: Segment, salt: int, is_live: Liveness
+) -> Iterator[tuple[int, int, bytes]]:
+    """The kind, sequence and bytes of each entry, except for removed messages."""
+    path, window = segment.path, segment.size if disk.distant else _WINDOW
+    descriptor = disk.open(path)
+
+    def read(start: int, least: int) -> bytes:
+        # zeros that were written ahead may follow
+        size = min(max(least, window), segment.size - start)
+        data = disk.read(descriptor, size, start) if least <= size else b""
+        if len(data) < max(least, size):
+            raise SegmentDamaged(path, start + len(data))
+        return data
+
+    try:
+        data, start, at, count = read(0, 0), 0, records.HEADER_SIZE, 0
+        while start + at < segment.size:
+            if at + records.FIXED > len(data):
+                data, start, at = read(start + at, records.FIXED), start + at, 0
+            record = records.unpack_record(data, at)
+            length, kind, seq = record[0], record[2], record[6]
+            if at + length > len(data):
+                data, start, at = read(start + at, length), start + at, 0
+            entry = data[at : at + length]
+            if length < records.FIXED or crc32(memoryview(entry)[8:], salt) != record[1]:
+                raise SegmentDamaged(path, start + at)
+            at += length
+            if kind != records.MESSAGE or is_live(seq):
+                yield kind, seq, entry
+            else:
+                at = is_live.skip_removed(data, at, salt)
+            count += 1
+            if not count % _REST_AFTER:
+                disk.rest()
+    finally:
+        disk.close(descriptor)
 
 
 def _merge(ranges: list[tuple[int, int]], first_seq: int) -> list[tuple[int, int]]:
@@ -394,14 +412,14 @@ class Reclaimer:
         segment.path = first
         self._dropped += others
 
-    def _move_some(self, moved: list[tuple[int, int]], segment: int) -> None:
+    def _move_some(self, moved: array[int], segment: int) -> None:
         """Update the places of the last messages in the list for one turn, and remove them."""
         seconds = self._group.clock.seconds
         end = seconds() + TURN
         for _ in range(0, _SLICE, _TOGETHER):
-            removed = self._index().move(moved[-_TOGETHER:], segment)
-            # removed from the list now, since to free it later would take too long at once
-            del moved[-_TOGETHER:]
+            part = moved[-2 * _TOGETHER :]
+            removed = self._index().move(zip(part[::2], part[1::2], strict=True), segment)
+            del moved[-2 * _TOGETHER :]
             self._eraser.copied(Erased(seq, place_at(segment, at)) for seq, at in removed)
             if not moved or seconds() >= end:
                 return

@@ -17,6 +17,8 @@ def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small segments, so that few messages fill many of them."""
     use_small_blocks(monkeypatch)
     monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
+    # entries lie across the ends of the reads
+    monkeypatch.setattr("pubsub.jetstream.store.files.reclaim._WINDOW", 333)
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 1000)
     monkeypatch.setattr(reclaim, "_LITTLE", 800)
 
