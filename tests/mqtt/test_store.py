@@ -55,6 +55,10 @@ _STORED = [
     (b"w.w", b"", b'\x01[{"":1},7,{"":1},[{"":1},{"":0},{"":4},0,0]]\nxawgone'),
     (b"g.m", b"", b'\x01[{"":1},{"":3},4,[4]]\nug/u'),
 ]
+_SHARED = {b"s.n": b"s.s", b"p.n": b"p.p"}
+_STORED_2 = [
+    (_SHARED[each[0]], b"", b"\x02n." + each[2]) if each[0] in _SHARED else each for each in _STORED
+]
 
 
 class Inside:
@@ -99,8 +103,9 @@ def _listening(inside: Inside) -> closing[Nats]:
     return closing(nats)
 
 
-def test_records_of_version_1_are_read(tmp_path: Path) -> None:
-    _write(tmp_path, _STORED)
+@pytest.mark.parametrize("stored", [_STORED, _STORED_2], ids=["1", "2"])
+def test_records_of_each_version_are_read(tmp_path: Path, stored: Any) -> None:
+    _write(tmp_path, stored)
     with (
         _running(tmp_path) as inside,
         _listening(inside) as nats,
@@ -115,11 +120,11 @@ def test_records_of_version_1_are_read(tmp_path: Path) -> None:
 
 
 def test_records_of_a_later_version_are_refused_untouched(tmp_path: Path) -> None:
-    _write(tmp_path, [*_STORED, (b"s.n", b"", b"\x02")])
+    _write(tmp_path, [*_STORED, (b"s.n", b"", b"\x03")])
     with _running(tmp_path) as inside:
         wait_for(lambda: inside.stream().service.problem)
         (problem,) = inside.call(lambda server: server.jetstream_problems())
-        assert "has version 2, this server reads 1" in problem.text
+        assert "has version 3, this server reads 2" in problem.text
         store = inside.stream().stream.store
         assert store.messages == store.last_seq == len(_STORED) + 1
 

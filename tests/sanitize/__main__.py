@@ -38,6 +38,7 @@ TESTS = (
     "tests/router",
     "tests/jetstream",
     "tests/mqtt/test_runs.py",
+    "tests/mqtt/test_structures.py",
     "tests/sanitize",
     "tests/transport/test_epoll.py",
     "tests/transport/test_reactor.py",

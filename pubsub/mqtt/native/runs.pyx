@@ -3,6 +3,8 @@
 
 Each loop is the compiled version of one in ``store/`` or ``clients/deliveries.py``, works on the
 same objects, and leaves the rare cases to that code.
+
+This is one file because the loops share the layouts of a message, a flight and a delivery.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize

@@ -6,14 +6,17 @@ subject                     content
 ``m.SUBJECT``               a message, once for all sessions, until the last has acknowledged it
 ``d.NAME.FLAGS.ID.SUBJECT`` a message for one session, with the flags of its PUBLISH and its
                             subscription id: a retained one, for example
-``s.NAME``                  a session: client id, user, expiry, limit, filters, delayed will
-``p.NAME``                  its progress: cursor, messages in flight, held packet ids, offline since
+``s.s``                     a session: client id, user, expiry, limit, filters, delayed will
+``p.p``                     its progress: cursor, messages in flight, held packet ids, offline since
 ``g.NAME``                  the progress of a shared subscription with a persistent member
 ``w.w``                     a will that the next store may have to publish; one record for each
 =========================== =======================================================================
 
 ``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. All but
 messages begin with the version of their format, and with a name replace the earlier such record.
+
+``s.s`` and ``p.p`` have version 2: ``NAME``, a dot, and a record of version 1, whose subjects were
+``s.NAME`` and ``p.NAME``. The index of these took a quarter of the memory of an offline session.
 """
 
 from __future__ import annotations
@@ -39,10 +42,10 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
 
-__all__ = ["Records", "new_name", "read_group", "read_progress", "read_session"]
+__all__ = ["Records", "new_name", "read_group", "read_progress", "read_session", "split_name"]
 
-#: the first byte of each record
-_VERSION = 1
+#: the first byte of a record, and of one that begins with its name
+_VERSION, _NAMED = 1, 2
 #: expiry, ``max_queued``; the sizes of the client id, the user and the will, which follow, as do
 #: the packed filters
 _SESSION = struct.Struct(">BQQIII")
@@ -64,12 +67,27 @@ def new_name() -> bytes:
 
 def _head(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
     if not data or data[0] != _VERSION:
-        raise ValueError(f"its format has version {sum(data[:1])}, this server reads {_VERSION}")
+        raise ValueError(f"its format has version {sum(data[:1])}, this server reads {_NAMED}")
     return layout.unpack_from(data)
 
 
+def _named(name: bytes, data: bytes) -> bytes:
+    return b"%c%b.%b" % (_NAMED, name, data)
+
+
+def split_name(token: bytes, data: bytes) -> tuple[bytes, bytes]:
+    """The name in a record of a session or of its progress, and the rest.
+
+    :param token: the end of its subject.
+    :raises ValueError: it is malformed.
+    """
+    if data and data[0] == _NAMED:
+        token, data = data[1:].split(b".", 1)
+    return token, data
+
+
 def read_session(name: bytes, data: bytes) -> StoredSession:
-    """Read ``s.NAME``. This function and the next two may raise ValueError or ``struct.error``."""
+    """Read ``s.``. This function and the next two may raise ValueError or ``struct.error``."""
     _, expiry, max_queued, id_size, user_size, will_size = _head(_SESSION, data)
     user = _SESSION.size + id_size
     will = user + user_size
@@ -85,7 +103,7 @@ def read_session(name: bytes, data: bytes) -> StoredSession:
 
 
 def read_progress(session: StoredSession, data: bytes) -> None:
-    """Read ``p.NAME`` into its session."""
+    """Read ``p.`` into its session."""
     _, session.cursor, *numbers, size = _head(_PROGRESS, data)
     session.number, session.offline_since, session.since, session.dropped = numbers
     end = _PROGRESS.size + size
@@ -191,14 +209,16 @@ class Records:
     def _write(self, queue: Queue) -> None:
         is_kept = bool(queue.name) and not queue.ended
         if isinstance(queue, StoredSession) and self.changed.pop(queue, True) is None and is_kept:
-            queue.record_seq = self.replace(queue.record_seq, b"s." + queue.name, _session(queue))
+            data = _named(queue.name, _session(queue))
+            queue.record_seq = self.replace(queue.record_seq, b"s.s", data)
         if self.moved.pop(queue, True) is None and is_kept:
             if isinstance(queue, StoredSession):
-                kind, data = b"p.", _progress(queue)
+                subject, data = b"p.p", _named(queue.name, _progress(queue))
             else:
                 assert isinstance(queue, Group)
-                kind, data = b"g.", encode((*queue.key, queue.cursor, [*queue.unsettled]))
-            queue.progress_seq = self.replace(queue.progress_seq, kind + queue.name, data)
+                subject = b"g." + queue.name
+                data = encode((*queue.key, queue.cursor, [*queue.unsettled]))
+            queue.progress_seq = self.replace(queue.progress_seq, subject, data)
 
     def remove(self, seq: int) -> None:
         """Remove a record with the next :meth:`flush`."""

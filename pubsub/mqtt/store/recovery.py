@@ -11,7 +11,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.streams.fetching import is_unavailable
 from pubsub.mqtt.store.reading import load_all, parts
-from pubsub.mqtt.store.records import read_group, read_progress, read_session
+from pubsub.mqtt.store.records import read_group, read_progress, read_session, split_name
 from pubsub.mqtt.store.state import Queue, StoredSession
 from pubsub.steps import for_each
 from pubsub.store_interfaces import StoreFailed
@@ -88,6 +88,8 @@ def _read(state: SessionStore, message: StoredMessage) -> int:
     seq, _, subject, _, payload = message
     kind, name = subject.split(b".")
     try:
+        if kind in (b"s", b"p"):
+            name, payload = split_name(name, payload)
         if kind == b"s":
             session = read_session(name, payload)
             session.record_seq = seq
