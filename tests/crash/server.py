@@ -324,6 +324,7 @@ def main() -> int:
         store.Disk = ForgetfulDisk  # type: ignore[misc]
     else:
         rollover.SMALLEST_SEGMENT = 16 * 1024
+        rollover._QUEUE = 1
         stream.RECLAIM_AFTER = 8 * 1024
         if "PUBSUB_CROWDED" in os.environ:
             # joining, packing and archiving never rest

@@ -21,8 +21,8 @@ from tests.simulation.mqtt.simulation import MqttSimulation
 
 pytestmark = needs_engine
 
-#: one for each router
-_SEEDS = (3, 38)
+#: both routers are among them
+_SEEDS = (3, 26, 38, 45)
 #: What these have to reach, or they would prove little.
 _PATHS = (
     *("acks", "wills", "UNSUBACKs", "retained messages", "sessions resumed", "sessions discarded"),
