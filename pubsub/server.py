@@ -230,7 +230,9 @@ class PubSubServer:
             return None
         from pubsub.parts.mqtt import Mqtt
 
-        mqtt = Mqtt(self._reactor, self.security, self.context, hooks.for_messages)
+        mqtt = Mqtt(
+            self._reactor, self.security, self.context, hooks.for_messages, lambda: self.jetstream
+        )
         self.websockets.accept_mqtt = mqtt.accept_websocket
         return mqtt
 

@@ -204,6 +204,10 @@ class JetStreamAccount:
 
     # streams
 
+    def has_stream(self, name: str) -> bool:
+        """Whether this server or another has a stream."""
+        return name in self.streams or self.catalog.find(name) is not None
+
     def find(self, name: str) -> HostedStream:
         """The stream of this name.
 

@@ -43,6 +43,7 @@ __all__ = [
     "MOST_BYTES",
     "NEARBY",
     "NOTES",
+    "READING",
     "SILENCE",
     "TO_RETAINED",
     "TO_STORE",
@@ -104,6 +105,10 @@ class WillMessage(NamedTuple):
     lifetime: int
 
 
+#: the number of filters that are left, and both sequences of ``TO_RETAINED``
+_POSITION = (int, int, int)
+#: The retained messages for a SUBSCRIBE: a number, the packed subjects of its filters, a position.
+READING = (int, (bytes, bytes), _POSITION)
 WILL = (bytes, bytes, bytes, int, int)
 #: subject, queue group, options as in SUBSCRIBE, subscription id
 _FILTER = (bytes, bytes, int, int)
@@ -118,11 +123,13 @@ TO_STORE = (
         {
             "ping": (int,),
             "bye": (int,),
+            "informed": (int,),
             "attach": (int, (bytes, str, bool, *[int] * 6, bool, int, int, bool, bool), [WILL]),
             "start": (int,),
             "subscribe": (int, [_FILTER]),
             "unsubscribe": (int, [(bytes, bytes)]),
-            "put": (int, *_MESSAGE, int, int),
+            "reading": (int, *READING),
+            "page": (int, int, _POSITION, (bytes, bytes), int, int),
             "acknowledged": (int, bytes),
             "received": (int, bytes),
             "released": (int, bytes),
@@ -145,9 +152,10 @@ FROM_STORE = (
         {
             "pong": (int,),
             "stream": (int, str, [str]),
+            "confirm": (int,),
             "in_use": (int,),
             "welcome": (int,),
-            "attached": (int, bool, bytes, [_FILTER], bytes, int, int),
+            "attached": (int, bool, bytes, [_FILTER], bytes, int, int, [READING]),
             "contested": (int, int, int, bool),
             "committed": (int, int),
             "noted": (int,),

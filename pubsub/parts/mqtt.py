@@ -14,6 +14,7 @@ from pubsub.connection.handshake_settings import HandshakeRate
 from pubsub.errors import ClosedState
 from pubsub.mqtt.clients.context import Broker, MqttContext, mqtt_options
 from pubsub.mqtt.clients.protocol import MqttProtocol, MqttWebSocketProtocol
+from pubsub.mqtt.names import STATE_STREAM
 from pubsub.parts.link_tls import LinkTls, details_of
 from pubsub.parts.part import ServerPart
 from pubsub.parts.websocket import Prepared, prepare_listener
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.connection.handshake_settings import TlsDetails
     from pubsub.interfaces import IMessageHook
+    from pubsub.jetstream.service import JetStream
     from pubsub.part_interfaces import Reload
     from pubsub.parts.security import Security
     from pubsub.transport.tls import ServerTls
@@ -76,6 +78,7 @@ class Mqtt(ServerPart):
 
     :param clients: the context of the server's clients.
     :param hook: returns the current message hook.
+    :param jetstream: returns that of this process.
     :ivar farewell: a second part, which has to stop before the links to other servers. This one has
         to apply a reload before the clients do.
     :raises pubsub.errors.PubSubError: TLS or a password is invalid, or the router has no MQTT.
@@ -90,6 +93,7 @@ class Mqtt(ServerPart):
         security: Security,
         clients: ClientContext,
         hook: Callable[[], IMessageHook | None],
+        jetstream: Callable[[], JetStream | None],
     ) -> None:
         options = clients.options
         if not hasattr(clients.router, "mqtt_link"):
@@ -97,6 +101,7 @@ class Mqtt(ServerPart):
             raise options.places.error(text, "mqtt")
         self._reactor = reactor
         self._security = security
+        self._jetstream = jetstream
         self._clients = clients
         self._listeners: Listeners | None = None
         self.broker = Broker(clients, hook)
@@ -177,7 +182,15 @@ class Mqtt(ServerPart):
     def start(self) -> Deferred[None]:
         """Accept clients."""
         assert self._listeners is not None
+        self._stand_in()
         return self._listeners.open().addCallback(lambda _: self._log_address())
+
+    def _stand_in(self) -> None:
+        service = self._jetstream()
+        accounts = service.accounts.items() if service is not None else ()
+        self.broker.stand_in(
+            {name: None for name, each in accounts if not each.has_stream(STATE_STREAM)}
+        )
 
     def _log_address(self) -> None:
         for scheme, host, port in self.addresses():
@@ -188,6 +201,7 @@ class Mqtt(ServerPart):
     def tick(self) -> None:
         """Watch the session stores, and log the number of refused TLS handshakes."""
         self.broker.tick()
+        self._stand_in()
         if refused := self._rate.pop_refused() if self._rate is not None else 0:
             self._log.warn("Rejected {n} MQTT connections due to TLS rate limiting", n=refused)
 

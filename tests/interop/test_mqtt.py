@@ -16,7 +16,7 @@ from paho.mqtt import client as paho
 from pubsub.admin.main import main as admin
 from tests.certs import Authority
 from tests.interop.conftest import program
-from tests.mqtt.conftest import Site, Start, start  # noqa: F401  a fixture
+from tests.mqtt.conftest import Site, Start, start, unused_cluster  # noqa: F401  fixtures
 from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, LastWill
 from tests.patience import PATIENCE, wait_for
 
@@ -183,10 +183,8 @@ def test_sessions_on_both_ends_of_a_link_to_nats_server_get_messages(
     assert devices[1].unread() == 0
 
 
-def test_imported_sessions_and_retained_messages_go_on(
-    start: Start, followed_server: str, tmp_path: Path
-) -> None:
-    theirs = start(name="theirs", command=[followed_server])
+def _leave_sessions(theirs: Site) -> bytes:
+    """Leave a message in each state; return the PUBREL that is unanswered."""
     device, sender = theirs.session("a"), theirs.session("sender")
     device.subscribe("t/#", options=2)
     sender.publish("t/1", b"done")
@@ -202,6 +200,14 @@ def test_imported_sessions_and_retained_messages_go_on(
         sender.publish(topic, payload, retain=True)
     sender.offer("t/2", b"held", 4, 9)
     sender.expect(PUBREC)
+    return release
+
+
+def test_imported_sessions_and_retained_messages_go_on(
+    start: Start, followed_server: str, tmp_path: Path
+) -> None:
+    theirs = start(name="theirs", command=[followed_server])
+    release = _leave_sessions(theirs)
     theirs.server.stop()
     assert (
         admin(["import", *(str(tmp_path / each / "jetstream") for each in ("theirs", "ours"))]) == 0
@@ -211,6 +217,26 @@ def test_imported_sessions_and_retained_messages_go_on(
     sender.answer(PUBREL, 9)
     sender.expect(PUBCOMP)
     ours.crash()
+    _check_sessions(ours, release)
+
+
+@pytest.mark.slow
+def test_sessions_are_converted_from_streams_on_several_servers(
+    start: Start, unused_cluster: list[Site], followed_server: str, tmp_path: Path
+) -> None:
+    tool, theirs = program("NATS_CLI", "nats"), start(command=[followed_server])
+    release, ours, leaders = _leave_sessions(theirs), unused_cluster[0], set()
+    for name in theirs.nats().request("$JS.API.STREAM.NAMES")["streams"]:
+        backup, replicas = str(tmp_path / name), "3" if name == "$MQTT_msgs" else "1"
+        _run(tool, "-s", theirs.server.url, "stream", "backup", name, backup)
+        _run(tool, "-s", ours.server.url, "stream", "restore", backup, "--replicas", replicas)
+        leaders.add(ours.nats().request(f"$JS.API.STREAM.INFO.{name}")["cluster"]["leader"])
+    assert len(leaders) > 1
+    wait_for(ours.has_sessions, "the conversion")
+    _check_sessions(ours, release)
+
+
+def _check_sessions(ours: Site, release: bytes) -> None:
     device = ours.session("a")
     assert (device.present, device.expect(PUBREL)) == (True, release)
     expected = [("t/1", b"in flight", 1), ("t", b"queued", 2), ("t/2", b"held", 2)]

@@ -110,8 +110,8 @@ def site(start: Start) -> Site:
 
 
 @pytest.fixture
-def cluster(start: Start, free_port: Callable[[], int]) -> list[Site]:
-    """Three servers whose sessions are available."""
+def unused_cluster(start: Start, free_port: Callable[[], int]) -> list[Site]:
+    """Three servers that have had no MQTT client."""
     if reason := missing():
         pytest.skip(reason)
     ports = [free_port() for _ in range(3)]
@@ -119,5 +119,11 @@ def cluster(start: Start, free_port: Callable[[], int]) -> list[Site]:
     config = "server_name: s{0}, cluster {{ name: C, listen: 127.0.0.1:{0}, routes: [{1}] }}"
     sites = [start(config.format(port, routes), "js_api_timeout: 5s") for port in ports]
     wait_for(lambda: all(site.is_healthy() for site in sites), "the cluster")
-    wait_for(lambda: all(site.has_sessions() for site in sites), "the session store")
     return sites
+
+
+@pytest.fixture
+def cluster(unused_cluster: list[Site]) -> list[Site]:
+    """Three servers whose sessions are available."""
+    wait_for(lambda: all(site.has_sessions() for site in unused_cluster), "the session store")
+    return unused_cluster

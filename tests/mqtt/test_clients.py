@@ -201,3 +201,15 @@ def test_connack_is_one_that_the_client_can_read(site: Site) -> None:
     assert not site.session("old", 3).present, "MQTT 3.1 has no such flag"
     assert site.session("old", 4).present
     site.device("small", 5, code=0x95, properties=b"\x27\0\0\0\x08")
+
+
+def test_a_nats_client_may_be_the_first_to_use_mqtt(site: Site) -> None:
+    nats, watcher = site.nats(), site.nats()
+    watcher.subscribe("t")
+    assert not nats.request("$JS.API.STREAM.NAMES")["streams"]
+    for number in range(500):
+        nats.publish("$MQTT.pub.t", b"%d" % number, headers="Nmqtt-Retain:1")
+    assert nats.request("$MQTT.pub.t", 500, "Nmqtt-Retain:1")["seq"] == 501
+    assert [int(watcher.receive()[3]) for _ in range(501)] == [*range(501)]
+    (device := site.device()).subscribe("t")
+    assert device.payloads(1) == [b"500"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 
 from tests.mqtt.conftest import Site, Start
+from tests.patience import wait_for
 
 
 def test_a_new_subscription_gets_the_last_message_of_each_topic(site: Site) -> None:
@@ -52,3 +53,21 @@ def test_more_than_max_pending_arrive_at_the_pace_of_the_client(start: Start) ->
     received = [device.receive() for _ in range(999)]
     assert [each.topic for each in received if each.retain] == [f"t/{n}" for n in range(1, 999)]
     assert device.unread() == 0
+
+
+def test_a_session_gets_the_rest_on_its_next_connection(start: Start) -> None:
+    site = start(mqtt="max_ack_pending: 10")
+    sender, device = site.device(), site.session("a")
+    for number in range(1, 1001):
+        sender.offer(f"{'tu'[number > 900]}/{number}", b"%d" % number, 3, number)
+    for _ in range(1000):
+        sender.read()
+    device.subscribe("t/+", "+/1000", "u/+")
+    device.receive(acknowledge=False)
+    device.unsubscribe("+/1000")
+    assert site.figures()["messages"] <= 512, "they are copied only as the client takes them"
+    site.crash()
+    device = site.session("a")
+    assert ([*map(int, device.payloads(1000))], device.unread()) == ([*range(1, 1001)], 0)
+    nats, info = site.nats(), "$JS.API.STREAM.INFO.$MQTT_state"
+    wait_for(lambda: nats.request(info)["state"]["messages"] == 2, "only the session's records")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -151,6 +152,64 @@ def _remote(port: int) -> str:
     return f'leafnodes {{ remotes: [{{url: "nats://127.0.0.1:{port}"}}] }}'
 
 
+@pytest.mark.slow
+def test_the_servers_of_a_sharded_database_are_one_broker(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    if reason := databases.missing():
+        pytest.skip(reason)
+    url = databases.database().url_of(databases.database().new_database())
+    ports = [free_port(), free_port()]
+    routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in ports)
+    store = f'jetstream {{ backend: postgresql, backend_options {{ url: "{url}", shards: 4 }} }}'
+    config = "server_name: s{0}, cluster {{ name: C, listen: 127.0.0.1:{0}, routes: [{1}] }}, {2}"
+    sites = [start(config.format(port, routes, store), "js_api_timeout: 5s") for port in ports]
+    wait_for(lambda: all(site.has_sessions() for site in sites), "the session store")
+    _check_one_broker(sites)
+    other, leader = sorted(sites, key=lambda site: "sessions" in site.figures())
+    other.offline("a", "kept")
+    leader.device(will=LastWill("kept", qos=1)).publish("kept", b"last")
+    leader.server.kill()
+    wait_for(other.has_sessions, "the next store")
+    assert other.session("a").payloads(2) == [b"last", b"gone"]
+
+
+@pytest.mark.slow
+def test_sessions_and_retained_messages_come_back_from_an_encrypted_archive(
+    start: Start, tmp_path: Path
+) -> None:
+    (archive := tmp_path / "archive").mkdir()
+    site = start(
+        f'jetstream {{ key: secret, archive {{ options {{ path: "{archive}" }}, keep: 1 }} }}'
+    )
+    site.offline("a", "t/+")
+    sender, payloads = site.device(), [bytes([number]) * 1_000_000 for number in range(150)]
+    for number, payload in enumerate(payloads):
+        sender.publish(f"t/{number}", payload, retain=True)
+
+    def archived() -> int:
+        return sum(each.stat().st_size for each in archive.rglob("*.*") if each.exists())
+
+    wait_for(lambda: archived() > 160_000_000, "a part of both streams in the archive")
+    site.crash()
+    (newcomer := site.device()).subscribe("t/+")
+    for device in (newcomer, site.session("a")):
+        assert all(device.receive().payload == each for each in payloads)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")
+def test_a_will_precedes_the_next_connection_on_any_worker(start: Start) -> None:
+    site, will = start("workers: 2"), LastWill("state", b"off", 1, retain=True)
+    site.offline("watcher", "state")
+    for number in range(12):
+        device = site.device("a", will=will)
+        device.publish("state", b"on", retain=True)
+        if number % 2:
+            device.leave()
+    watcher = site.session("watcher")
+    assert (watcher.payloads(18), watcher.unread()) == ([b"on", b"off", b"on"] * 6, 0)
+
+
 def test_a_leaf_node_without_jetstream_uses_the_hub(
     start: Start, free_port: Callable[[], int]
 ) -> None:
@@ -192,4 +251,6 @@ def test_a_leaf_node_with_a_domain_works_without_its_hub(
     assert hub.session("same").payloads(1) == [b"both"]
     hub.server.kill()
     sender.publish("up", b"alone")
-    assert leaf.session("same").payloads(2) == [b"both", b"alone"]
+    leaf.crash()
+    leaf.device(will=LastWill("up", qos=1)).close()
+    assert leaf.session("same").payloads(3) == [b"both", b"alone", b"gone"]

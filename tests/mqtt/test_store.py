@@ -19,7 +19,7 @@ from pubsub.mqtt.channel import TO_STORE
 from pubsub.mqtt.clients.protocol import MqttProtocol
 from pubsub.mqtt.encoding import encode
 from pubsub.mqtt.pieces import Pieces, cut
-from pubsub.mqtt.store import sweeper
+from pubsub.mqtt.store import queues, sweeper
 from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.server_interfaces import IMqttState
 from tests.mqtt.device import PUBREC, PUBREL, Device, LastWill, Nats
@@ -225,3 +225,38 @@ def test_a_message_with_a_missing_piece_is_dropped() -> None:
     assert max(map(len, whole)) == 100
     mixed = [broken[0], *whole[:2], *broken[2:], *whole[2:]]
     assert [*filter(None, map(pieces.join, mixed))] == [data]
+
+
+@pytest.mark.parametrize("router", [{}, {"router": "python"}], ids=["default", "python"])
+@pytest.mark.parametrize(("memory", "written"), [(1000, 0), (0, 20)], ids=["promise", "control"])
+def test_clean_sessions_write_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, router: Any, memory: int, written: int
+) -> None:
+    """Without the memory for them, the messages of a shared subscription go to the stream."""
+    monkeypatch.setattr(queues, "_UNSTORED_BYTES", memory)
+    with _running(tmp_path, **router) as inside, inside.device(will=LastWill("w", qos=1)) as device:
+        device.publish("r", retain=True)
+        device.subscribe("r", "t", "$share/g/s", options=2)
+        assert device.receive().retain
+        for topic, qos in [("t", 1), ("t", 2), ("s", 1), ("s", 2)] * 10:
+            device.publish(topic, qos=qos)
+            assert device.receive()[:3] == (topic, b"x", qos)
+        with inside.device() as successor:
+            successor.publish("t")
+        assert inside.stream().stream.store.last_seq == written
+
+
+def test_a_group_is_stored_from_its_first_persistent_member_on(tmp_path: Path) -> None:
+    with (
+        _running(tmp_path) as inside,
+        inside.device("clean", 5, properties=b"\x21\x00\x01") as device,
+    ):
+        device.subscribe("$share/g/t")
+        device.publish("t", b"in memory")
+        device.receive(acknowledge=False)
+        with inside.device(clean=False) as member:
+            member.subscribe("$share/g/t")
+            member.leave()
+        device.publish("t", b"stored")
+    with _running(tmp_path) as inside, inside.device(clean=False) as member:
+        assert (member.payloads(1), member.unread()) == ([b"stored"], 0)

@@ -280,6 +280,17 @@ def test_puback_waits_for_each_keeper_and_leaves_in_order(
     assert device.say() == ack(PUBACK, 1) + ack(PUBACK, 2)
 
 
+def test_a_stream_of_another_domain_does_not_answer_for_the_own_one(fleet: Fleet) -> None:
+    fleet.keep()
+    fleet.tickets.domain, fleet.tickets.sessions = b"edge", b""
+    device = fleet.device(5)
+    device.say(publish(b"s/a", flags=QOS1, v5=b""))
+    fleet.answer(0, b'{"stream":"S","domain":"hub","seq":1}')
+    assert device.say() == b""
+    fleet.answer(0, b'{"stream":"S","domain":"edge","seq":1}')
+    assert device.say() == ack(PUBACK, 1)
+
+
 def test_only_the_own_domain_answers_for_sessions(fleet: Fleet) -> None:
     fleet.keep()
     fleet.tickets.domain = b"edge"

@@ -73,6 +73,11 @@ def find_row(subject: bytes) -> tuple[Row, Sequence[str]] | None:
     return None
 
 
+_CHANGE_SUBJECTS = frozenset({"stream_create", "stream_update", "stream_delete"})
+#: Seconds for which these wait for servers with MQTT clients: well within a client's timeout.
+_MQTT_WAIT = 1.0
+
+
 def _refusal(row: Row, error: ApiError) -> bytes:
     """The answer to a request that is refused."""
     return go_json({"type": row.full_type, "error": error.to_json(), **row.always})
@@ -329,6 +334,8 @@ class Dispatcher:
         headers = request.error_headers if "error" in fields else request.answer_headers
         audited = request.row.type not in (_NEVER_AUDITED if "error" in fields else _NOT_AUDITED)
         send = partial(self._send_answer, message, request, answer, headers, audited=audited)
+        if request.row.type in _CHANGE_SUBJECTS and "error" not in fields:
+            send = partial(self._inform_mqtt, request.names[-1], send)
         hosted, begun = request.hosted, request.commits_before
         if self._router is None:
             # only a replicated stream can end without knowing the outcome
@@ -343,6 +350,17 @@ class Dispatcher:
             announced, cluster = self._router.announced, request.describe_requester().get("cluster")
             stored.addCallback(lambda _: announced(self.account.name, cluster))
         return stored.addCallbacks(lambda _: send(), partial(self._not_stored, message, request))
+
+    def _inform_mqtt(self, stream: str, then: Callable[[], object]) -> None:
+        """Call a function when the PUBACKs of all servers wait for a stream as it is now."""
+        account = self.account
+        # a single server has told its store, its workers and its leaf nodes already
+        is_single = self._router is None and "$MQTT_state" in account.streams
+        if is_single or stream.startswith("$MQTT_") or not account.has_stream("$MQTT_state"):
+            then()
+            return
+        subject = f"$MQTT.store.streams.{account.scope}".encode()
+        account.client.request(subject, stream.encode(), _MQTT_WAIT).addBoth(lambda _: then())
 
     def _not_stored(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
         """Answer with an error if the changes that the request made were lost."""

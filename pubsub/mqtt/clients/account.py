@@ -101,6 +101,8 @@ class MqttAccount:
             self._named.update(*arguments)
             if self.channel.is_open:
                 self._use_streams()
+        elif name == "confirm":
+            self.channel.send(("informed", cid))
         elif name == "in_use":
             self._is_in_use = True
             self.update_copies()

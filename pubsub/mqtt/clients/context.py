@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from operator import attrgetter
 from typing import TYPE_CHECKING, cast
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 from pubsub.client.context import ClientContext
 from pubsub.client.listeners import ListenerContext, listener_options
 from pubsub.mqtt.clients.account import MqttAccount
+from pubsub.mqtt.clients.first_messages import FirstMessages
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
@@ -46,6 +47,7 @@ class Broker:
         #: kept here, since the option looks at all users
         self.longest_connect = clients.options.longest_connect
         self.accounts: dict[str, MqttAccount] = {}
+        self._stand_ins: dict[str, FirstMessages] = {}
         self.is_leaving = self.is_closed = False
 
     def account(self, name: str) -> MqttAccount:
@@ -66,8 +68,18 @@ class Broker:
             if account.idle > _IDLE:
                 self.accounts.pop(name).close()
 
+    def stand_in(self, accounts: Collection[str]) -> None:
+        """Serve ``$MQTT.pub.`` in the accounts that have JetStream, but no store."""
+        kept = {n: each for n, each in self._stand_ins.items() if not each.has_ended(n in accounts)}
+        for name in accounts:
+            if name not in kept and not self.is_closed:
+                kept[name] = FirstMessages(self._clients, self, name)
+        self._stand_ins = kept
+
     def close(self) -> None:
         """Publish the last wills, and end the channels. The clients are closed."""
+        while self._stand_ins:
+            self._stand_ins.popitem()[1].close()
         while self.accounts:
             self.accounts.popitem()[1].close()
 

@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import os
 from collections import deque
+from collections.abc import Callable, Sequence
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
 from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES
-from pubsub.mqtt.encoding import decode, encode, unpack_texts
+from pubsub.mqtt.encoding import decode, encode, pack_texts, unpack_texts
 from pubsub.mqtt.names import LONGEST_QUEUED
+from pubsub.steps import for_each
 from pubsub.wire.mqtt.headers import qos_of
 from pubsub.wire.mqtt.packets import RETAIN
+from pubsub.wire.mqtt.topics import Filter
 
 if TYPE_CHECKING:
     from pubsub.mqtt.clients.session import ClientSession
-    from pubsub.wire.mqtt.topics import Filter
+    from pubsub.steps import Steps
 
 __all__ = ["RetainedReader"]
 
@@ -32,6 +36,9 @@ class RetainedReader:
 
     SUBACK waits for the first page, which fixes the last retained message. Otherwise a message that
     another client publishes after SUBACK could arrive twice.
+
+    If a persistent session may get some with QoS 1 or 2, SUBACK also waits until the store has a
+    *reading* for them: see :mod:`pubsub.mqtt.store.readings`.
     """
 
     def __init__(self, session: ClientSession) -> None:
@@ -40,11 +47,34 @@ class RetainedReader:
         self._filters: deque[tuple[Filter, tuple[int, int]]] = deque()
         self._seq = self._last = 0
         self._suback = b""
+        #: that of its reading, or 0
+        self._number = 0
+        self._needs_reading = False
         self._pause = _FIRST_PAUSE
 
     def add(self, wanted: Filter) -> None:
         """Add a filter that was just subscribed to."""
         self._filters.append((wanted, self._session.filters[wanted]))
+        self._needs_reading |= bool(self._session.name and self._filters[-1][1][0] & 3)
+
+    def resume(self, number: int, filters: Sequence[bytes], position: Sequence[int]) -> Steps[None]:
+        """Go on with the reading of an earlier connection."""
+        self._number, (left, self._seq, self._last) = number, position
+        subjects, present = unpack_texts(*filters), self._session.filters
+        wanted = (Filter(each, b"") for each in subjects[len(subjects) - left :])
+        yield from for_each(
+            wanted, lambda each: self._filters.append((each, present.get(each, (0, 0))))
+        )
+        self._request()
+
+    def _begin_reading(self) -> None:
+        self._needs_reading, self._number = False, int.from_bytes(os.urandom(6), "big") + 1
+        subjects = pack_texts([each[0].subject for each in self._filters])
+        self._session.send("reading", self._number, subjects, self._position)
+
+    @property
+    def _position(self) -> tuple[int, int, int]:
+        return len(self._filters), self._seq, self._last
 
     def start(self, suback: bytes) -> None:
         """Send SUBACK and the messages, and let the session go on."""
@@ -69,8 +99,13 @@ class RetainedReader:
         while filters and not self._is_current(filters[0]):
             filters.popleft()
             self._seq = 0
-        is_full = not self._suback and link.pending_bytes + session.mqtt.held_bytes > MOST_BYTES
-        if not filters or is_full or not channel.is_open:
+        if self._number and not filters:
+            self._store([], 0, 0, self._wait)
+            return
+        is_full = link.pending_bytes + session.mqtt.held_bytes > MOST_BYTES
+        # the store must not get a copy of all retained messages for a client that takes none
+        is_full |= bool(self._number) and session.mqtt.room <= 0
+        if not filters or (is_full and not self._suback) or not channel.is_open:
             self._wait()
             return
         subjects = [
@@ -83,33 +118,50 @@ class RetainedReader:
         )
 
     def _wait(self) -> None:
+        if self._filters and self._needs_reading:
+            self._begin_reading()
+            self._session.sync(self._wait)
+            return
         if self._filters:
             self._session.client.context.deadlines.add(self._pause, RetainedReader._request, self)
             self._pause = min(self._pause * 2, _LONGEST_PAUSE)
         if self._answer():
             self._session.go_on()
 
-    def _write(self, page: list[bytes], options: int, identifier: int) -> bool:
-        """Send the messages of a page; return whether some go through the session store."""
-        session, texts, is_stored = self._session, iter(page), False
+    def _write(self, page: list[bytes], options: int, identifier: int) -> list[bytes]:
+        """Send the messages of a page, but return those that go through the session store."""
+        session, texts = self._session, iter(page)
+        stored: list[bytes] = []
         qos, identifiers = options & 3, (identifier,) if identifier else ()
         for subject, headers, payload in zip(texts, texts, texts, strict=False):
             flags = min(qos, qos_of(headers)) << 1 | RETAIN if qos else RETAIN
             if session.name and len(subject) > LONGEST_QUEUED:
                 flags = RETAIN
             if session.name and flags != RETAIN:
-                is_stored = True
-                session.send("put", subject, headers, payload, flags, identifier)
+                stored += subject, headers, payload
             else:
                 session.mqtt.send(subject, headers, payload, flags, identifiers)
-        return is_stored
+        return stored
+
+    def _store(
+        self, page: list[bytes], options: int, identifier: int, then: Callable[[], object]
+    ) -> None:
+        session = self._session
+        session.send(
+            "page", self._number, self._position, pack_texts(page), options & 3, identifier
+        )
+        if not self._filters:
+            self._number = 0
+        session.sync(then)
+        # at once, so that no later message on these topics gets into the queue before them
+        session.account.channel.flush()
 
     def _send(self, answer: bytes) -> None:
         session, filters = self._session, self._filters
         if session.is_closed:
             return
         try:
-            position, page, done, self._seq, self._last = decode(answer, FROM_RETAINED)
+            position, page, done, seq, self._last = decode(answer, FROM_RETAINED)
         except ValueError:
             if self._suback:
                 session.client.log(
@@ -118,9 +170,16 @@ class RetainedReader:
             session.account.channel.relocate_retained()
             self._wait()
             return
-        is_first, is_stored, self._pause = self._answer(), False, _FIRST_PAUSE
+        if self._needs_reading and (page[0] or done < len(filters)):
+            # the page may be out of date after the commit, so it is read again
+            self._begin_reading()
+            session.sync(self._request)
+            return
+        is_first, self._seq, self._pause = self._answer(), seq, _FIRST_PAUSE
+        stored, subscription = [], (0, 0)
         if position < len(filters) and self._is_current(filters[position]):
-            is_stored = self._write(unpack_texts(*page), *filters[position][1])
+            subscription = filters[position][1]
+            stored = self._write(unpack_texts(*page), *subscription)
         for _ in range(min(done, len(filters))):
             filters.popleft()
 
@@ -129,9 +188,7 @@ class RetainedReader:
             if is_first:
                 session.go_on()
 
-        if is_stored:
-            session.sync(go_on)
-            # at once, so that no later message on these topics gets into the queue before them
-            session.account.channel.flush()
+        if self._number and page[0]:
+            self._store(stored, *subscription, go_on)
         else:
             go_on()

@@ -36,7 +36,9 @@ __all__ = ["ClientSession"]
 #: trip of 100 ms. A backlog of large messages must not make its client a slow consumer.
 _WINDOW_BYTES = 4 * 1024 * 1024
 #: A ``sync`` follows each of these operations.
-_CONFIRMED = frozenset({"subscribe", "unsubscribe", "put", "received", "released", "sync"})
+_CONFIRMED = frozenset(
+    {"subscribe", "unsubscribe", "reading", "page", "received", "released", "sync"}
+)
 #: A persistent session waits for the next store so many times ``js_api_timeout``: the first request
 #: may go to the dead leader, and the next leader has to read the stream.
 _PATIENCE = 4
@@ -276,6 +278,7 @@ class ClientSession:
         held: bytes,
         number: int,
         epoch: int,
+        readings: Sequence[Any],
     ) -> None:
         """The client has its session."""
         client, self._epoch, self._asked = self.client, epoch, 0.0
@@ -290,7 +293,7 @@ class ClientSession:
         client.accept(self, is_present=is_present)
         if is_present and not self.is_closed:
             self.mqtt.restore(unpack_ids(held), number)
-            subscriptions.resume(self, filters)
+            subscriptions.resume(self, filters, readings)
             return
         if name:
             self.use_store()

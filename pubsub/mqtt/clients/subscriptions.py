@@ -180,7 +180,7 @@ def _when_effective(session: ClientSession, then: Callable[[], None]) -> None:
         session.sync(committed)
 
 
-def resume(session: ClientSession, filters: Sequence[Any]) -> None:
+def resume(session: ClientSession, filters: Sequence[Any], readings: Sequence[Any]) -> None:
     """Subscribe to the filters of a session, and remove those that this user may not have."""
 
     def add(part: Sequence[Any]) -> None:
@@ -195,6 +195,8 @@ def resume(session: ClientSession, filters: Sequence[Any]) -> None:
 
     def start() -> None:
         session.use_store()
+        for each in readings:
+            session.client.context.slices.start(RetainedReader(session).resume(*each))
         session.go_on()
 
     _each_part(session, filters, add, start)

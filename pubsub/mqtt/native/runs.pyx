@@ -14,7 +14,7 @@ from libc.string cimport memcmp
 from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES
 from pubsub.mqtt.names import MESSAGES
 from pubsub.mqtt.store.filters import CACHED, LONGEST_CACHED
-from pubsub.mqtt.store.state import RELEASED
+from pubsub.mqtt.store.state import RELEASED, UNSTORED
 from pubsub.store_interfaces import StoredMessage
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
@@ -44,6 +44,7 @@ cdef enum:
     # ``_FLIGHT`` in ``store/records.py``
     FLIGHT = 15
 
+cdef uint64_t FIRST_UNSTORED = UNSTORED
 #: Most messages have these headers, and share this object.
 cdef bytes USUAL = b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n"
 
@@ -81,6 +82,7 @@ cdef class QueueRuns:
     # those of the owner, which never replaces them
     cdef Counts counts
     cdef dict cache
+    cdef dict unstored
     cdef dict matches
     cdef dict tables
     cdef dict shapes
@@ -101,6 +103,7 @@ cdef class QueueRuns:
         self.matches, self.tables, self.shapes = index.cache, index.tables, index.shapes
         self.in_tree, self.search_tree = index.in_tree, index.search_tree
         self.overhead = overhead
+        self.unstored = queues._unstored
 
     cdef list look_up(self, bytes subject):
         cdef list found = filters_for(self.tables, self.shapes, subject)
@@ -149,6 +152,7 @@ cdef class QueueRuns:
         cdef const char* text
         cdef bytes subject
         cdef PackedAnswers answers
+        cdef bint in_memory
         queues = state.queues
         record.time = now
         self.work = 0
@@ -167,14 +171,17 @@ cdef class QueueRuns:
                 found = self.queues_of(self.filters(subject))
                 if found is None or (found and <int64_t>self.log.counted(&record) > space):
                     break
-                answers = stored if found else unneeded
+                in_memory = bool(found) and not has_name(found) and queues._unstored_room > 0
+                answers = stored if found and not in_memory else unneeded
                 if starts_with(record.headers, record.hlen, b"NATS/1.0\r\nNmqtt-Pub:2", 21):
                     publisher = publisher_of(record.headers[:record.hlen])
                     if publisher:
                         if not self.hold(state, publisher, now):
                             break
                         answers = stored
-                if found:
+                if in_memory:
+                    self.keep(queues, &record, subject, found)
+                elif found:
                     space -= self.append(&record, subject)
                     cached += self.distribute(queues, &record, subject, found)
                 if entry.rlen:
@@ -243,6 +250,17 @@ cdef class QueueRuns:
             return 0
         self.cache[record.seq] = message_of(subject, record)
         return self.overhead + record.hlen + record.plen
+
+    cdef int keep(self, queues, Record* record, bytes subject, found) except -1:
+        """``Queues.keep``, and add the message to queues."""
+        record.seq = queues._last_unstored = seq = queues._last_unstored + 1
+        self.unstored[seq] = message_of(subject, record)
+        queues._unstored_room -= self.overhead + len(subject) + record.hlen + record.plen
+        self.counts.put(record.seq, len(found))
+        self.work += len(found) + (record.plen >> 10)
+        for queue in found:
+            self.enqueue(queues, queue, record.seq)
+        return 0
 
     cdef int enqueue(self, queues, QueueFields queue, uint64_t seq) except -1:
         """``Queues.add``."""
@@ -331,9 +349,12 @@ cdef class QueueRuns:
     cdef tuple first_message(self, queues, Sequences waiting, int count):
         """The first of some messages that will be sent; None if it has expired or is lost."""
         seq = waiting[0]
+        if <uint64_t>seq >= FIRST_UNSTORED:
+            return self.unstored.get(seq)
         cdef tuple message = self.cache.get(seq)
         if message is None:
-            self.read_ahead(queues, waiting.first(count))
+            seqs = [each for each in waiting.first(count) if <uint64_t>each < FIRST_UNSTORED]
+            self.read_ahead(queues, seqs)
             message = self.cache.get(seq) or queues._load(seq)
         return message
 
@@ -441,6 +462,10 @@ cdef class QueueRuns:
             self.counts.put(seq, count - 1)
             if count > 1:
                 continue
+            if <uint64_t>seq >= FIRST_UNSTORED:
+                if self.unstored.pop(seq, None) is not None:
+                    queues._unstored_room += self.overhead + <int64_t>size
+                continue
             garbage.append(seq)
             # Its memory is used again while the processor still has it.
             message = self.cache.pop(seq, None)
@@ -504,6 +529,13 @@ cdef class Window:
 
 cdef inline object as_table(table):
     return table if type(table) is dict else (table,)
+
+
+cdef inline bint has_name(queues) except -1:
+    for queue in queues:
+        if queue.name:
+            return True
+    return False
 
 
 cdef inline bint is_offline(queue) except -1:

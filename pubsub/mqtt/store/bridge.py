@@ -20,10 +20,12 @@ from pubsub.wire.mqtt.topics import to_topic
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
-    from pubsub.jetstream.streams.context import StreamContext
     from pubsub.mqtt.publisher import Publisher
 
-__all__ = ["publish_for_nats", "retain_birth"]
+__all__ = ["BRIDGES", "publish_for_nats", "retain_birth"]
+
+#: a queue group, since the stores of several domains may get a message
+BRIDGES = b"_sys_"
 
 _OWN = (b"Nmqtt-Pub", b"Nmqtt-Retain", b"Nmqtt-Session")
 
@@ -47,19 +49,25 @@ def _headers(subject: bytes, block: bytes) -> bytes:
     return with_lines(to_headers(int(qos), retain == b"1", {}, 0), lines)
 
 
-def publish_for_nats(stream: StreamContext, publisher: Publisher, message: InternalMessage) -> None:
-    """Treat a message as a PUBLISH, and answer a request like a stream."""
+def publish_for_nats(publisher: Publisher, message: InternalMessage, problem: str = "") -> None:
+    """Treat a message as a PUBLISH unless there is a problem; answer a request like a stream."""
     subject = message.subject[len(names.PUBLISH) :]
 
     def stored(answer: bytes) -> None:
         if message.reply:
-            publisher.publish(message.reply, answer or acknowledgement(stream))
+            publisher.publish(message.reply, answer or acknowledgement(publisher.domain))
 
     def failed(failure: Failure) -> None:
         publisher.report(failure, subject)
-        stored(refusal(stream, ApiError(errors.STREAM_STORE_FAILED, failure.getErrorMessage())))
+        stored(
+            refusal(
+                publisher.domain, ApiError(errors.STREAM_STORE_FAILED, failure.getErrorMessage())
+            )
+        )
 
     try:
+        if problem:
+            raise ValueError(problem)
         headers = _headers(subject, message.headers)
         subject = publisher.mapped(subject)
         if b"\r\nNats-Stream:" in headers and publisher.streams.listens(subject):

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.mqtt import names
 from pubsub.mqtt.publisher import Publisher
+from pubsub.mqtt.store.old_streams import OLD_STREAMS, OldStreamService
 from pubsub.mqtt.store.retained import RetainedService
 from pubsub.mqtt.store.service import SessionService
 
@@ -31,12 +32,17 @@ def create_service(
     """Return the service of a stream, if it has one."""
     config = hosted.stream.config
     # a mirror takes no messages, and must not be changed
-    if config.name not in (names.RETAINED_STREAM, names.STATE_STREAM) or config.mirror:
+    if (
+        config.name not in (names.RETAINED_STREAM, names.STATE_STREAM, *OLD_STREAMS)
+        or config.mirror
+    ):
         return None
     publisher = Publisher(
         router, accounts, account.name, account.clock, account.faults, lambda: options().max_payload
     )
     publisher.domain = account.domain
+    if config.name in OLD_STREAMS:
+        return OldStreamService(hosted, publisher)
     if config.name == names.RETAINED_STREAM:
         return RetainedService(hosted, publisher)
     return SessionService(hosted, account, router, publisher, options)

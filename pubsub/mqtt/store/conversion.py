@@ -7,16 +7,15 @@ commit, the one with the sessions first. So after a crash, the next start does w
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.jetstream.streams.fetching import fetched
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import FOREVER
 from pubsub.mqtt.publisher import TO_SESSIONS
-from pubsub.mqtt.store.reading import parts
+from pubsub.mqtt.store.old_streams import OLD_STREAMS, OldStream
 from pubsub.mqtt.store.state import RELEASED, StoredSession
 from pubsub.steps import awaited, sort
 from pubsub.store_interfaces import StoreFailed
@@ -28,18 +27,13 @@ if TYPE_CHECKING:
     from pubsub.mqtt.publisher import Publisher
     from pubsub.mqtt.store.sessions import SessionStore
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IConsumerStore, IStreamStore, StoredMessage
+    from pubsub.store_interfaces import StoredMessage
 
 __all__ = ["convert"]
 
 _log = Logger()
 
-_SESSIONS, _MESSAGES, _RELEASES, _HELD = _OLD = (
-    "$MQTT_sess",
-    "$MQTT_msgs",
-    "$MQTT_out",
-    "$MQTT_qos2in",
-)
+_SESSIONS, _MESSAGES, _RELEASES, _HELD = OLD_STREAMS
 #: seconds for the deletion of a stream
 _TIMEOUT = 60.0
 
@@ -51,14 +45,9 @@ def convert(
 
     :raises StoreFailed: that is not possible now.
     """
-    old = [name for name in _OLD if name in streams]
+    old = [name for name in OLD_STREAMS if name in streams]
     if _SESSIONS in old:
-        if missing := [name for name in old if name not in account.streams]:
-            raise StoreFailed(
-                f"{missing[0]} of nats-server can be converted only on the server that runs "
-                f"{names.STATE_STREAM}; move it there, or delete {_SESSIONS} to drop the sessions"
-            )
-        stores = {name: account.streams[name].stream.store for name in old}
+        stores = {name: OldStream(name, publisher) for name in old}
         try:
             yield from _Conversion(state, stores, publisher).run()
         except (AttributeError, LookupError, TypeError, ValueError) as error:
@@ -73,47 +62,29 @@ def convert(
             raise StoreFailed(f"{name} was not deleted: {answer.decode(errors='replace')}")
 
 
-def _load(store: IStreamStore, seq: int) -> Steps[StoredMessage | None]:
-    yield
-    yield from fetched(store, seq)
-    return store.load(seq)
-
-
-def _sequences(store: IStreamStore, *patterns: bytes, seq: int = 1) -> Iterator[int]:
-    return (each for part in parts(store, *patterns, seq=seq) for each in part)
-
-
 class _Conversion:
     def __init__(
-        self, state: SessionStore, stores: Mapping[str, IStreamStore], publisher: Publisher
+        self, state: SessionStore, stores: Mapping[str, OldStream], publisher: Publisher
     ) -> None:
         self._state = state
         self._stores = stores
         self._publisher = publisher
-        self._consumers: dict[tuple[str, str], IConsumerStore] = {
-            (stream, name): consumer
-            for stream, store in stores.items()
-            for name, (_, consumer) in store.consumers().items()
-        }
 
     def run(self) -> Steps[None]:
-        for seq in _sequences(self._stores[_SESSIONS]):
-            message = yield from _load(self._stores[_SESSIONS], seq)
-            record = json.loads(message.payload) if message and message.payload else None
-            if not record or record.get("clean"):
-                continue
-            if record["id"].encode() not in self._state.sessions:
-                yield from self._add_session(record)
-        for seq in _sequences(self._stores[_HELD]) if _HELD in self._stores else ():
-            if message := (yield from _load(self._stores[_HELD], seq)):
-                self._publish_held(message)
+        sessions, held = self._stores[_SESSIONS], self._stores.get(_HELD)
+        yield from sessions.each((yield from sessions.sequences()), self._read_session)
+        if held is not None:
+            yield from held.each((yield from held.sequences()), self._publish_held)
 
-    def _unacknowledged(self, stream: str, config: Mapping[str, Any]) -> Iterator[int]:
-        consumer = self._consumers.get((stream, config.get("durable_name", "")))
-        if consumer is not None:
-            progress, subject = consumer.progress(), config["filter_subject"].encode()
-            yield from sorted(progress.pending)
-            yield from _sequences(self._stores[stream], subject, seq=progress.delivered[1] + 1)
+    def _read_session(self, message: StoredMessage) -> Steps[None]:
+        record = json.loads(message.payload) if message.payload else None
+        if record and not record.get("clean") and record["id"].encode() not in self._state.sessions:
+            yield from self._add_session(record)
+
+    def _unacknowledged(self, stream: str, config: Mapping[str, Any]) -> Steps[list[int]]:
+        if stream not in self._stores or not (name := config.get("durable_name")):
+            return []
+        return (yield from self._stores[stream].sequences(name, config["filter_subject"].encode()))
 
     def _add_session(self, record: Mapping[str, Any]) -> Steps[None]:
         state, since = self._state, self._state.stream.store.last_seq
@@ -124,19 +95,24 @@ class _Conversion:
         for sid, config in (record.get("cons") or {}).items():
             # ``a/#`` has a second consumer, for ``a``
             qos = filters.get(sid.replace(" fwc", ".>"), 1)
-            for seq in self._unacknowledged(_MESSAGES, config):
+            for seq in (yield from self._unacknowledged(_MESSAGES, config)):
                 granted[seq] = max(qos, granted.get(seq, 1))
                 yield
-        for seq in (yield from sort(granted)):
-            if message := (yield from _load(self._stores[_MESSAGES], seq)):
-                qos = min(granted[seq], qos_of(message.headers) or 1)
-                subject = message.subject.removeprefix(names.MESSAGES)
-                headers = to_headers(qos, False, {}, 0)
-                state.queues.put(session, (subject, headers, message.payload, qos << 1, 0))
-                state.records.flush()
-        for seq in self._unacknowledged(_RELEASES, record.get("pubrel") or {}):
-            if message := (yield from _load(self._stores[_RELEASES], seq)):
-                session.flights[int(get_header(message.headers, b"Nmqtt-PubRel") or b"")] = RELEASED
+
+        def queue(message: StoredMessage) -> None:
+            qos = min(granted[message.seq], qos_of(message.headers) or 1)
+            subject = message.subject.removeprefix(names.MESSAGES)
+            headers = to_headers(qos, False, {}, 0)
+            state.queues.put(session, (subject, headers, message.payload, qos << 1, 0))
+            state.records.flush()
+
+        def release(message: StoredMessage) -> None:
+            session.flights[int(get_header(message.headers, b"Nmqtt-PubRel") or b"")] = RELEASED
+
+        if granted:
+            yield from self._stores[_MESSAGES].each((yield from sort(granted)), queue)
+        if releases := (yield from self._unacknowledged(_RELEASES, record.get("pubrel") or {})):
+            yield from self._stores[_RELEASES].each(releases, release)
         state.add(session)
         for subject, qos in filters.items():
             session.filters[subject.encode(), b""] = qos & 3, 0, since

@@ -11,11 +11,10 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_link
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.answers import Answers
-from pubsub.mqtt.names import LONGEST_QUEUED
+from pubsub.mqtt.names import LONGEST_QUEUED, STATE_STREAM
 from pubsub.mqtt.store.queues import publisher_of
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.streams.context import StreamContext
     from pubsub.mqtt.store.sessions import SessionStore
     from pubsub.mqtt.store.state import Queue
     from pubsub.router_interfaces import Batch
@@ -29,18 +28,18 @@ _FAN_OUT = 512
 _QOS_2 = b"NATS/1.0\r\nNmqtt-Pub:2"
 
 
-def _origin(stream: StreamContext) -> dict[str, object]:
-    return {"stream": stream.config.name, **omit_empty(domain=stream.account.domain)}
+def _origin(domain: str) -> dict[str, object]:
+    return {"stream": STATE_STREAM, **omit_empty(domain=domain)}
 
 
-def acknowledgement(stream: StreamContext) -> bytes:
+def acknowledgement(domain: str) -> bytes:
     """The answer for a message that no session needs."""
-    return go_json({**_origin(stream), "seq": 0})
+    return go_json({**_origin(domain), "seq": 0})
 
 
-def refusal(stream: StreamContext, error: ApiError) -> bytes:
+def refusal(domain: str, error: ApiError) -> bytes:
     """The answer for a message that is not stored."""
-    return go_json({"error": error.to_json(), **_origin(stream), "seq": 0})
+    return go_json({"error": error.to_json(), **_origin(domain), "seq": 0})
 
 
 class SessionIntake:
@@ -49,7 +48,7 @@ class SessionIntake:
     def __init__(self, state: SessionStore) -> None:
         self._state = state
         self._stream = stream = state.stream
-        self._unneeded = acknowledgement(stream)
+        self._unneeded = acknowledgement(stream.account.domain)
         self._stored = self._unneeded[:-2]
         self._answers = Answers(stream.outlet)
         self._now = self._space = 0
@@ -99,7 +98,7 @@ class SessionIntake:
             is_new = self._hold(headers) if headers.startswith(_QOS_2) else None
         except ApiError as error:
             if reply:
-                outlet.publish(reply, refusal(self._stream, error))
+                outlet.publish(reply, refusal(self._stream.account.domain, error))
             return None
         if not tables or is_new is False:
             if reply and is_new is None and not self._is_in_doubt:
@@ -107,7 +106,9 @@ class SessionIntake:
             elif reply:
                 self._answers.add(reply, self._unneeded)
             return None
-        seq = queues.store(self._now, subject, headers, payload)
+        is_needed = any(queue.name for table in tables for queue in table)
+        seq = 0 if is_needed else queues.keep(subject, headers, payload)
+        seq = seq or queues.store(self._now, subject, headers, payload)
         if reply:
             self._answers.add(reply, b"%b%d}" % (self._stored, seq))
         if sum(map(len, tables)) > _FAN_OUT:
@@ -157,7 +158,7 @@ class SessionIntake:
                 found = [
                     queue
                     for queue in members[at : at + _FAN_OUT]
-                    if (queue.waiting[-1] if queue.waiting else queue.cursor) < seq
+                    if (queue.waiting[-1] if queue.waiting else queue.cursor) != seq
                 ]
                 queues.counts[seq] += len(found)
                 queues.add(seq, found)
@@ -174,4 +175,4 @@ class SessionIntake:
             self._stream.commits.after(answers.send, partial(self._refuse, answers))
 
     def _refuse(self, answers: Answers, failure: StoreFailed) -> None:
-        answers.send_all(refusal(self._stream, errors.not_stored(failure)))
+        answers.send_all(refusal(self._stream.account.domain, errors.not_stored(failure)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
@@ -14,7 +15,15 @@ from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES, Operation
 from pubsub.mqtt.store.filters import FilterIndex
-from pubsub.mqtt.store.state import RELEASED, Counts, Group, Queue, Sequences, StoredSession
+from pubsub.mqtt.store.state import (
+    RELEASED,
+    UNSTORED,
+    Counts,
+    Group,
+    Queue,
+    Sequences,
+    StoredSession,
+)
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.mqtt.headers import is_retained, qos_of
 from pubsub.wire.mqtt.packets import DUP, NO_LOCAL, RETAIN, RETAIN_AS_PUBLISHED
@@ -38,6 +47,8 @@ _QOS, _QOS_2 = 6, 4
 _RUN = 128
 #: Bytes of recent messages that need not be loaded, and what each takes besides its own bytes.
 _CACHE, _OVERHEAD = 4 * 1024 * 1024, 300
+#: Bytes of messages for clean sessions that are only in memory. More go to the stream.
+_UNSTORED_BYTES = 32 * 1024 * 1024
 _SESSION = b"\r\nNmqtt-Session:"
 
 
@@ -83,6 +94,10 @@ class Queues:
         self.dropped = 0
         self._cache: dict[int, _Message] = {}
         self._cached = 0
+        self._unstored: dict[int, _Message] = {}
+        self._unstored_room = _UNSTORED_BYTES
+        #: The record of a member that joins later may name one, so each store has its own numbers.
+        self._last_unstored = UNSTORED + int.from_bytes(os.urandom(6), "big")
         self.runs: Any = None
         if is_compiled_store(stream.store):
             from pubsub.mqtt.native.runs import QueueRuns
@@ -96,6 +111,15 @@ class Queues:
         seq: int = self._stream.store.append(now, b"m." + subject, headers, payload)
         self._remember(seq, (subject, headers, payload, _flags(headers), BY_FILTERS))
         return seq
+
+    def keep(self, subject: bytes, headers: bytes, payload: bytes) -> int:
+        """The same as :meth:`store` for queues without a name, but in memory; 0 if that is full."""
+        if self._unstored_room <= 0:
+            return 0
+        self._last_unstored += 1
+        self._unstored[self._last_unstored] = subject, headers, payload, _flags(headers), BY_FILTERS
+        self._unstored_room -= len(subject) + len(headers) + len(payload) + _OVERHEAD
+        return self._last_unstored
 
     def put(self, session: StoredSession, message: _Message) -> None:
         """Store a message for one session, whatever its filters are."""
@@ -118,6 +142,8 @@ class Queues:
 
     def _load(self, seq: int) -> _Message | None:
         """Return a message, or ``None`` if it has expired or is lost."""
+        if seq >= UNSTORED:
+            return self._unstored.get(seq)
         store = self._stream.store
         if (fetching := fetch(store, seq)) is not None:
             fetching.addCallback(lambda failure: None if failure else self.retry())
@@ -203,8 +229,10 @@ class Queues:
         count = self.counts.pop(seq)
         if count > 1:
             self.counts[seq] = count - 1
-        else:
+        elif seq < UNSTORED:
             self._records.garbage.append(seq)
+        elif (message := self._unstored.pop(seq, None)) is not None:
+            self._unstored_room += sum(map(len, message[:3])) + _OVERHEAD
 
     # acknowledgements
 

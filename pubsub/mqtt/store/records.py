@@ -9,11 +9,12 @@ subject                     content
 ``s.s``                     a session: client id, user, expiry, limit, filters, delayed will
 ``p.p``                     its progress: cursor, messages in flight, held packet ids, offline since
 ``g.NAME``                  the progress of a shared subscription with a persistent member
+``r.NAME``                  the filters or the position of a session's reading of retained messages
 ``w.w``                     a will that the next store may have to publish; one record for each
 =========================== =======================================================================
 
 ``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. All but
-messages begin with the version of their format, and with a name replace the earlier such record.
+messages begin with the version of their format. A session or progress replaces the earlier one.
 
 ``s.s`` and ``p.p`` have version 2: ``NAME``, a dot, and a record of version 1, whose subjects were
 ``s.NAME`` and ``p.NAME``. The index of these took a quarter of the memory of an offline session.
@@ -36,7 +37,7 @@ from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.streams.context import BY_INTEREST
 from pubsub.mqtt.channel import WILL, WillMessage
 from pubsub.mqtt.encoding import decode, encode, pack_ids, unpack_ids
-from pubsub.mqtt.store.state import Flight, Group, Queue, StoredSession
+from pubsub.mqtt.store.state import UNSTORED, Flight, Group, Queue, StoredSession
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -216,8 +217,9 @@ class Records:
                 subject, data = b"p.p", _named(queue.name, _progress(queue))
             else:
                 assert isinstance(queue, Group)
+                cursor = queue.cursor if queue.cursor < UNSTORED else queue.floor
                 subject = b"g." + queue.name
-                data = encode((*queue.key, queue.cursor, [*queue.unsettled]))
+                data = encode((*queue.key, cursor, [*queue.unsettled]))
             queue.progress_seq = self.replace(queue.progress_seq, subject, data)
 
     def remove(self, seq: int) -> None:

@@ -41,7 +41,7 @@ def recover(state: SessionStore) -> Steps[None]:
     def read(records: list[StoredMessage]) -> None:
         stale.extend([seq for each in records if (seq := _read(state, each))])
 
-    for kind in (b"s.*", b"p.*", b"g.*", b"w.*"):
+    for kind in (b"s.*", b"p.*", b"g.*", b"w.*", b"r.*"):
         for part in parts(store, kind):
             yield from load_all(store, part, read, partial(_report_loss, store))
     counts = state.queues.counts
@@ -107,6 +107,8 @@ def _read(state: SessionStore, message: StoredMessage) -> int:
             return replaced
         if name not in state.named:
             return seq
+        if kind == b"r":
+            return state.readings.read(name, seq, message.payload)
         session = state.named[name]
         read_progress(session, payload)
         replaced, session.progress_seq = session.progress_seq, seq

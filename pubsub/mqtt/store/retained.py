@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from zope.interface import implementer
 
+from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.jetstream.streams.fetching import is_unavailable
@@ -23,6 +24,7 @@ from pubsub.mqtt.channel import TO_RETAINED
 from pubsub.mqtt.encoding import decode, encode, pack_texts
 from pubsub.mqtt.store.base import StreamService
 from pubsub.mqtt.store.reading import load_first
+from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_header
 from pubsub.wire.mqtt.headers import expires_at, to_headers
@@ -98,14 +100,23 @@ class RetainedService(StreamService):
 
     def _answer(self, reply: bytes, filters: Sequence[bytes], seq: int, last: int) -> Steps[None]:
         stream = self.stream
+        must_confirm = stream.commits.is_in_doubt
         if not last:
             for _ in range(_PATIENCE):
                 if not self._hosted.has_backlog:
                     break
                 yield
             last = stream.store.last_seq
-            if not stream.commits.idle or stream.commits.is_in_doubt:
-                yield stream.commits.outcome().addErrback(lambda _: None)
+            # a later leader may have acknowledged a message a moment ago
+            must_confirm = stream.replication is not None or not stream.commits.idle
+        if must_confirm:
+            try:
+                yield from awaited(stream.commits.outcome())
+            except OutcomeUnknown:
+                return
+            except StoreFailed:
+                # what is left can be read, also with a full disk
+                last = min(last, stream.store.last_seq)
         page: list[bytes] = []
         position = done = 0
         for _ in range(_SEARCHES):

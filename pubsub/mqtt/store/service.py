@@ -30,7 +30,7 @@ from pubsub.mqtt.encoding import decode, encode
 from pubsub.mqtt.publisher import Publisher
 from pubsub.mqtt.sparkplug import BIRTHS
 from pubsub.mqtt.store.base import StreamService
-from pubsub.mqtt.store.bridge import publish_for_nats, retain_birth
+from pubsub.mqtt.store.bridge import BRIDGES, publish_for_nats, retain_birth
 from pubsub.mqtt.store.conversion import convert
 from pubsub.mqtt.store.intake import SessionIntake
 from pubsub.mqtt.store.recovery import recover
@@ -89,22 +89,28 @@ class SessionService(StreamService):
         self._opening: SessionStore | None = None
         self._servers: dict[bytes, ClientServer] = {}
         self._seconds = self._next_attempt = self._announced = 0
-        self._is_in_use = self._is_awake = False
+        self._is_in_use = self._is_awake = self._is_bridge = False
         self._writing: IDelayedCall | None = None
         self._sink = MessageSink(router, account.name, account.clock, account.slices, self._receive)
-        self._watch = StreamWatch(account, self._publisher, self.run, self._stream_changed)
+        self._watch = StreamWatch(account, self._publisher, self.run, self._tell_all)
 
     # start and end
 
     def start(self) -> None:
         """Read the stream, and then subscribe."""
         super().start()
-        # a queue group, since the stores of several domains may get the message
-        bridge = partial(publish_for_nats, self.stream, self._publisher)
-        self._publisher.subscribe(names.PUBLISH + b">", bridge, b"_sys_")
+        # for a new stream, ``FirstMessages`` may still have earlier messages
+        if not 0 <= self.stream.now() - self.stream.store.created < 1e9:
+            self._bridge()
         for subject in BIRTHS:
-            self._publisher.subscribe(subject, partial(retain_birth, self._publisher), b"_sys_")
+            self._publisher.subscribe(subject, partial(retain_birth, self._publisher), BRIDGES)
         self._open()
+
+    def _bridge(self) -> None:
+        if not self._is_bridge:
+            self._is_bridge = True
+            bridge = partial(publish_for_nats, self._publisher)
+            self._publisher.subscribe(names.PUBLISH + b">", bridge, BRIDGES)
 
     def _open(self) -> None:
         self._opening = SessionStore(self.stream, self._publisher, self._run_change, self.wake)
@@ -169,6 +175,7 @@ class SessionService(StreamService):
     def tick(self) -> None:
         """Find dead servers, and try again what has failed."""
         self._seconds += 1
+        self._bridge()
         state = self.state
         if state is None:
             if self._opening is None and self._seconds > self._next_attempt:
@@ -280,7 +287,10 @@ class SessionService(StreamService):
                 return
             if name == "ping":
                 server.prompt.append(("pong", 0))
+            elif name == "informed":
+                self._watch.informed(server, cid)
             elif name == "attach":
+                self._bridge()
                 if cid not in server.attachments:
                     wills = [WillMessage(*each) for each in arguments[1] if is_publishable(each[0])]
                     state.attach(server, cid, Attach(*arguments[0]), wills[0] if wills else None)
@@ -312,10 +322,11 @@ class SessionService(StreamService):
 
         self._run_change(for_each([*server.attachments], detach))
 
-    def _stream_changed(self, name: str, subjects: Sequence[str]) -> None:
+    def _tell_all(self, operation: Operation) -> set[ClientServer]:
         for server in self._servers.values():
-            server.prompt.append(("stream", 0, name, subjects))
+            server.prompt.append(operation)
         self._send_prompt()
+        return {*self._servers.values()}
 
     # output
 

@@ -28,16 +28,20 @@ from pubsub.config.options import MqttOptions
 from pubsub.connection.deadlines import Deadlines
 from pubsub.jetstream.errors import ApiError
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
-from pubsub.mqtt.encoding import pack_ids, unpack_ids
+from pubsub.mqtt.encoding import pack_ids, unpack_ids, unpack_texts
+from pubsub.mqtt.names import LONGEST_QUEUED
 from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.mqtt.store.expiries import Expiries
 from pubsub.mqtt.store.queues import Queues
+from pubsub.mqtt.store.readings import Readings
 from pubsub.mqtt.store.records import Records, new_name
 from pubsub.mqtt.store.state import Attachment, ClientServer, Group, Queue, StoredSession
 from pubsub.mqtt.store.wills import Wills
 from pubsub.router.subjects import is_publishable, is_valid
 from pubsub.steps import for_each
 from pubsub.values.digests import short_hash
+from pubsub.wire.mqtt.headers import qos_of
+from pubsub.wire.mqtt.packets import RETAIN
 from pubsub.wire.mqtt.reasons import Reason
 
 if TYPE_CHECKING:
@@ -89,6 +93,7 @@ class SessionStore:
         self.deadlines = Deadlines(stream.clock)
         self.options = MqttOptions()
         self.has_links = False
+        self.readings = Readings(self.records)
         self.wills = Wills(stream, self.records, publisher, self.deadlines, wake)
         account = stream.account
         self.mark = short_hash(f"{account.domain} {account.name} {stream.store.created}", 6)
@@ -186,7 +191,8 @@ class SessionStore:
         known_filters = () if request.again else session.filters.items()
         filters = [(*key, *each[:2]) for key, each in known_filters]
         numbers = pack_ids(session.held or ()), session.number, session.since
-        answer = "attached", attachment.cid, is_present, session.name, filters, *numbers
+        readings = self.readings.of(session.name) if is_present and not request.again else []
+        answer = "attached", attachment.cid, is_present, session.name, filters, *numbers, readings
         # The CONNACK of a clean session also confirms an end that an earlier attempt has begun, and
         # that no later leader has a session with this id.
         must_wait = is_stored or session.name or self.stream.commits.is_in_doubt
@@ -319,6 +325,7 @@ class SessionStore:
         del self.sessions[session.client_id]
         if self.named.pop(session.name, None) is not None:
             self.ended.add(session.client_id)
+            self.readings.end(session.name)
         self._discard(session, [seq for seq, *_ in session.flights.values() if seq])
         if session.filters:
             self._run(for_each(session.filters, lambda key: self._unindex(session, key)))
@@ -354,7 +361,7 @@ class SessionStore:
         group.members += 1
         group.max_queued = session.max_queued
         if session.name and not group.name:
-            group.name = new_name()
+            group.name, group.floor = new_name(), subscription[2]
             self.records.moved[group] = self.records.urgent[group] = None
 
     def _unindex(self, session: StoredSession, key: tuple[bytes, bytes]) -> None:
@@ -438,12 +445,32 @@ class SessionStore:
                 if session.name:
                     self.records.changed[session] = None
 
-    def put(self, attachment: Attachment, *message: Any) -> None:
-        """Queue a retained message."""
-        if not self.has_space(len(message[1]) + len(message[2])):
+    def reading(self, attachment: Attachment, *reading: Any) -> None:
+        """The session is owed retained messages."""
+        if attachment.session.name:
+            self.readings.begin(attachment.session.name, *reading)
+
+    def page(
+        self,
+        attachment: Attachment,
+        number: int,
+        position: Sequence[int],
+        packed: Sequence[bytes],
+        qos: int,
+        identifier: int,
+    ) -> None:
+        """Queue retained messages, unless that was done before."""
+        session, texts = attachment.session, iter(unpack_texts(*packed))
+        if packed[1] and not self.has_space(len(packed[1])):
             self.expel(attachment, Reason.QUOTA_EXCEEDED)
-        elif attachment.session.name and is_publishable(message[0]) and message[3] in (3, 5):
-            self.queues.put(attachment.session, message)
+            return
+        if self.readings.advance(session.name, number, position):
+            for subject, headers, payload in zip(texts, texts, texts, strict=False):
+                flags = min(qos, qos_of(headers)) << 1 | RETAIN
+                if flags != RETAIN and is_publishable(subject) and len(subject) <= LONGEST_QUEUED:
+                    self.queues.put(session, (subject, headers, payload, flags, identifier))
+        if not position[0]:
+            self.readings.end(session.name, number)
 
     def acknowledged(self, attachment: Attachment, packet_ids: bytes) -> None:
         """PUBACK or PUBCOMP; also for messages that the client cannot or must not get."""

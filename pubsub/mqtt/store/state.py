@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "RELEASED",
+    "UNSTORED",
     "Attachment",
     "Counts",
     "Flight",
@@ -31,6 +32,9 @@ __all__ = [
 Flight: TypeAlias = "tuple[int, int, int, int, Group | None]"
 #: a message with QoS 2 between PUBREC and PUBCOMP
 RELEASED: Flight = (0, 0, 0, 0, None)
+
+#: The numbers of messages that are only in memory begin here, above all sequences.
+UNSTORED = 1 << 52
 
 #: The options as in SUBSCRIBE, the subscription id, and the last sequence before its start.
 Subscription: TypeAlias = tuple[int, int, int]
@@ -166,12 +170,14 @@ class StoredSession(Queue):
 class Group(Queue):
     """A shared subscription."""
 
-    __slots__ = ("free", "key", "members", "returned", "unsettled")
+    __slots__ = ("floor", "free", "key", "members", "returned", "unsettled")
 
     def __init__(self, name: bytes, key: tuple[bytes, bytes], cursor: int) -> None:
         super().__init__(name, cursor)
         self.key = key
         self.members = 0
+        #: stands in its record for a cursor at a message that is not in the stream
+        self.floor = cursor
         #: the attached members that may have room, the next one first
         self.free: dict[StoredSession, None] = {}
         #: the messages up to the cursor that no member has acknowledged or, with QoS 2, taken over;

@@ -2,6 +2,7 @@
 
 A PUBACK waits for the stream that stores its message. Servers and workers without JetStream do not
 know the streams, so the session store sends their subjects to all servers with clients.
+The answer to a request that changes a stream waits until they have confirmed that.
 """
 
 from __future__ import annotations
@@ -15,17 +16,22 @@ from pubsub.steps import for_each
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
     from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.mqtt.channel import Operation
     from pubsub.mqtt.publisher import Publisher
+    from pubsub.mqtt.store.state import ClientServer
     from pubsub.steps import Steps
 
 __all__ = ["StreamWatch"]
+
+#: The requests that are kept. Those for which a server has died are never answered.
+_REQUESTS = 1024
 
 
 class StreamWatch:
     """Keeps ``publisher.streams`` up to date.
 
     :param run: does work in steps.
-    :param changed: called with the name of a stream and its new subjects.
+    :param tell: sends an operation to all servers, and returns these.
     """
 
     def __init__(
@@ -33,12 +39,18 @@ class StreamWatch:
         account: JetStreamAccount,
         publisher: Publisher,
         run: Callable[[Steps[None]], object],
-        changed: Callable[[str, Sequence[str]], object],
+        tell: Callable[[Operation], set[ClientServer]],
     ) -> None:
         self._account = account
         self._subjects = publisher.streams
         self._run = run
-        self._changed = changed
+        self._tell = tell
+        self._publisher = publisher
+        #: by number, the reply subject of a request, and the servers that have yet to confirm
+        self._requests: dict[int, tuple[bytes, set[ClientServer]]] = {}
+        self._count = 0
+        subject = f"$MQTT.store.streams.{account.scope}".encode()
+        publisher.subscribe(subject, lambda request: request.reply and run(self._inform(request)))
         for action in (b"CREATED", b"UPDATED", b"DELETED"):
             publisher.subscribe(b"$JS.EVENT.ADVISORY.STREAM.%b.*" % action, self._announced)
 
@@ -47,6 +59,22 @@ class StreamWatch:
         self._update(name)
         if name not in self._account.streams:
             self._run(self.refresh(name))
+
+    def _inform(self, request: InternalMessage) -> Steps[None]:
+        yield from self.refresh(request.payload.decode(errors="replace"))
+        self._count += 1
+        self._requests.pop(self._count - _REQUESTS, None)
+        if servers := self._tell(("confirm", self._count)):
+            self._requests[self._count] = request.reply, servers
+        else:
+            self._publisher.publish(request.reply, b"")
+
+    def informed(self, server: ClientServer, number: int) -> None:
+        """A server has answered ``confirm``."""
+        if number in self._requests:
+            self._requests[number][1].discard(server)
+            if not self._requests[number][1]:
+                self._publisher.publish(self._requests.pop(number)[0], b"")
 
     def refresh(self, name: str = "") -> Steps[None]:
         """Look at one stream again, or at all, since an advisory of another server can be lost."""
@@ -80,4 +108,4 @@ class StreamWatch:
             # it should store the messages, so they must not be acknowledged
             subjects = offline.subjects
         if not name.startswith("$MQTT_") and self._subjects.update(name, tuple(subjects)):
-            self._changed(name, subjects)
+            self._tell(("stream", 0, name, subjects))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from pubsub.jetstream.api.dispatcher import Dispatcher
 from pubsub.mqtt.clients import connect
 from pubsub.mqtt.publisher import StreamSubjects
 from pubsub.mqtt.store import sessions
@@ -121,6 +122,10 @@ def take_any_copy(simulation: MqttSimulation) -> None:
     only(simulation, "isolation").around(SessionStore, "new_name", lambda *_: sessions.new_name())
 
 
+def create_streams_silently(simulation: MqttSimulation) -> None:
+    only(simulation, "step_down").around(Dispatcher, "_inform_mqtt", lambda *given: given[-1]())
+
+
 def forget_wills(simulation: MqttSimulation) -> None:
     only(simulation, "power_cut_of_all").around(Wills, "read", lambda *_: None)
 
@@ -147,6 +152,7 @@ MQTT_CONTROLS: dict[str, Callable[[Any], None]] = {
         ignore_receive_maximum,
         let_any_connect_win,
         take_any_copy,
+        create_streams_silently,
         forget_wills,
         never_expire,
     )

@@ -6,10 +6,11 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from pubsub.mqtt.names import STATE_STREAM
+from pubsub.mqtt.names import RETAINED_STREAM, STATE_STREAM
+from pubsub.mqtt.store import retained
 from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
-from tests.simulation.model import Violation
+from tests.simulation.model import Violation, require
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.model import STREAMED
 from tests.simulation.mqtt.simulation import MqttSimulation
@@ -170,6 +171,34 @@ def a_deposed_leader_wakes_up(it: Situation) -> None:
     assert (channel.is_open, channel.number) == (True, number)
 
 
+def a_stream_was_created_a_moment_ago(it: Situation) -> None:
+    for number in range(6):
+        it.cluster.block([it.leader], [it.edge])
+        it.after(0.2, it.cluster.heal)
+        config = {"name": f"S{number}", "subjects": [f"new{number}.*"], "max_msg_size": 1}
+        it.insist(f"STREAM.CREATE.S{number}", config)
+        message = it.device.publish(f"new{number}")
+        it.settle()
+        require(not message.acknowledged, 10, f"the new stream lacks {message}")
+    for number in range(6):
+        it.insist(f"STREAM.DELETE.S{number}")
+
+
+def leaders_change_between_pages_of_retained_messages(it: Situation) -> None:
+    it.cluster.patch.setattr(retained, "_PAGE", 1)
+    it.retained_share = 1.0
+    topics = {it.device.publish("b").topic for _ in range(12)}
+    it.settle()
+    it.device.change("b", True)
+    for count, stream in enumerate((RETAINED_STREAM, STATE_STREAM), 1):
+        it.run(20, lambda: len(it.device.retained) >= 2 * count - 1)  # noqa: B023
+        (leader,) = it.cluster.serving(stream)
+        leader.power_cut()
+        assert len(it.device.retained) < len(topics)
+        it.faults.start(leader)
+    it.wait(lambda: it.device.retained.keys() == topics, "all have arrived")
+
+
 def an_unsubscribe_arrives_after_the_next_subscribe(it: Situation) -> None:
     it.cluster.partition(it.edge)
     it.device.change("a", False)
@@ -225,6 +254,8 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
         short_sessions_outlast_their_leader,
         a_server_is_taken_for_dead,
         a_deposed_leader_wakes_up,
+        a_stream_was_created_a_moment_ago,
+        leaders_change_between_pages_of_retained_messages,
         an_unsubscribe_arrives_after_the_next_subscribe,
         a_stream_stores_a_message_but_its_answer_is_lost,
         a_stream_refuses_a_message_for_good,
@@ -240,6 +271,7 @@ def test_the_guarantees_hold_if(script: Callable[[Situation], None]) -> None:
     ("script", "control", "finding"),
     [
         (a_leader_dies_with_a_message_that_only_it_has, "puback-before-the-commit", "10: d. lacks"),
+        (a_stream_was_created_a_moment_ago, "create-streams-silently", "10: the new stream"),
         (a_paused_server_reads_a_clean_start_late, "let-any-connect-win", "10: d3 lacks"),
         (a_copy_arrives_after_its_session_was_discarded, "take-any-copy", "12: .* twice"),
     ],

@@ -1,0 +1,74 @@
+"""Takes the messages on ``$MQTT.pub.`` in an account that has no session store yet.
+
+The first one creates the streams, as an MQTT client does. The store subscribes a moment later, so
+that no message overtakes those that have waited here.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING
+
+from pubsub.mqtt import names
+from pubsub.mqtt.store.bridge import BRIDGES, publish_for_nats
+from pubsub.router.internal import InternalClient
+
+if TYPE_CHECKING:
+    from pubsub.client.context import ClientContext
+    from pubsub.interfaces import InternalMessage
+    from pubsub.mqtt.clients.context import Broker
+
+__all__ = ["FirstMessages"]
+
+#: The bytes that may wait, and what each message takes besides its own.
+_MOST_BYTES, _OVERHEAD = 64 * 1024 * 1024, 400
+#: The messages of a turn, and the seconds between two looks at the channel.
+_AT_ONCE, _PAUSE = 32, 0.005
+#: Seconds after its creation at which the store has subscribed, and all servers know that.
+_OVERLAP = 3
+
+
+def _size(message: InternalMessage) -> int:
+    return len(message.subject) + len(message.headers) + len(message.payload) + _OVERHEAD
+
+
+class FirstMessages(InternalClient):
+    """Stands in for the store of one account."""
+
+    def __init__(self, context: ClientContext, broker: Broker, account: str) -> None:
+        super().__init__(context.router, account, context.clock)
+        self._deadlines = context.deadlines
+        self._broker = broker
+        self._waiting: deque[InternalMessage] = deque()
+        self._bytes = self._needless = 0
+        self.subscribe(names.PUBLISH + b">", self._received, BRIDGES)
+
+    def has_ended(self, is_needed: bool) -> bool:
+        """Close if the store has taken over. Call this once a second."""
+        self._needless = 0 if is_needed else self._needless + 1
+        if self._needless >= _OVERLAP and not self._waiting:
+            self.close()
+        return bool(self.link.closed)
+
+    def _received(self, message: InternalMessage) -> None:
+        account = self._broker.account(self._account)
+        if account.channel.is_open and not self._waiting:
+            publish_for_nats(account.publisher, message)
+        elif self._bytes > _MOST_BYTES:
+            publish_for_nats(account.publisher, message, "too many messages wait for the store")
+        else:
+            if not self._waiting:
+                self._deadlines.add(_PAUSE, FirstMessages._pass_on, self)
+            self._waiting.append(message)
+            self._bytes += _size(message)
+
+    def _pass_on(self) -> None:
+        if self.link.closed:
+            return
+        account = self._broker.account(self._account)
+        is_due = account.channel.is_open or not account.channel.patience
+        for _ in range(min(len(self._waiting), _AT_ONCE) if is_due else 0):
+            self._bytes -= _size(message := self._waiting.popleft())
+            publish_for_nats(account.publisher, message, account.channel.problem)
+        if self._waiting:
+            self._deadlines.add(0.0 if is_due else _PAUSE, FirstMessages._pass_on, self)
