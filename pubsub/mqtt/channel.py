@@ -48,6 +48,7 @@ __all__ = [
     "TO_RETAINED",
     "TO_STORE",
     "WILL",
+    "WILL_GRACE",
     "Attach",
     "Operation",
     "WillMessage",
@@ -61,6 +62,9 @@ FOREVER = 0xFFFF_FFFF
 BY_FILTERS = 1 << 28
 #: Seconds without a sign of life after which a server is taken for dead. It sends one each second.
 SILENCE = 10
+#: Seconds for which a new connection waits for the server of the previous one, which may be about
+#: to report a DISCONNECT. Then the store publishes the will.
+WILL_GRACE = 0.5
 #: Payloads of this size end a list of operations: it has to be a short message for a route.
 MOST_BYTES = 256 * 1024
 

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from pubsub.connection.deadlines import Deadline, Deadlines
 from pubsub.errors import MessageNotStored, quoted
 from pubsub.jetstream.patterns import PatternTree
 from pubsub.mqtt import names
@@ -89,6 +90,8 @@ class Publisher(InternalClient):
         self._max_payload = max_payload
         self.pieces = Pieces()
         self._requests: dict[bytes, Deferred[bytes]] = {}
+        self._deadlines = Deadlines(clock)
+        self._timeouts: dict[bytes, Deadline] = {}
         self._count = 0
         # one subscription, since each has to be announced to other servers
         self.subscribe(self.prefix + b".r.*", self._answered)
@@ -117,14 +120,7 @@ class Publisher(InternalClient):
         if not publish(subject, payload, reply):
             self._end(reply, b"")
         elif not answer.called:
-            timer = self._clock.callLater(timeout, self._end, reply, b"")
-
-            def ended(result: bytes) -> bytes:
-                if timer.active():
-                    timer.cancel()
-                return result
-
-            answer.addCallback(ended)
+            self._timeouts[reply] = self._deadlines.add(timeout, self._end, reply)
         return answer
 
     def _answered(self, message: InternalMessage) -> None:
@@ -138,8 +134,9 @@ class Publisher(InternalClient):
                 return
         self._end(message.subject, answer)
 
-    def _end(self, reply: bytes, result: bytes) -> None:
+    def _end(self, reply: bytes, result: bytes = b"") -> None:
         if reply in self._requests:
+            self._deadlines.cancel(self._timeouts.pop(reply, None))
             self._requests.pop(reply).callback(result)
 
     def mapped(self, subject: bytes) -> bytes:
@@ -214,6 +211,7 @@ class Publisher(InternalClient):
     def close(self) -> None:
         """Stop publishing, and end the requests."""
         super().close()
+        self._deadlines.stop()
         for reply in [*self._requests]:
             self._end(reply, b"")
 

@@ -188,9 +188,11 @@ def test_sessions_and_retained_messages_come_back_from_an_encrypted_archive(
         sender.publish(f"t/{number}", payload, retain=True)
 
     def archived() -> int:
-        return sum(each.stat().st_size for each in archive.rglob("*.*") if each.exists())
+        return len(
+            {each.parent for each in archive.rglob("*") if each.is_file() and "MQTT" in str(each)}
+        )
 
-    wait_for(lambda: archived() > 160_000_000, "a part of both streams in the archive")
+    wait_for(lambda: archived() == 2, "a part of both streams in the archive")
     site.crash()
     (newcomer := site.device()).subscribe("t/+")
     for device in (newcomer, site.session("a")):

@@ -59,6 +59,7 @@ class MqttAccount:
         """Add a client, and close the one that has had its id."""
         if (earlier := self._by_client_id.get(session.client_id)) is not None:
             earlier.expel(Reason.SESSION_TAKEN_OVER)
+        self.channel.hasten_will(session.client_id)
         self.sessions[session.cid] = self._by_client_id[session.client_id] = session
         self.idle = 0
 

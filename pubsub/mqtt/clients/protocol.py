@@ -192,9 +192,13 @@ class MqttProtocol(ClientProtocol):
         elif kind == packets.DISCONNECT:
             self._disconnect(body)
         elif kind == packets.SUBSCRIBE and session is not None:
-            subscriptions.subscribe(session, packets.parse_subscribe(body, self.version))
+            subscriptions.when_parsed(
+                session, packets.parse_subscribe(body, self.version), subscriptions.subscribe
+            )
         elif kind == packets.UNSUBSCRIBE and session is not None:
-            subscriptions.unsubscribe(session, packets.parse_unsubscribe(body, self.version))
+            subscriptions.when_parsed(
+                session, packets.parse_unsubscribe(body, self.version), subscriptions.unsubscribe
+            )
         else:
             raise protocol_error(f"a packet of type {kind} is not allowed now")
 

@@ -362,7 +362,7 @@ class ClientSession:
         else:
             self.send("detach", self.expiry, will is not None)
         if will is not None and not will.delay:
-            channel.send_will(will, self.cid * self._is_will_held)
+            channel.send_will(self.client_id, will, self.cid * self._is_will_held)
         elif self._is_will_held:
             channel.note("settle_will", self.cid, 0)
         if client.is_accepted and not self._epoch and len(channel.notes) < _DISCARDS:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
@@ -13,9 +13,10 @@ from twisted.logger import Logger
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream import errors
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import FROM_STORE, NEARBY, Operation, WillMessage
+from pubsub.mqtt.channel import FROM_STORE, NEARBY, WILL_GRACE, Operation, WillMessage
 from pubsub.mqtt.clients.streams import StreamUnavailable, locate
 from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ class _Will(NamedTuple):
     message: WillMessage
     #: that of its connection if the store may hold it, or 0
     cid: int
+    #: when that has ended, on the reactor's clock
+    since: float
 
 
 class StoreChannel:
@@ -82,7 +85,9 @@ class StoreChannel:
         self._is_reported = self._is_stopped = self._is_locating = False
         self.number = self._attempts = self._sent = self._expected = self._silence = 0
         self._deadline: Deadline | None = None
-        #: Wills are among the operations, so that one is published before the next CONNACK.
+        #: By client id. They take the time that operations leave, so that no client waits for them.
+        self._wills: OrderedDict[bytes, _Will] = OrderedDict()
+        #: A will is among the operations only if its client is back, to precede the next CONNACK.
         self._outgoing: deque[Operation] = deque()
         self._incoming: deque[Operation] = deque()
         self.notes: dict[int, Operation] = {}
@@ -185,7 +190,7 @@ class StoreChannel:
 
     def tick(self) -> None:
         """Exchange a sign of life with a store in another process."""
-        if self._outgoing:
+        if self._outgoing or self._wills:
             self._work.plan()
         self._seconds_open += 1
         if self.is_open and self._seconds_open == 2:
@@ -203,6 +208,7 @@ class StoreChannel:
         # Earlier wills may be lost, so the store keeps them. The last ones precede their notes.
         self._publishing.clear()
         self.flush()
+        self._publish_wills(inf)
         while self._publishing:
             self.note("settle_will", self._publishing.pop(), 0)
         self.flush()
@@ -224,10 +230,15 @@ class StoreChannel:
         operation = self.notes[self._last_note] = name, self._last_note, *arguments
         self.send(operation)
 
-    def send_will(self, will: WillMessage, cid: int) -> None:
+    def send_will(self, client_id: bytes, will: WillMessage, cid: int) -> None:
         """Publish a will. With the id of its connection, tell the store afterwards."""
-        self._outgoing.append(_Will(will, cid))
+        self._wills[client_id] = _Will(will, cid, self._context.clock.seconds())
         self._work.plan()
+
+    def hasten_will(self, client_id: bytes) -> None:
+        """Publish the will of a client's previous connection before all later operations."""
+        if client_id in self._wills:
+            self._outgoing.append(self._wills.pop(client_id))
 
     def committed_before(self, time: float) -> int:
         """A sequence that the store had committed at a time of the reactor's clock."""
@@ -251,7 +262,17 @@ class StoreChannel:
             if self._context.clock.seconds() >= end:
                 return
 
-    def _publish_will(self, will: WillMessage, cid: int) -> None:
+    def _publish_wills(self, end: float) -> None:
+        while self._wills and self._may_send:
+            self._publish_will(*self._wills.popitem(last=False)[1])
+            if self._context.clock.seconds() >= end:
+                return
+
+    def _publish_will(self, will: WillMessage, cid: int, since: float) -> None:
+        if cid and self.is_open and self._context.clock.seconds() > since + WILL_GRACE / 2:
+            # only the store knows whether the client is back on another server
+            self.note("settle_will", cid, EVERYWHERE)
+            return
         published = self._publisher.publish_will(will, self._context.wall())
         if cid:
             self._publishing.add(cid)
@@ -308,9 +329,10 @@ class StoreChannel:
                 elif operation[0] == "committed":
                     self._commits.append((seconds(), operation[2]))
                 self._received(operation)
-            self.flush(seconds() + TURN / 2)
+            self.flush(end := seconds() + TURN / 2)
+            self._publish_wills(end)
         finally:
-            if incoming or (self._outgoing and self._may_send):
+            if incoming or ((self._outgoing or self._wills) and self._may_send):
                 context.deadlines.cancel(self._rest)
                 self._rest = context.deadlines.add(0.0, StoreChannel._do_work, self)
         context.router.flush()

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pubsub.mqtt.clients.session import ClientSession
     from pubsub.steps import Steps
 
-__all__ = ["resume", "subscribe", "unsubscribe"]
+__all__ = ["resume", "subscribe", "unsubscribe", "when_parsed"]
 
 _log = Logger()
 
@@ -71,6 +71,28 @@ def _each_part(
             client.close(ClosedState.SESSION_UNAVAILABLE, Reason.UNSPECIFIED_ERROR)
 
     client.context.slices.begin(steps()).addErrback(failed)
+
+
+def when_parsed(
+    session: ClientSession, parsing: Steps[Any], act: Callable[[ClientSession, Any], object]
+) -> None:
+    """Process a packet: at once, unless parsing it takes several steps."""
+    try:
+        next(parsing)
+    except StopIteration as parsed:
+        act(session, parsed.value)
+        return
+
+    def steps() -> Steps[None]:
+        try:
+            request = yield from parsing
+            if not session.is_closed:
+                act(session, request)
+        except MqttFault as fault:
+            session.client.fault(fault)
+
+    session.client.pause_input(session.client.WAITING)
+    session.client.context.slices.run(steps())
 
 
 def _is_stored(session: ClientSession, wanted: Filter) -> bool:

@@ -249,7 +249,8 @@ class Records:
         garbage, self.garbage = self.garbage, []
         queues = [*self.moved]
         for at in range(0, len(garbage), _REMOVED):
-            self._remove(garbage[at : at + _REMOVED], awaited=False)
+            # a commit writes all removals since the last one in one turn
+            self._remove(garbage[at : at + _REMOVED], awaited=at // _REMOVED % 8 == 7)
             yield
         for at in range(0, len(queues), _WRITTEN):
             self.urgent.update(dict.fromkeys(queues[at : at + _WRITTEN]))

@@ -7,11 +7,12 @@ until it has been stored, so a failure can repeat it, but not lose it.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from pubsub.mqtt.channel import SILENCE, WILL, WillMessage
+from pubsub.mqtt.channel import SILENCE, WILL, WILL_GRACE, WillMessage
 from pubsub.mqtt.encoding import decode, encode
 from pubsub.mqtt.publisher import EVERYWHERE, TO_RETAIN
 
@@ -24,11 +25,10 @@ if TYPE_CHECKING:
 
 __all__ = ["Wills"]
 
-#: Seconds for which a new connection waits for the server of the previous one, which may be about
-#: to report a DISCONNECT.
-_GRACE = 0.5
 #: Seconds before each further attempt: a stream may have lost its leader with the same server.
 _PAUSES = (1, 2, 4, 8, 16, 32)
+#: The wills of a turn: about a millisecond.
+_AT_ONCE = 16
 
 
 @dataclass(slots=True, eq=False)
@@ -71,6 +71,7 @@ class Wills:
         self._latest: dict[bytes, _Held] = {}
         #: the seconds since a server was heard, if it has been
         self._silence: dict[bytes, float] = {}
+        self._due: deque[_Held] = deque()
         self.is_stopped = False
 
     def read(self, seq: int, data: bytes) -> None:
@@ -113,10 +114,21 @@ class Wills:
         """The connection has ended, and its will has yet to reach these places."""
         if (held := self._find(server, cid)) is not None:
             held.places &= places
-            if held.places:
+            if not held.places:
+                self._remove(held)
+            elif held.then is not None:
                 self._begin(held)
             else:
-                self._remove(held)
+                # the operations of other clients must not wait for thousands of wills
+                if not self._due:
+                    self._deadlines.add(0.0, Wills._publish_due, self)
+                self._due.append(held)
+
+    def _publish_due(self) -> None:
+        for _ in range(min(len(self._due), _AT_ONCE)):
+            self._begin(self._due.popleft())
+        if self._due:
+            self._deadlines.add(0.0, Wills._publish_due, self)
 
     def precede(self, client_id: bytes, then: Callable[[], object]) -> None:
         """Call a function when the will of a client's previous connection is out of the way."""
@@ -126,7 +138,7 @@ class Wills:
             then()
         else:
             held.then = then
-            self._deadlines.add(_GRACE, self._begin, held)
+            self._deadlines.add(WILL_GRACE, self._begin, held)
 
     def outdate(self, client_id: bytes) -> None:
         """A client is connected again."""

@@ -6,7 +6,7 @@ MQTT 3.1, 4 for 3.1.1, or 5. Each parser raises ``MqttFault`` for what the stand
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Generator, Iterable
 from typing import NamedTuple
 
 from pubsub.wire.mqtt.fields import FieldReader, is_text, prefixed, varint
@@ -38,6 +38,8 @@ NO_LOCAL, RETAIN_AS_PUBLISHED = 4, 8
 
 #: In one packet. Parsing so many takes about 10 ms.
 MAX_FILTERS = 10_000
+#: a third of a millisecond
+_FILTERS_IN_A_STEP = 256
 
 _PROTOCOLS = {b"MQIsdp": (3,), b"MQTT": (4, 5)}
 _CLEAN, _WILL, _WILL_QOS, _WILL_RETAIN, _PASSWORD, _USERNAME = 2, 4, 24, 32, 64, 128
@@ -264,8 +266,8 @@ def _filter(fields: FieldReader, earlier: int) -> bytes:
     return text
 
 
-def parse_subscribe(body: bytes, version: int) -> Subscribe:
-    """Parse SUBSCRIBE; ``topics.parse_filter`` checks the wildcards."""
+def parse_subscribe(body: bytes, version: int) -> Generator[None, None, Subscribe]:
+    """Parse SUBSCRIBE in steps; ``topics.parse_filter`` checks the wildcards."""
     fields = FieldReader(body)
     packet_id = _packet_id(fields, Reason.MALFORMED_PACKET)
     properties = _properties(fields, version, "SUBSCRIBE")
@@ -277,17 +279,21 @@ def parse_subscribe(body: bytes, version: int) -> Subscribe:
         if options & NO_LOCAL and text.startswith(b"$share/"):
             raise protocol_error("a shared subscription has No Local")
         filters.append((text, options))
+        if not len(filters) % _FILTERS_IN_A_STEP:
+            yield
     return Subscribe(packet_id, filters, properties.get(Property.SUBSCRIPTION_IDENTIFIER, 0))
 
 
-def parse_unsubscribe(body: bytes, version: int) -> Unsubscribe:
-    """Parse UNSUBSCRIBE."""
+def parse_unsubscribe(body: bytes, version: int) -> Generator[None, None, Unsubscribe]:
+    """Parse UNSUBSCRIBE in steps."""
     fields = FieldReader(body)
     packet_id = _packet_id(fields, Reason.MALFORMED_PACKET)
     _properties(fields, version, "UNSUBSCRIBE")
     filters: list[bytes] = []
     while fields or not filters:
         filters.append(_filter(fields, len(filters)))
+        if not len(filters) % _FILTERS_IN_A_STEP:
+            yield
     return Unsubscribe(packet_id, filters)
 
 

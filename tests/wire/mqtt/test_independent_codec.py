@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pubsub.router.python.backend import PythonBackend
+from pubsub.steps import complete
 from pubsub.wire.headers import parse_headers
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.properties import Property
@@ -75,8 +76,15 @@ def test_packets_of_clients_are_understood() -> None:
     )  # fmt: skip
     wanted = mqtt5.TopicFilter("a/#", no_local=True, retain_as_published=False)
     subscribe = body_of(mqtt5.SubscribePacket(9, [wanted], subscription_id=300))
-    assert packets.parse_subscribe(subscribe, 5) == (9, [(b"a/#", 2 | packets.NO_LOCAL)], 300)
-    assert packets.parse_unsubscribe(body_of(mqtt5.UnsubscribePacket(9, ["a"])), 5) == (9, [b"a"])
+    assert complete(packets.parse_subscribe(subscribe, 5)) == (
+        9,
+        [(b"a/#", 2 | packets.NO_LOCAL)],
+        300,
+    )
+    assert complete(packets.parse_unsubscribe(body_of(mqtt5.UnsubscribePacket(9, ["a"])), 5)) == (
+        9,
+        [b"a"],
+    )
     disconnect = body_of(mqtt5.DisconnectPacket(session_expiry_interval=5))
     assert packets.parse_disconnect(disconnect, 5) == (0, {Property.SESSION_EXPIRY_INTERVAL: 5})
     auth = body_of(mqtt5.AuthPacket(authentication_method="m"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pubsub.steps import complete
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.fields import prefixed
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -55,9 +56,9 @@ def test_an_unknown_version_is_answered_in_the_nearest_one() -> None:
 
 def test_the_filters_of_a_packet_are_limited() -> None:
     body = b"\0\1" + prefixed(b"a") * packets.MAX_FILTERS
-    assert len(packets.parse_unsubscribe(body, 4).filters) == packets.MAX_FILTERS
+    assert len(complete(packets.parse_unsubscribe(body, 4)).filters) == packets.MAX_FILTERS
     with pytest.raises(MqttFault, match="more than 10000 filters"):
-        packets.parse_unsubscribe(body + prefixed(b"a"), 4)
+        complete(packets.parse_unsubscribe(body + prefixed(b"a"), 4))
 
 
 def test_old_versions_get_their_own_codes() -> None:
