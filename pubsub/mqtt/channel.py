@@ -44,6 +44,7 @@ __all__ = [
     "NEARBY",
     "NOTES",
     "READING",
+    "ROWS",
     "SILENCE",
     "TO_RETAINED",
     "TO_STORE",
@@ -149,6 +150,11 @@ TO_STORE = (
 
 NOTES = ("left", "discard", "settle_will")
 
+#: The operations of the store with many rows, which are packed for another process: the position
+#: of the rows, and their shape.
+ROWS = {"attached": (4, _FILTER), "deliver": (2, (int, int, int, *_MESSAGE))}
+_COLUMNS = [(bytes, bytes)]
+
 #: The number of the list, 0 to end the channel, and operations. See ``MqttAccount``.
 FROM_STORE = (
     int,
@@ -159,12 +165,12 @@ FROM_STORE = (
             "confirm": (int,),
             "in_use": (int,),
             "welcome": (int,),
-            "attached": (int, bool, bytes, [_FILTER], bytes, int, int, [READING]),
+            "attached": (int, bool, bytes, _COLUMNS, bytes, int, int, [READING]),
             "contested": (int, int, int, bool),
             "committed": (int, int),
             "noted": (int,),
             "ended": (int, int),
-            "deliver": (int, [(int, int, int, *_MESSAGE)]),
+            "deliver": (int, _COLUMNS),
             "synced": (int,),
         }
     ],

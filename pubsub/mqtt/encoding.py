@@ -18,8 +18,10 @@ __all__ = [
     "decode",
     "encode",
     "pack_ids",
+    "pack_rows",
     "pack_texts",
     "unpack_ids",
+    "unpack_rows",
     "unpack_texts",
 ]
 
@@ -92,6 +94,30 @@ def unpack_texts(ends: bytes, data: bytes) -> list[bytes]:
     """Reverse :func:`pack_texts`."""
     places = (0, *struct.unpack_from(f">{len(ends) // 4}I", ends))
     return [data[start:end] for start, end in pairwise(places)]
+
+
+def pack_rows(rows: Sequence[Sequence[Any]]) -> list[tuple[bytes, bytes]]:
+    """Pack rows of texts and numbers below 2**32 by columns, without a Python call for each."""
+    return [
+        pack_texts(column)
+        if type(column[0]) is bytes
+        else (struct.pack(f">{len(column)}I", *column), b"")
+        for column in zip(*rows, strict=True)
+    ]
+
+
+def unpack_rows(columns: Sequence[Sequence[bytes]], shape: Sequence[type]) -> list[tuple[Any, ...]]:
+    """Reverse :func:`pack_rows`.
+
+    :raises ValueError: the rows have another shape.
+    """
+    unpacked = [
+        unpack_texts(head, data)
+        if kind is bytes
+        else struct.unpack_from(f">{len(head) // 4}I", head)
+        for (head, data), kind in zip(columns, shape, strict=bool(columns))
+    ]
+    return [*zip(*unpacked, strict=True)]
 
 
 def pack_ids(packet_ids: Collection[int]) -> bytes:

@@ -183,16 +183,14 @@ def test_sessions_and_retained_messages_come_back_from_an_encrypted_archive(
         f'jetstream {{ key: secret, archive {{ options {{ path: "{archive}" }}, keep: 1 }} }}'
     )
     site.offline("a", "t/+")
-    sender, payloads = site.device(), [bytes([number]) * 1_000_000 for number in range(150)]
+    sender, payloads = site.device(), [bytes([number]) * 1_000_000 for number in range(85)]
     for number, payload in enumerate(payloads):
         sender.publish(f"t/{number}", payload, retain=True)
 
-    def archived() -> int:
-        return len(
-            {each.parent for each in archive.rglob("*") if each.is_file() and "MQTT" in str(each)}
-        )
+    def local_bytes() -> int:
+        return sum(each.stat().st_size for each in tmp_path.glob("*/jetstream/*/streams/*/*/*.log"))
 
-    wait_for(lambda: archived() == 2, "a part of both streams in the archive")
+    wait_for(lambda: 0 < local_bytes() < 60_000_000, "most of both streams in the archive")
     site.crash()
     (newcomer := site.device()).subscribe("t/+")
     for device in (newcomer, site.session("a")):

@@ -16,7 +16,7 @@ from twisted.internet.testing import StringTransport
 from pubsub.mqtt.clients import store_channel, subscriptions
 from pubsub.mqtt.clients.protocol import MqttProtocol
 from pubsub.mqtt.clients.store_channel import StoreChannel
-from pubsub.mqtt.store import queues, retained
+from pubsub.mqtt.store import queues, retained, service
 from pubsub.steps import NOTICEABLE
 from pubsub.wire.mqtt import packets
 from tests.mqtt.device import CONNACK, PUBACK, PUBLISH, SUBACK, UNSUBACK, sized, text
@@ -94,9 +94,12 @@ class Server:
             self.wait(sender, PUBACK, numbers[-1])
 
 
-@pytest.fixture
-def server() -> Iterator[Server]:
-    with Cluster(1, more="router: python, mqtt { port: 1883, max_ack_pending: 65535 }") as cluster:
+@pytest.fixture(params=["nearby", pytest.param("remote", marks=pytest.mark.slow)])
+def server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
+    """A remote store and its server encode their operations, here in the same turns."""
+    monkeypatch.setattr(store_channel, "NEARBY", channels := {})
+    monkeypatch.setattr(service, "NEARBY", channels if request.param == "nearby" else {})
+    with Cluster(1, more="mqtt { port: 1883, max_ack_pending: 65535 }") as cluster:
         yield Server(cluster)
         assert not cluster.failures
 
@@ -151,6 +154,7 @@ def _will_in_line(channel: StoreChannel, client_id: bytes, will: Any, cid: int) 
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("server", ["nearby"], indirect=True)
 @pytest.mark.parametrize(
     ("work", "fault"),
     [

@@ -13,9 +13,9 @@ from twisted.logger import Logger
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream import errors
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import FROM_STORE, NEARBY, WILL_GRACE, Operation, WillMessage
+from pubsub.mqtt.channel import FROM_STORE, NEARBY, ROWS, WILL_GRACE, Operation, WillMessage
 from pubsub.mqtt.clients.streams import StreamUnavailable, locate
-from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.encoding import decode, encode, unpack_rows
 from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.values.links import TURN
 
@@ -300,16 +300,24 @@ class StoreChannel:
         self._silence = 0
         if (data := self._publisher.pieces.join(message.payload)) is None:
             return
+        # one read can bring many lists
+        self._incoming.append(("encoded", 0, data))
+        self._work.plan()
+
+    def _decode(self, data: bytes) -> list[Operation]:
         self._expected += 1
         try:
             number, operations = decode(data, FROM_STORE)
+            for fields in operations:
+                if fields[0] in ROWS:
+                    at, shape = ROWS[fields[0]]
+                    fields[at] = unpack_rows(fields[at], shape)
             if number != self._expected:
                 text = "a message of their store was lost" if number else "their store has stopped"
                 operations = [("reset", 0, text)]
         except ValueError as error:
             operations = [("reset", 0, f"a message of their store cannot be read: {error}")]
-        self._incoming += operations
-        self._work.plan()
+        return [*operations]
 
     def _do_work(self) -> None:
         """Process and send operations. This is never called from within the router or the store."""
@@ -319,6 +327,9 @@ class StoreChannel:
         try:
             while incoming and seconds() < end:
                 operation = incoming.popleft()
+                if operation[0] == "encoded":
+                    incoming.extendleft(reversed(self._decode(operation[2])))
+                    continue
                 if operation[0] == "reset":
                     self._end(operation[2])
                     continue

@@ -6,9 +6,10 @@ If a commit fails, all state in memory is dropped and read again, as after a cra
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -20,13 +21,14 @@ from pubsub.mqtt.channel import (
     MOST_BYTES,
     NEARBY,
     NOTES,
+    ROWS,
     SILENCE,
     TO_STORE,
     Attach,
     Operation,
     WillMessage,
 )
-from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.encoding import decode, encode, pack_rows
 from pubsub.mqtt.publisher import Publisher
 from pubsub.mqtt.sparkplug import BIRTHS
 from pubsub.mqtt.store.base import StreamService
@@ -62,6 +64,8 @@ __all__ = ["SessionService"]
 _LATER = 0.05
 #: Seconds between two looks at all streams, and between two attempts to read an unusable store.
 _REFRESH = 10
+#: What an operation and a row count in a list, so that this takes about a millisecond to decode.
+_OPERATION_BYTES, _ROW_BYTES = 8192, 256
 
 
 @implementer(IStreamService)
@@ -393,19 +397,32 @@ class SessionService(StreamService):
         if (receive := NEARBY.get((id(self._router), server.subject))) is not None:
             receive(operations)
             return
-        for part in _short_lists(operations):
+        is_sending = bool(server.unsent)
+        server.unsent += operations
+        if not is_sending:
+            self.stream.account.slices.start(self.guarded(self._encode(server), self.epoch))
+
+    def _encode(self, server: ClientServer) -> Steps[None]:
+        while server.unsent and self._servers.get(server.subject) is server:
             server.sent += 1
-            self._publisher.publish_long(server.subject, encode((server.sent, part)))
+            data = encode((server.sent, _short_list(server.unsent)))
+            self._publisher.publish_long(server.subject, data)
+            if server.unsent:
+                yield
 
     def _reset(self, subject: bytes) -> None:
         self._publisher.publish(subject, encode((0, [])))
 
 
-def _short_lists(operations: list[Operation]) -> Iterator[list[Operation]]:
-    first = size = 0
-    for at, operation in enumerate(operations, 1):
-        if operation[0] == "deliver":
-            size += sum([len(each[4]) + len(each[5]) for each in operation[2]])
-        if size >= MOST_BYTES or at == len(operations):
-            yield operations[first:at]
-            first, size = at, 0
+def _short_list(operations: deque[Operation]) -> list[list[Any]]:
+    """Take the first operations, and pack their rows."""
+    taken, size = [], 0
+    while operations and size < MOST_BYTES:
+        taken.append(fields := [*operations.popleft()])
+        size += _OPERATION_BYTES
+        if fields[0] in ROWS:
+            at = ROWS[fields[0]][0]
+            size += _ROW_BYTES * len(fields[at])
+            fields[at] = pack_rows(fields[at])
+            size += sum([len(data) for _, data in fields[at]])
+    return taken

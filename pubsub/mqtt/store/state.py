@@ -198,6 +198,8 @@ class ClientServer:
         self.attachments: dict[int, Attachment] = {}
         #: operations that need no commit
         self.prompt: list[Operation] = []
+        #: those that wait to be encoded
+        self.unsent: deque[Operation] = deque()
 
 
 class Attachment:

@@ -189,14 +189,16 @@ def leaders_change_between_pages_of_retained_messages(it: Situation) -> None:
     it.retained_share = 1.0
     topics = {it.device.publish("b").topic for _ in range(12)}
     it.settle()
-    it.device.change("b", True)
-    for count, stream in enumerate((RETAINED_STREAM, STATE_STREAM), 1):
-        it.run(20, lambda: len(it.device.retained) >= 2 * count - 1)  # noqa: B023
+    for stream in (RETAINED_STREAM, STATE_STREAM):
+        it.device.retained.clear()
+        it.device.change("b", True)
+        it.run(20, lambda: it.device.retained)
         (leader,) = it.cluster.serving(stream)
         leader.power_cut()
         assert len(it.device.retained) < len(topics)
         it.faults.start(leader)
-    it.wait(lambda: it.device.retained.keys() == topics, "all have arrived")
+        it.wait(lambda: it.device.retained.keys() == topics, "all have arrived")
+        it.settle()
 
 
 def an_unsubscribe_arrives_after_the_next_subscribe(it: Situation) -> None:
