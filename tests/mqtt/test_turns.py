@@ -121,6 +121,9 @@ def many_filters(server: Server) -> None:
     filters, client = [text(f"f/{n}/+") for n in range(packets.MAX_FILTERS)], server.client("a", 0)
     client.send(0x82, b"\0\1" + b"\1".join(filters) + b"\1")
     server.wait(client, SUBACK, timed=True)
+    # the router ends subscriptions in slices of its own clock, which is not simulated
+    client.send(0xE0, b"")
+    server.cluster.advance(0.1)
     server.wait(client := Client(server, "a", 0), CONNACK, timed=True)
     client.send(0xA2, b"\0\1" + b"".join(filters))
     server.wait(client, UNSUBACK, timed=True)

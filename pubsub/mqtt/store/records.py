@@ -14,7 +14,7 @@ subject                     content
 =========================== =======================================================================
 
 ``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. All but
-messages begin with the version of their format. A session or progress replaces the earlier one.
+messages begin with the version of their format. Sessions and progress replace earlier records.
 
 ``s.s`` and ``p.p`` have version 2: ``NAME``, a dot, and a record of version 1, whose subjects were
 ``s.NAME`` and ``p.NAME``. The index of these took a quarter of the memory of an offline session.

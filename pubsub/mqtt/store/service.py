@@ -96,7 +96,7 @@ class SessionService(StreamService):
         self._is_in_use = self._is_awake = self._is_bridge = False
         self._writing: IDelayedCall | None = None
         self._sink = MessageSink(router, account.name, account.clock, account.slices, self._receive)
-        self._watch = StreamWatch(account, self._publisher, self.run, self._tell_all)
+        self._watch = StreamWatch(account, self._publisher, self.run, self._broadcast)
 
     # start and end
 
@@ -326,7 +326,7 @@ class SessionService(StreamService):
 
         self._run_change(for_each([*server.attachments], detach))
 
-    def _tell_all(self, operation: Operation) -> set[ClientServer]:
+    def _broadcast(self, operation: Operation) -> set[ClientServer]:
         for server in self._servers.values():
             server.prompt.append(operation)
         self._send_prompt()

@@ -31,7 +31,7 @@ class StreamWatch:
     """Keeps ``publisher.streams`` up to date.
 
     :param run: does work in steps.
-    :param tell: sends an operation to all servers, and returns these.
+    :param broadcast: sends an operation to all servers, and returns these.
     """
 
     def __init__(
@@ -39,12 +39,12 @@ class StreamWatch:
         account: JetStreamAccount,
         publisher: Publisher,
         run: Callable[[Steps[None]], object],
-        tell: Callable[[Operation], set[ClientServer]],
+        broadcast: Callable[[Operation], set[ClientServer]],
     ) -> None:
         self._account = account
         self._subjects = publisher.streams
         self._run = run
-        self._tell = tell
+        self._broadcast = broadcast
         self._publisher = publisher
         #: by number, the reply subject of a request, and the servers that have yet to confirm
         self._requests: dict[int, tuple[bytes, set[ClientServer]]] = {}
@@ -64,7 +64,7 @@ class StreamWatch:
         yield from self.refresh(request.payload.decode(errors="replace"))
         self._count += 1
         self._requests.pop(self._count - _REQUESTS, None)
-        if servers := self._tell(("confirm", self._count)):
+        if servers := self._broadcast(("confirm", self._count)):
             self._requests[self._count] = request.reply, servers
         else:
             self._publisher.publish(request.reply, b"")
@@ -108,4 +108,4 @@ class StreamWatch:
             # it should store the messages, so they must not be acknowledged
             subjects = offline.subjects
         if not name.startswith("$MQTT_") and self._subjects.update(name, tuple(subjects)):
-            self._tell(("stream", 0, name, subjects))
+            self._broadcast(("stream", 0, name, subjects))

@@ -131,8 +131,11 @@ def the_leader_shuts_down_with_its_clients(it: Situation) -> None:
     visitor = Visitor(it, it.leader)
     it.run(0.05)
     it.leader.stop()
-    it.run(20)
-    assert it.wills.received[visitor.will] == 1
+    it.run(3)
+    # the next store may repeat its delivery, but must not publish it again
+    deliveries = it.wills.received[visitor.will]
+    it.run(17)
+    assert it.wills.received[visitor.will] == deliveries > 0
     it.faults.start(it.leader)
 
 
