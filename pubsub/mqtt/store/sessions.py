@@ -152,6 +152,9 @@ class SessionStore:
         if request.again:
             self.wills.outdate(request.client_id)
             answer()
+        elif self.wills.is_held(server.name, cid):
+            # its own will, from an attempt on an earlier channel
+            answer()
         else:
             self.wills.precede(request.client_id, answer)
         if will is not None and will.delay:

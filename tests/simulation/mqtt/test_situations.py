@@ -152,6 +152,18 @@ def short_sessions_outlast_their_leader(it: Situation) -> None:
     it.faults.start(it.leader)
 
 
+def an_attach_with_a_will_is_repeated(it: Situation) -> None:
+    it.cluster.block([it.leader], [it.edge])
+    visitor = Visitor(it, it.edge)
+    it.run(0.05)
+    it.edge.process.arrive(it.edge.server.mqtt.broker.accounts["A"].channel._end, "a lost answer")
+    it.run(0.01)
+    it.cluster.heal()
+    it.run(1)
+    assert (visitor.connection.is_open, it.wills.received[visitor.will]) == (True, 0)
+    visitor.vanish()
+
+
 def a_server_is_taken_for_dead(it: Situation) -> None:
     visitor = Visitor(it, it.edge)
     it.run(0.05)
@@ -257,6 +269,7 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
         the_leader_dies_with_its_clients,
         the_leader_shuts_down_with_its_clients,
         short_sessions_outlast_their_leader,
+        an_attach_with_a_will_is_repeated,
         a_server_is_taken_for_dead,
         a_deposed_leader_wakes_up,
         a_stream_was_created_a_moment_ago,
