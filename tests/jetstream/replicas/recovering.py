@@ -21,7 +21,6 @@ STORE = "/store/pubsub"
 def use_short_logs(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a replica that misses a dozen entries catch up, in several pieces and segments."""
     monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 3000)
-    monkeypatch.setattr(rollover, "_QUEUE", 1)
     monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 6000)
     monkeypatch.setattr(host, "HostLimits", partial(HostLimits, entries=16))
     monkeypatch.setattr(pieces, "LARGEST", 600)
