@@ -32,8 +32,8 @@ class _Fleet:
 
     def __init__(self, broker: Broker, server: Server, size: int) -> None:
         self.broker = broker
-        #: only MQTT 5 has an expiry for each session
-        self.version = "-5" if server.ours or server.key == "mosquitto" else ""
+        #: For an expiry. nats-server has no MQTT 5, mosquitto takes quadratic time for expiries.
+        self.version = "-5" if server.ours else ""
         print(f"{server.label} gets {size:,} sessions", file=sys.stderr)
         self.created = broker.load(f"{_SESSIONS.format(size)} -M {self.version} -T{_FILLING}")
         self.restarts = 0
@@ -129,7 +129,9 @@ def _of_size(suffix: str, retained: int, sessions: int, without: str) -> dict[st
     rows = {
         "retained": Row("{} retained messages", "retained -n{}", retained),
         "offline": Row("{} offline sessions", "", sessions, Runs.offline, rounds=1),
-        "beside": Row("QoS 1 beside {} offline sessions", _STORED, sessions, Runs.beside),
+        "beside": Row(
+            "QoS 1 beside {} offline sessions", _STORED + " -e1024", sessions, Runs.beside
+        ),
         "restart": Row("Restart, {} sessions with 10 messages each", "", sessions, Runs.restart),
     }
     return {name + suffix: row._replace(without=without) for name, row in rows.items()}
@@ -145,16 +147,21 @@ ROWS = {
     "stored-fan-out": Row("QoS 1, 1 to {} persistent sessions", _STORED + " -e32 -s{}", 100),
     "fleet": Row("QoS 1, {} publishers with one in flight", _STORED + " -w1 -c{}", 1000, rounds=0),
     "one": Row("QoS 1, one publisher with one in flight", _STORED + " -w1", rounds=1),
-    "shared": Row("QoS 1, shared by 4 sessions", _STORED + " -G -s4", without="nats-server"),
-    "options": Row("QoS 1, subscription id, No Local", _STORED + " -5O", without="nats-server"),
+    "shared": Row(
+        "QoS 1, shared by 4 sessions", _STORED + " -G -s4", without="nats-server", rounds=1
+    ),
+    "options": Row(
+        "QoS 1, subscription id, No Local", _STORED + " -5O", without="nats-server", rounds=1
+    ),
     "qos2": Row("QoS 2, between persistent sessions", "flow -q2 -PR"),
     "backlog": Row("{} messages for an offline session", "backlog -n{}", 50_000),
     "connect": Row("{} clean connections", "connect -c64 -n{}", 5000),
-    "sessions": Row("{} persistent sessions", _SESSIONS, 2000, Runs.sessions),
+    "sessions": Row("{} persistent sessions", _SESSIONS, 1000, Runs.sessions),
     "idle": Row("{} connected clients with one filter", "idle -c64 -S -n{}", 5000, rounds=1),
     **_of_size("-few", 10_000, 500, without="mosquitto"),
     **_of_size("", 100_000, 100_000, without="nats-server"),
 }
+ROWS["beside-few"] = ROWS["beside-few"]._replace(rounds=1)
 
 #: the title and format of each metric
 METRICS = {
