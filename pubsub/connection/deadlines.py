@@ -118,6 +118,9 @@ class Deadlines:
 
     def stop(self) -> None:
         """Cancel all deadlines."""
+        # the owner of a deadline must not keep its function alive
+        for deadline in self._heap:
+            deadline[_FUNCTION], deadline[_ARGUMENT] = _nothing, None
         self._heap.clear()
         self._cancelled = 0
         if self._call is not None and self._call.active():

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import struct
+import weakref
 from collections import deque
+from functools import partial
 from itertools import product
 from random import Random
 
@@ -34,7 +37,7 @@ def test_the_index_finds_the_filters_that_match_also_with_too_many_shapes() -> N
         found = {(each, queue) for each in index.filters(subject) for queue in index.queues(each)}
         assert found == {each for each in present if Filter(each[0]).matches(subject)}
     assert has_used_tree
-    assert (index.tables, index.shapes, index.in_tree) == ({}, {}, set())
+    assert (len(index.tables), index.shapes, index.in_tree) == (0, {}, set())
 
 
 def test_sequences_and_counts_are_a_deque_and_a_dictionary() -> None:
@@ -91,3 +94,14 @@ def test_sessions_share_deadlines_and_still_expire_on_time() -> None:
     while calls := clock.getDelayedCalls():
         clock.advance(calls[0].getTime() - clock.seconds())
     assert passed == expected
+
+
+def test_an_index_is_freed_although_a_session_was_about_to_expire() -> None:
+    index, deadlines, session = FilterIndex(), Deadlines(Clock()), StoredSession(b"", b"", 0)
+    index.add(b"a", session)
+    Expiries(deadlines, partial(index.remove, b"a")).plan(session, 1)
+    deadlines.stop()
+    reference = weakref.ref(index)
+    del index, session
+    gc.collect()
+    assert reference() is None

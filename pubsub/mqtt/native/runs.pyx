@@ -22,7 +22,9 @@ from pubsub.jetstream.native.index_tail cimport IndexTail
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.records cimport Record
 from pubsub.jetstream.native.stored cimport StoredRecords
-from pubsub.mqtt.native.structures cimport Counts, QueueFields, Sequences, filters_for, length
+from pubsub.mqtt.native.structures cimport (
+    Counts, QueueFields, Sequences, Texts, filters_for, length,
+)
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
 from pubsub.router.native.mqtt_codec cimport DUP, FIRST_LINES, QOS_BITS, RETAIN
 from pubsub.router.native.text cimport starts_with
@@ -84,7 +86,7 @@ cdef class QueueRuns:
     cdef dict cache
     cdef dict unstored
     cdef dict matches
-    cdef dict tables
+    cdef Texts tables
     cdef dict shapes
     cdef set in_tree
     cdef object search_tree

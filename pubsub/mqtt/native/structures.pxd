@@ -1,5 +1,6 @@
 # cython: language_level=3
 cimport cython
+from cpython.ref cimport PyObject
 from libc.stdint cimport uint32_t, uint64_t
 
 cdef enum:
@@ -36,11 +37,28 @@ cdef class Counts:
     cdef int put(self, uint64_t seq, uint32_t count) except -1
 
 
+# The bytes of its key follow. It owns a reference to its value.
+cdef struct Item:
+    PyObject* value
+    uint32_t hash
+    uint32_t size
+
+
+@cython.final
+cdef class Texts:
+    # open addressing, with ``mask + 1`` places of which a third at least is NULL
+    cdef Item** places
+    cdef size_t mask
+    cdef size_t count
+    cdef Item** find(self, bytes key) except NULL
+    cdef int resize(self, size_t size) except -1
+
+
 cdef class QueueFields:
     cdef public Sequences waiting
     cdef public uint64_t cursor, dropped, max_queued, progress_seq
     cdef public uint64_t expiry, number, offline_since, record_seq, since
-    cdef public double due
+    cdef public double connected, due
     cdef public bint ended
 
 
@@ -48,4 +66,4 @@ cdef inline size_t length(Sequences seqs) noexcept:
     return 0 if seqs is None else seqs.end - seqs.start
 
 
-cdef list filters_for(dict tables, dict shapes, bytes subject)
+cdef list filters_for(Texts tables, dict shapes, bytes subject)

@@ -4,9 +4,10 @@
 import struct
 
 cimport cython
-from cpython.mem cimport PyMem_Free, PyMem_Realloc
+from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Malloc, PyMem_Realloc
+from cpython.ref cimport Py_INCREF, Py_XDECREF, PyObject
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memchr, memmove
+from libc.string cimport memchr, memcmp, memcpy, memmove
 
 from pubsub.router.native.mqtt_codec cimport Buffer, close_buffer, open_buffer, put
 
@@ -119,6 +120,105 @@ cdef class Counts:
         return count
 
 
+@cython.final
+cdef class Texts:
+    """The members of ``dict`` that ``FilterIndex.tables`` needs, without an object for each key.
+
+    It uses the keyed hash of Python. The garbage collector does not look at the values, so none may
+    refer to the table once that is out of use.
+    """
+
+    def __cinit__(self):
+        self.resize(8)
+
+    def __dealloc__(self):
+        cdef size_t at
+        for at in range(self.mask + 1 if self.count else 0):
+            if self.places[at] != NULL:
+                Py_XDECREF(self.places[at].value)
+                PyMem_Free(self.places[at])
+        PyMem_Free(self.places)
+
+    cdef int resize(self, size_t size) except -1:
+        cdef Item** places = <Item**>PyMem_Calloc(size, sizeof(Item*))
+        cdef size_t at, to
+        if places == NULL:
+            raise MemoryError("no memory for the filters of MQTT sessions")
+        for at in range(self.mask + 1 if self.count else 0):
+            if self.places[at] != NULL:
+                to = self.places[at].hash & (size - 1)
+                while places[to] != NULL:
+                    to = (to + 1) & (size - 1)
+                places[to] = self.places[at]
+        PyMem_Free(self.places)
+        self.places, self.mask = places, size - 1
+        return 0
+
+    cdef Item** find(self, bytes key) except NULL:
+        """The place of a key, or the free one that it would get."""
+        cdef uint32_t h = <uint32_t>hash(key)
+        cdef size_t size = len(key)
+        cdef size_t at = h & self.mask
+        cdef Item* item = self.places[at]
+        while item != NULL and (
+            item.hash != h or item.size != size or memcmp(item + 1, <char*>key, size) != 0
+        ):
+            at = (at + 1) & self.mask
+            item = self.places[at]
+        return self.places + at
+
+    def __len__(self):
+        return self.count
+
+    def __contains__(self, bytes key):
+        return self.find(key)[0] != NULL
+
+    def get(self, bytes key):
+        cdef Item* item = self.find(key)[0]
+        return None if item == NULL else <object>item.value
+
+    def __getitem__(self, bytes key):
+        cdef Item* item = self.find(key)[0]
+        if item == NULL:
+            raise KeyError(key)
+        return <object>item.value
+
+    def __setitem__(self, bytes key, value):
+        if 3 * (self.count + 1) > 2 * self.mask:
+            self.resize(2 * (self.mask + 1))
+        cdef Item** place = self.find(key)
+        cdef Item* item = place[0]
+        if item == NULL:
+            item = <Item*>PyMem_Malloc(sizeof(Item) + len(key))
+            if item == NULL:
+                raise MemoryError("no memory for the filters of MQTT sessions")
+            item.value, item.hash, item.size = NULL, <uint32_t>hash(key), <uint32_t>len(key)
+            memcpy(item + 1, <char*>key, item.size)
+            place[0] = item
+            self.count += 1
+        cdef PyObject* former = item.value
+        Py_INCREF(value)
+        item.value = <PyObject*>value
+        Py_XDECREF(former)
+
+    def __delitem__(self, bytes key):
+        cdef size_t gap = self.find(key) - self.places
+        cdef size_t at = (gap + 1) & self.mask
+        cdef Item* item = self.places[gap]
+        if item == NULL:
+            raise KeyError(key)
+        # move the items whose search passes the gap
+        while self.places[at] != NULL:
+            if (at - self.places[at].hash) & self.mask >= (at - gap) & self.mask:
+                self.places[gap] = self.places[at]
+                gap = at
+            at = (at + 1) & self.mask
+        self.places[gap] = NULL
+        self.count -= 1
+        Py_XDECREF(item.value)
+        PyMem_Free(item)
+
+
 cdef inline uint64_t number_at(const char* at, int size) noexcept:
     cdef uint64_t number = 0
     cdef int i
@@ -196,7 +296,7 @@ cdef bint put_in_shape(Buffer* key, bytes subject, bytes shape) except -1:
     return token > end
 
 
-cdef list filters_for(dict tables, dict shapes, bytes subject):
+cdef list filters_for(Texts tables, dict shapes, bytes subject):
     """``FilterIndex._look_up``."""
     cdef list found = [subject] if subject in tables else []
     cdef Buffer key

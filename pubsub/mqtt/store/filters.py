@@ -32,8 +32,10 @@ def shape_of(subject: bytes) -> bytes:
     return shape if shape.strip(b"=") else b""
 
 
+Texts = dict
+
 if COMPILED and not TYPE_CHECKING:
-    from pubsub.mqtt.native.structures import shape_of
+    from pubsub.mqtt.native.structures import Texts, shape_of
 
 
 class FilterIndex:
@@ -45,7 +47,7 @@ class FilterIndex:
     """
 
     def __init__(self) -> None:
-        self.tables: dict[bytes, dict[Queue, None] | Queue] = {}
+        self.tables: dict[bytes, dict[Queue, None] | Queue] = Texts()
         self.shapes: dict[bytes, int] = {}
         self.in_tree: set[bytes] = set()
         self.cache: dict[bytes, list[bytes]] = {}

@@ -17,7 +17,7 @@ subject                     content
 messages begin with the version of their format. Sessions and progress replace earlier records.
 
 ``s.s`` and ``p.p`` have version 2: ``NAME``, a dot, and a record of version 1, whose subjects were
-``s.NAME`` and ``p.NAME``. The index of these took a quarter of the memory of an offline session.
+``s.NAME`` and ``p.NAME``. The index of these took memory for each offline session.
 """
 
 from __future__ import annotations

@@ -22,6 +22,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain, count
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from pubsub.config.options import MqttOptions
@@ -136,8 +137,8 @@ class SessionStore:
             server.prompt.append(("ended", cid, refusal))
             return
         connected = now - request.age / 1000
-        if known is not None and (known.connected is not None or request.has_others):
-            other = self._opened if known.connected is None else known.connected
+        if known is not None and (known.connected > -inf or request.has_others):
+            other = self._opened if known.connected == -inf else known.connected
             if _is_contested(known, request):
                 age = max(int((now - other) * 1000), 0)
                 server.prompt.append(("contested", cid, known.since, age, bool(known.name)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections import deque
+from math import inf
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeAlias, cast
 
@@ -55,7 +56,7 @@ class QueueFields:
 
     __slots__ = (
         *("cursor", "dropped", "ended", "max_queued", "progress_seq", "waiting"),
-        *("due", "expiry", "number", "offline_since", "record_seq", "since"),
+        *("connected", "due", "expiry", "number", "offline_since", "record_seq", "since"),
     )
 
 
@@ -100,7 +101,6 @@ class StoredSession(Queue):
         "_filters",
         "attachment",
         "client_id",
-        "connected",
         "deadline",
         "flights",
         "held",
@@ -117,8 +117,8 @@ class StoredSession(Queue):
         self.offline_since = 0
         #: the epoch of its last connection
         self.since = 0
-        #: when that began at the latest, on the reactor's clock; ``None`` before this store
-        self.connected: float | None = None
+        #: when that began at the latest, on the reactor's clock; ``-inf`` before this store
+        self.connected = -inf
         self._filters: _Filters | bytes = filters
         #: by packet id, in the order in which they were sent; read-only while it is packed
         self.flights: dict[int, Flight] = {}
