@@ -25,8 +25,8 @@ _TITLE = "Growth"
 _PICTURE = "docs/topics/growth.png"
 #: With a larger divisor, a bucket has fewer keys than groups.
 _MOST_SCALE = 1000
-#: nats-server 2.15.4 copies messages of its 200 sources twice after about one restart in six.
-_PEER_ATTEMPTS = 4
+#: nats-server 2.15.4 copies messages of its 200 sources twice after about one restart in three.
+_PEER_ATTEMPTS = 8
 
 
 class _Sites:

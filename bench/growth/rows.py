@@ -114,7 +114,7 @@ ROWS = (
     _restart("ids-restart", _IDS, streams.restart_ids),
     _filling("sources", "100,000 messages through them", _SOURCES, 5, touches_all=False),
     # nats-server does other work at its first restart than at further ones
-    replace(_restart("sources-restart", _SOURCES, streams.restart_sources, 5), fills=True),
+    replace(_restart("sources-restart", _SOURCES, streams.restart_sources), fills=True),
     _filling("churn", "create and drop them", _CHURN),
     _memory("churn-memory", "memory afterwards", _CHURN, touches_all=False),
     _filling("pending", "deliver them", _PENDING, 3),

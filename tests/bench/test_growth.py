@@ -123,7 +123,7 @@ def test_each_round_of_a_filling_has_new_servers(
     assert fill.call_count == site.return_value.close.call_count == fillings
 
 
-@pytest.mark.parametrize(("ours", "attempts"), [(True, 1), (False, 4)])
+@pytest.mark.parametrize(("ours", "attempts"), [(True, 1), (False, 8)])
 def test_only_a_peer_gets_further_attempts(
     ours: bool, attempts: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
