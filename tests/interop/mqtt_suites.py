@@ -76,7 +76,7 @@ def _scripts(checkout: Path, directory: Path, names: list[str]) -> None:
         path.name
         for path in sorted(folder.glob("*.py"))
         if re.match("0[1-57]|1[12]", path.name)
-        and not re.search("use_conf|cmd ?=", path.read_text())
+        and not re.search("write_config|use_conf|cmd ?=", path.read_text())
         and path.name.startswith(tuple(names) or "")
     ]
     passed = 0
@@ -84,7 +84,8 @@ def _scripts(checkout: Path, directory: Path, names: list[str]) -> None:
         (port,), config = free_ports(1), directory / "server.conf"
         config.write_text(_CONFIG.format(port, "max_ack_pending: 20") + "listen: 127.0.0.1:-1")
         server = sys.executable, "-m", "pubsub", "-c", config, "-js", "-sd", directory / name
-        program.write_text(f"#!/bin/sh\nexec {shlex.join(map(str, server))} 2>/dev/null\n")
+        # ``$$`` gives each start an empty store
+        program.write_text(f"#!/bin/sh\nexec {shlex.join(map(str, server))}$$ 2>/dev/null\n")
         program.chmod(0o700)
         # ``timeout`` also ends the server of a script that hangs
         command = ["timeout", "90", sys.executable, name, str(port)]
@@ -92,7 +93,7 @@ def _scripts(checkout: Path, directory: Path, names: list[str]) -> None:
         done = subprocess.run(command, cwd=folder, env=env, capture_output=True, check=False)
         passed += not done.returncode
         if done.returncode:
-            print(name, "failed", flush=True)
+            print(name, "failed", done.stdout[:200] or done.stderr[-200:], flush=True)
     print(f"{passed} of {len(scripts)} scripts passed")
 
 

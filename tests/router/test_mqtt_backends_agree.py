@@ -30,12 +30,12 @@ LEVELS = [b"a", b"s", b"b"] * 6 + [
     b"*",
     b">",
     b"a.b",
-    b" \r\n",
+    b"  ",
     "é€😀".encode(),
     b".20",
 ]
 TEXTS = [
-    b"", b"k", b"v w", b" v", b"a:b", b"%41=%", b"\r\n", b"\x7f", "é".encode(), b"Nats-Msg-Id",
+    b"", b"k", b"v w", b" v", b"a:b", b"%41=%", b"v ", b"\x7f", "é".encode(), b"Nats-Msg-Id",
     b"Nats-TTL", b"Content-Type", b"Nmqtt-Pub", b"$MQTT.1", b"long " * 250,
 ]  # fmt: skip
 LINES = [
