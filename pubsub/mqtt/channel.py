@@ -32,8 +32,10 @@ age is measured on one monotonic clock, so the times of two servers are never co
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, MutableMapping
+from dataclasses import dataclass
 from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
 
 __all__ = [
     "BY_FILTERS",
@@ -45,12 +47,14 @@ __all__ = [
     "NOTES",
     "READING",
     "ROWS",
+    "NOTHING_RETAINED",
     "SILENCE",
     "TO_RETAINED",
     "TO_STORE",
     "WILL",
     "WILL_GRACE",
     "Attach",
+    "Nearby",
     "Operation",
     "WillMessage",
 ]
@@ -69,9 +73,27 @@ WILL_GRACE = 0.5
 #: Payloads of this size end a list of operations: it has to be a short message for a route.
 MOST_BYTES = 256 * 1024
 
+
+@dataclass
+class Nearby:
+    """How a server and a store with the same router exchange operations without encoding them."""
+
+    receive: Callable[[list[Operation]], None]
+    #: The server's lists by their numbers. It publishes an empty list in place of each, which keeps
+    #: the order with its messages.
+    lists: dict[int, list[Operation]]
+    #: By client id, the clean sessions of a single server that the store has had no need to know.
+    unattached: Mapping[bytes, Any]
+    #: set by the store: whether it has nothing to end or to commit for a client id
+    is_unknown: Callable[[bytes], bool] | None = None
+
+
 #: The channels that servers in this process have opened, by the ``id`` of their router and their
-#: subject. A store with the same router passes its operations without encoding them.
-NEARBY: dict[tuple[int, bytes], Callable[[list[Operation]], None]] = {}
+#: subject.
+NEARBY: dict[tuple[int, bytes], Nearby] = {}
+#: The same for the services of retained messages, by their address: whether it is certain at once
+#: that a filter, given by its subject, matches none.
+NOTHING_RETAINED: MutableMapping[tuple[int, bytes], Callable[[bytes], bool]] = WeakValueDictionary()
 
 
 class Attach(NamedTuple):

@@ -122,9 +122,9 @@ def unpack_rows(columns: Sequence[Sequence[bytes]], shape: Sequence[type]) -> li
 
 def pack_ids(packet_ids: Collection[int]) -> bytes:
     """Pack packet ids, which takes less time than a list of them."""
-    return struct.pack(f">{len(packet_ids)}H", *packet_ids)
+    return struct.pack(f">{len(packet_ids)}H", *packet_ids) if packet_ids else b""
 
 
 def unpack_ids(data: bytes) -> tuple[int, ...]:
     """Reverse :func:`pack_ids`."""
-    return struct.unpack_from(f">{len(data) // 2}H", data)
+    return struct.unpack_from(f">{len(data) // 2}H", data) if data else ()

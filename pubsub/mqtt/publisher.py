@@ -83,6 +83,7 @@ class Publisher(InternalClient):
     ) -> None:
         super().__init__(router, account, clock)
         self.prefix = names.SERVERS + os.urandom(8).hex().encode()
+        self.router_id = id(router)
         self.streams = StreamSubjects()
         self.domain = ""
         self._accounts = accounts

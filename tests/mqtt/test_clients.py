@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import struct
 import time
 
@@ -213,3 +214,15 @@ def test_a_nats_client_may_be_the_first_to_use_mqtt(site: Site) -> None:
     assert [int(watcher.receive()[3]) for _ in range(501)] == [*range(501)]
     (device := site.device()).subscribe("t")
     assert device.payloads(1) == [b"500"]
+
+
+def test_input_that_arrives_while_a_client_waits_is_not_lost(site: Site) -> None:
+    watcher = site.device()
+    watcher.subscribe("t")
+    for number in range(20):
+        device = site.open()
+        device.request(str(number), clean=False)
+        device.send(0x82, b"\0\1" + text("own") + b"\1")
+        device.offer("t", bytes(100_000), 0)
+        device.socket.shutdown(socket.SHUT_WR)
+        assert watcher.payloads(1) == [bytes(100_000)]

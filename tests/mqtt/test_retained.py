@@ -5,7 +5,18 @@ from __future__ import annotations
 import base64
 
 from tests.mqtt.conftest import Site, Start
+from tests.mqtt.device import SUBACK, sized, text
 from tests.patience import wait_for
+
+
+def test_a_session_gets_what_was_retained_just_before_it_subscribes(site: Site) -> None:
+    device = site.session("a")
+    assert (device.subscribe("none/#"), device.unread()) == ([1], 0)
+    for topic in "abc":
+        subscribe = b"\x82" + sized(b"\0\1" + text("none") + b"\1" + text(f"{topic}/#") + b"\1")
+        device.socket.sendall(b"\x31" + sized(text(topic) + b"x") + subscribe)
+        device.expect(SUBACK)
+        assert device.receive()[:4] == (topic, b"x", 0, True)
 
 
 def test_a_new_subscription_gets_the_last_message_of_each_topic(site: Site) -> None:

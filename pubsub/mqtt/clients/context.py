@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.client.context import ClientContext
 from pubsub.client.listeners import ListenerContext, listener_options
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.mqtt.clients.account import MqttAccount
 from pubsub.mqtt.clients.first_messages import FirstMessages
 
@@ -44,6 +45,8 @@ class Broker:
         self._clients = clients
         self.hook = hook
         self.router = cast("IMqttRouter", clients.router)
+        #: one flush for the answers to many clients
+        self.flush = EndOfTurnCall(clients.clock, clients.router.flush)
         #: kept here, since the option looks at all users
         self.longest_connect = clients.options.longest_connect
         self.accounts: dict[str, MqttAccount] = {}
@@ -80,6 +83,7 @@ class Broker:
         """Publish the last wills, and end the channels. The clients are closed."""
         while self._stand_ins:
             self._stand_ins.popitem()[1].close()
+        self.flush.cancel()
         while self.accounts:
             self.accounts.popitem()[1].close()
 

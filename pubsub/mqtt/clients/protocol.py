@@ -178,7 +178,7 @@ class MqttProtocol(ClientProtocol):
                 self.transport.resumeProducing()
             if before & unserved and not self.paused & unserved:
                 self.link.resume_input()
-            self.context.router.flush()
+            self.broker.flush.plan()
 
     # the events of the link (IMqttHandler)
 

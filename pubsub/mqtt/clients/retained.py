@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
-from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES
+from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES, NOTHING_RETAINED
 from pubsub.mqtt.encoding import decode, encode, pack_texts, unpack_texts
 from pubsub.mqtt.names import LONGEST_QUEUED
 from pubsub.steps import for_each
@@ -26,6 +26,8 @@ __all__ = ["RetainedReader"]
 
 #: filters in one request
 _FILTERS = 64
+#: So many filters are looked up at once in a stream of this process, which saves the request.
+_FEW = 4
 #: Seconds between two looks at a client that has not taken the last page, or two requests without
 #: an answer: at first, and at most.
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.001, 1.0
@@ -78,7 +80,13 @@ class RetainedReader:
 
     def start(self, suback: bytes) -> None:
         """Send SUBACK and the messages, and let the session go on."""
-        self._suback = suback
+        self._suback, session, filters = suback, self._session, self._filters
+        # after an answer of the session store, earlier messages have reached their stream, too
+        if session.deliveries is not None and len(filters) <= _FEW:
+            account = session.account
+            has_none = NOTHING_RETAINED.get((account.publisher.router_id, account.channel.retained))
+            while has_none and filters and has_none(filters[0][0].subject):
+                filters.popleft()
         self._request()
 
     def _is_current(self, entry: tuple[Filter, tuple[int, int]]) -> bool:

@@ -155,9 +155,19 @@ class ClientSession:
         context, channel = self.client.context, self.account.channel
         self.account.add(self)
         can_do_without = self._is_clean and not self.expiry
+        if can_do_without and not self._has_others and channel.is_unknown(self.client_id):
+            # each later connection with this id comes to this server, which closes this one
+            channel.unattached[self.client_id] = self
+            self.client.accept(self, is_present=False)
+            self.go_on()
+            return
         seconds = channel.patience if can_do_without else context.options.mqtt.js_api_timeout
         self._deadline = context.deadlines.add(seconds, ClientSession._stop_waiting, self)
-        self.attach()
+        if channel.is_open:
+            self._channel = channel.number
+            self._ask()
+        else:
+            self.check()
 
     def attach(self) -> None:
         """Send ``attach``, once on each channel."""
@@ -165,6 +175,7 @@ class ClientSession:
         channel = self.account.channel
         if self.is_closed or self.is_attached or not channel.is_open:
             return
+        channel.unattached.pop(self.client_id, None)
         self._channel = channel.number
         self._ask()
         unconfirmed, self._unconfirmed = self._unconfirmed, []
@@ -365,7 +376,8 @@ class ClientSession:
             channel.send_will(self.client_id, will, self.cid * self._is_will_held)
         elif self._is_will_held:
             channel.note("settle_will", self.cid, 0)
-        if client.is_accepted and not self._epoch and len(channel.notes) < _DISCARDS:
+        is_known = channel.unattached.pop(self.client_id, None) or self._epoch
+        if client.is_accepted and not is_known and len(channel.notes) < _DISCARDS:
             seq = channel.committed_before(self._arrived - _SIMULTANEOUS)
             channel.note("discard", self.client_id, seq if self._has_others else _ANY_EPOCH)
         self.is_closed = True

@@ -13,7 +13,7 @@ from twisted.logger import Logger
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream import errors
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import FROM_STORE, NEARBY, ROWS, WILL_GRACE, Operation, WillMessage
+from pubsub.mqtt.channel import FROM_STORE, NEARBY, ROWS, WILL_GRACE, Nearby, Operation, WillMessage
 from pubsub.mqtt.clients.streams import StreamUnavailable, locate
 from pubsub.mqtt.encoding import decode, encode, unpack_rows
 from pubsub.mqtt.publisher import EVERYWHERE
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.connection.deadlines import Deadline
     from pubsub.interfaces import InternalMessage
+    from pubsub.mqtt.clients.session import ClientSession
     from pubsub.mqtt.publisher import Publisher
 
 __all__ = ["StoreChannel"]
@@ -96,6 +97,8 @@ class StoreChannel:
         self._publishing: set[int] = set()
         #: when the store has announced which sequence
         self._commits: deque[tuple[float, int]] = deque(maxlen=_COMMITS)
+        self.unattached: dict[bytes, ClientSession] = {}
+        self._nearby = Nearby(self._passed, {}, self.unattached)
         self._work = EndOfTurnCall(context.clock, self._do_work)
         self._rest: Deadline | None = None
         publisher.subscribe(publisher.prefix + b".c.*", self._message_received)
@@ -105,6 +108,13 @@ class StoreChannel:
         """The seconds for which a new client should wait for the store."""
         waited = 0.0 if self.is_open else self._context.clock.seconds() - self._closed_since
         return max(self._context.options.mqtt.js_api_timeout - waited, 0.0)
+
+    def is_unknown(self, client_id: bytes) -> bool:
+        """Whether the store is in this process, is up to date, and has nothing for a client id."""
+        nearby = self._nearby
+        if not self.is_open or self._outgoing or nearby.lists or nearby.is_unknown is None:
+            return False
+        return nearby.is_unknown(client_id)
 
     # opening and closing
 
@@ -130,7 +140,8 @@ class StoreChannel:
         self.number += 1
         self._subject = b"%b.c.%d" % (publisher.prefix, self.number)
         self._sent = self._expected = self._silence = 0
-        NEARBY[id(self._context.router), self._subject] = self._passed
+        self._nearby = Nearby(self._passed, {}, self.unattached)
+        NEARBY[id(self._context.router), self._subject] = self._nearby
         wait = min(_FIRST_WAIT * (self._attempts + 1), options.mqtt.js_api_timeout)
         self._deadline = self._context.deadlines.add(wait, self._end, _SILENT)
         self._publish([("ping", 0)])
@@ -284,6 +295,9 @@ class StoreChannel:
 
     def _publish(self, operations: list[Operation]) -> None:
         self._sent += 1
+        if self.is_nearby and self.is_open:
+            self._nearby.lists[self._sent] = operations
+            operations = []
         if not self._publisher.publish_long(
             self._store, encode((self._subject, self._sent, operations))
         ):

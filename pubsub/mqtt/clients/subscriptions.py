@@ -33,10 +33,14 @@ _log = Logger()
 #: The filters of one session, and their bytes. All are written with each change, which takes some
 #: milliseconds for so many.
 MAX_FILTERS, _MAX_FILTER_BYTES = 10_000, 1024 * 1024
-#: filters in one step
-_PART = 32
+#: filters in one step, and their bytes
+_PART, _PART_BYTES = 32, 2048
 #: So few take less time than planning steps for them.
 _AT_ONCE = 4
+
+
+def _size(item: Any) -> int:
+    return len(item) if isinstance(item, bytes) else len(item[0])
 
 
 def _each_part(
@@ -48,18 +52,23 @@ def _each_part(
     """Process the filters of a packet, in steps if they are many."""
     client = session.client
     client.pause_input(client.WAITING)
-    if len(items) <= _AT_ONCE:
+    if len(items) <= _AT_ONCE and sum(map(_size, items)) <= _PART_BYTES:
         act(items)
         if not session.is_closed:
             then()
         return
 
     def steps() -> Steps[None]:
-        for at in range(0, len(items), _PART):
-            if at:
-                yield
-            if not session.is_closed:
-                act(items[at : at + _PART])
+        first = size = 0
+        for end, item in enumerate(items, 1):
+            size += _size(item)
+            if end - first == _PART or size > _PART_BYTES or end == len(items):
+                if first:
+                    yield
+                if session.is_closed:
+                    return
+                act(items[first:end])
+                first, size = end, 0
         if not session.is_closed:
             then()
 
@@ -109,6 +118,8 @@ def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) 
     """Subscribe the link, and return the reason code."""
     is_stored, is_new = _is_stored(session, wanted), wanted not in session.filters
     size = session.filter_bytes + is_new * (len(wanted.subject) + len(wanted.queue))
+    if wanted.queue and not session.name and session.deliveries is None:
+        session.attach()
     if not _reaches_other_servers(session.client.context.options, wanted):
         reason = Reason.TOPIC_FILTER_INVALID
     elif is_stored and (len(session.filters) + is_new > MAX_FILTERS or size > _MAX_FILTER_BYTES):

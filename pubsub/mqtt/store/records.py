@@ -169,6 +169,9 @@ class Records:
         self._replaced: list[int] = []
         self._together: AbstractContextManager[None] | None = None
         self._last_seq = stream.store.last_seq
+        #: records up to this sequence are committed
+        self._durable_seq = 0
+        stream.commits.after(partial(self._committed, self._last_seq), confirmed=False)
         store: Any = stream.store
         self._remove_each = (
             partial(store.remove_each, firsts=False) if is_compiled_store(store) else None
@@ -191,7 +194,7 @@ class Records:
 
     def flush(self) -> None:
         """Write the urgent records, and begin a commit. Call it before the end of each step."""
-        stream = self._stream
+        stream, has_records = self._stream, bool(self.urgent)
         try:
             while self.urgent:
                 self._write(self.urgent.popitem()[0])
@@ -206,6 +209,19 @@ class Records:
             self._last_seq = stream.store.last_seq
             stream.appended()
             stream.count()
+            if has_records:
+                stream.commits.after(partial(self._committed, self._last_seq), confirmed=False)
+
+    def _committed(self, seq: int) -> None:
+        self._durable_seq = seq
+
+    def is_durable(self, session: StoredSession) -> bool:
+        """Whether all that a client may rely on in a session is committed."""
+        return (
+            session not in self.urgent
+            and session not in self.changed
+            and max(session.record_seq, session.progress_seq) <= self._durable_seq
+        )
 
     def _write(self, queue: Queue) -> None:
         is_kept = bool(queue.name) and not queue.ended

@@ -20,7 +20,7 @@ from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.jetstream.streams.fetching import is_unavailable
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import TO_RETAINED
+from pubsub.mqtt.channel import NOTHING_RETAINED, TO_RETAINED
 from pubsub.mqtt.encoding import decode, encode, pack_texts
 from pubsub.mqtt.store.base import StreamService
 from pubsub.mqtt.store.reading import load_first
@@ -82,6 +82,7 @@ class RetainedService(StreamService):
         """Answer requests."""
         super().start()
         self._client.subscribe(self.address, self._requested)
+        self._offered = NOTHING_RETAINED[self._client.router_id, self.address] = self._has_none
 
     def revert(self) -> None:
         """Do nothing: all state is in the stream."""
@@ -89,7 +90,18 @@ class RetainedService(StreamService):
     def stop(self) -> None:
         """Answer no more requests."""
         super().stop()
+        NOTHING_RETAINED.pop((self._client.router_id, self.address), None)
         self._client.close()
+
+    def _has_none(self, subject: bytes) -> bool:
+        stream = self.stream
+        if self._hosted.has_backlog or not stream.commits.idle or stream.replication is not None:
+            return False
+        if not stream.store.messages:
+            return True
+        selected = SubjectFilter([names.RETAINED + each for each in Filter(subject).subjects])
+        found, seq = stream.store.search(selected, 1, 1)
+        return not found and not seq
 
     def _requested(self, request: InternalMessage) -> None:
         try:

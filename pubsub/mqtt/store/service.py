@@ -215,15 +215,28 @@ class SessionService(StreamService):
         if self.state is None:
             return {}
         return {
-            "clients": sum(len(server.attachments) for server in self._servers.values()),
+            "clients": sum(len(server.attachments) for server in self._servers.values())
+            + sum(map(len, self._unattached())),
             "sessions": len(self.state.named),
             "shared_subscriptions": len(self.state.groups),
             "messages": len(self.state.queues.counts),
             "dropped": self.state.queues.dropped,
         }
 
+    def _unattached(self) -> list[Mapping[bytes, Any]]:
+        found = (NEARBY.get((id(self._router), subject)) for subject in self._servers)
+        return [each.unattached for each in found if each is not None]
+
+    def _is_unknown(self, subject: bytes, client_id: bytes) -> bool:
+        state = self.state
+        return state is not None and subject in self._servers and state.is_unknown(client_id)
+
     def delete(self, client_id: bytes) -> Deferred[None] | None:
         """End a session. Return the outcome of the commit, or ``None`` if there is no such one."""
+        for clients in self._unattached():
+            if client_id in clients:
+                clients[client_id].expel(Reason.ADMINISTRATIVE_ACTION)
+                return self.stream.commits.outcome()
         state = self.state
         if state is None or (session := state.sessions.get(client_id)) is None:
             return None
@@ -283,6 +296,7 @@ class SessionService(StreamService):
                 self.stream.commits.after(partial(self._reset, subject))
             return
         server.received, server.silence = server.received + 1, 0
+        operations = server.lists.pop(number, operations)
         if server.received != number:
             operations = [("bye", 0)]
         for name, cid, *arguments in operations:
@@ -308,6 +322,8 @@ class SessionService(StreamService):
         if epoch != self.epoch or subject in self._servers:
             return
         server = self._servers[subject] = ClientServer(subject)
+        if (nearby := NEARBY.get((id(self._router), subject))) is not None:
+            server.lists, nearby.is_unknown = nearby.lists, partial(self._is_unknown, subject)
         server.received, self._announced = 1, 0
         server.prompt += [
             ("stream", 0, *each) for each in self._publisher.streams.by_stream.items()
@@ -394,8 +410,8 @@ class SessionService(StreamService):
                 self._send(server, operations)
 
     def _send(self, server: ClientServer, operations: list[Operation]) -> None:
-        if (receive := NEARBY.get((id(self._router), server.subject))) is not None:
-            receive(operations)
+        if (nearby := NEARBY.get((id(self._router), server.subject))) is not None:
+            nearby.receive(operations)
             return
         is_sending = bool(server.unsent)
         server.unsent += operations

@@ -199,11 +199,21 @@ class SessionStore:
         answer = "attached", attachment.cid, is_present, session.name, filters, *numbers, readings
         # The CONNACK of a clean session also confirms an end that an earlier attempt has begun, and
         # that no later leader has a session with this id.
-        must_wait = is_stored or session.name or self.stream.commits.is_in_doubt
+        must_wait = is_stored or self.stream.commits.is_in_doubt
+        if session.name and (
+            request.has_others or readings or not self.records.is_durable(session)
+        ):
+            must_wait = True
         if must_wait or any(request.client_id in each for each in (self.ended, *self._ending)):
             self.queues.output[server].append(answer)
         else:
             server.prompt.append(answer)
+
+    def is_unknown(self, client_id: bytes) -> bool:
+        """Whether a clean start with this id would neither change nor wait for anything."""
+        if client_id in self.sessions or client_id in self.ended or self.wills.has(client_id):
+            return False
+        return not (self._ending and any(client_id in each for each in self._ending))
 
     def _refusal(self, known: StoredSession | None, request: Attach) -> int:
         if request.epoch and request.clean:
@@ -419,7 +429,8 @@ class SessionStore:
         session = attachment.session
         attachment.repeats = [*reversed(session.flights)]
         attachment.groups = {self.groups[key]: None for key in session.filters if key[1]}
-        self.queues.ready[session] = None
+        if session.waiting or attachment.repeats or attachment.groups:
+            self.queues.ready[session] = None
 
     def subscribe(self, attachment: Attachment, filters: Sequence[Sequence[Any]]) -> None:
         """Add or replace filters."""

@@ -196,6 +196,8 @@ class ClientServer:
         #: the numbers of the last lists of operations, and the seconds since one was received
         self.received = self.sent = self.silence = 0
         self.attachments: dict[int, Attachment] = {}
+        #: those of ``Nearby``, which still count after the server has ended the channel
+        self.lists: dict[int, list[Operation]] = {}
         #: operations that need no commit
         self.prompt: list[Operation] = []
         #: those that wait to be encoded
@@ -226,8 +228,10 @@ class Attachment:
         session.flights = session.flights or {}
         self.window = min(request.window, 0xFFFF)
         #: the bytes that may still be sent without an acknowledgement
-        self.room = request.window_bytes - sum(flight[3] for flight in session.flights.values())
-        self.last_id = next(reversed(session.flights), 0)
+        self.room = request.window_bytes
+        self.last_id = 0
+        for packet_id, flight in session.flights.items():
+            self.room, self.last_id = self.room - flight[3], packet_id
         self.started = False
         #: the packet ids of an earlier connection that were not sent again yet, the next one last
         self.repeats: list[int] = []

@@ -140,6 +140,10 @@ class Wills:
             held.then = then
             self._deadlines.add(WILL_GRACE, self._begin, held)
 
+    def has(self, client_id: bytes) -> bool:
+        """Whether the will of a connection with this id is held."""
+        return client_id in self._latest
+
     def outdate(self, client_id: bytes) -> None:
         """A client is connected again."""
         if client_id in self._latest:

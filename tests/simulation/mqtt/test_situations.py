@@ -87,6 +87,7 @@ def _abandon_a_clean_start(it: Situation, silence: float) -> None:
 def a_paused_server_reads_a_clean_start_late(it: Situation) -> None:
     it.edge.pause()
     _abandon_a_clean_start(it, 1.0)
+    it.wait(lambda: not it.device.trouble(), it.device.trouble)
     it.edge.pause(False)
 
 
