@@ -7,6 +7,7 @@ import struct
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
+from math import inf
 from typing import Any
 
 import pytest
@@ -112,9 +113,11 @@ def retained_messages(server: Server) -> None:
 
 
 def a_backlog(server: Server) -> None:
+    # the compiled loops take the same runs, but make no calls that could be counted
+    server.cluster.patch.setattr(queues, "is_compiled_store", lambda store: False)
     server.client("a", 0, "#").send(0xE0, b"")
-    server.fill(2, 3000)
-    server.wait(Client(server, "a", 0), PUBLISH, 3000, timed=True)
+    server.fill(2, 7000)
+    server.wait(Client(server, "a", 0), PUBLISH, 7000, timed=True)
 
 
 def many_filters(server: Server) -> None:
@@ -153,7 +156,7 @@ def test_no_turn_is_long_with(server: Server, work: Callable[[Server], None]) ->
 
 
 def _will_in_line(channel: StoreChannel, client_id: bytes, will: Any, cid: int) -> None:
-    channel.send(store_channel._Will(will, cid, 0.0))
+    channel.send(store_channel._Will(will, cid, inf))
 
 
 @pytest.mark.slow
