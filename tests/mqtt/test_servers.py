@@ -164,6 +164,9 @@ def test_the_servers_of_a_sharded_database_are_one_broker(
     store = f'jetstream {{ backend: postgresql, backend_options {{ url: "{url}", shards: 4 }} }}'
     config = "server_name: s{0}, cluster {{ name: C, listen: 127.0.0.1:{0}, routes: [{1}] }}, {2}"
     sites = [start(config.format(port, routes, store), "js_api_timeout: 5s") for port in ports]
+    wait_for(
+        lambda: sites[1].server.log.count("has the streams now") >= 2, "its half of the shards"
+    )
     wait_for(lambda: all(site.has_sessions() for site in sites), "the session store")
     _check_one_broker(sites)
     other, leader = sorted(sites, key=lambda site: "sessions" in site.figures())
