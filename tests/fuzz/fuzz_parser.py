@@ -28,6 +28,7 @@ with atheris.instrument_imports(include=["pubsub"]):
     from pubsub.errors import ConfigError, ProxyHeaderError
     from pubsub.interfaces import IRouterBackend
     from pubsub.router.python.backend import PythonBackend
+    from pubsub.steps import complete
     from pubsub.wire.connect import DEFAULT_CONNECT, ConnectError
     from pubsub.wire.mqtt import packets
     from pubsub.wire.mqtt.reasons import MqttFault
@@ -70,7 +71,7 @@ def mqtt(data: bytes) -> None:
     with suppress(MqttFault):
         packets.parse_connect(body)
     with suppress(MqttFault):
-        for text, _ in packets.parse_subscribe(body, version).filters:
+        for text, _ in complete(packets.parse_subscribe(body, version)).filters:
             parse_filter(text)
     with suppress(MqttFault):
         packets.parse_disconnect(body, version)
