@@ -75,12 +75,14 @@ def test_first_commits_after_a_start_share_one_sync(seed: int) -> None:
     """The last entry of each log is not on disk then, so the journal has to repeat it."""
     files = make_streams()
     commit_all(files)
-    files.settle(files.store.close())
-    open_again(files)
+    # otherwise, its removal at the stop would sync those entries
+    files.settle(files.store._group.forget_journal())
+    files.reopen()
     assert commit_all(files) == ["/store/journal/00000001.journal"]
     files.disk.crash(Random(seed))
     open_again(files)
     assert [stream.messages for stream in files.streams.values()] == [2] * len(NAMES)
+    assert not any(stream.damage for stream in files.streams.values())
 
 
 def test_few_streams_are_synced_themselves() -> None:
