@@ -353,3 +353,26 @@ def test_embedded_servers_replicate_a_stream(free_port):
         print(asyncio.run(main(sys.argv[1:])))
     """
     assert run_program(program, *(free_port() for _ in range(3))) == "1\n"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_many_devices_leave_no_thread_behind():
+    program = r"""
+        import os, socket
+        from pubsub.embed import serve
+        from tests.patience import wait_for
+
+        before = os.listdir("/proc/self/task")
+        with serve(jetstream=True, mqtt={"listen": "127.0.0.1:-1"}) as server:
+            address = "127.0.0.1", int(server.listeners["mqtt"][0].rpartition(":")[2])
+            devices = [socket.create_connection(address) for _ in range(50)]
+            for device in devices:
+                device.sendall(b"\x10\x0c\0\4MQTT\4\2\0\0\0\0" b"\x82\6\0\1\0\1t\0")
+                assert device.recv(9, socket.MSG_WAITALL) == b"\x20\2\0\0\x90\3\0\1\0"
+            device.sendall(publish := b"\x30\4\0\1tx")
+            for device in devices:
+                assert device.recv(6, socket.MSG_WAITALL) == publish
+                device.close()
+        wait_for(lambda: os.listdir("/proc/self/task") == before)
+    """
+    run_program(program)

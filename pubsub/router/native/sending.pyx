@@ -9,6 +9,9 @@ found by the ordinary write that follows, and nothing depends on the thread's ge
 While ``Conn.copy`` is set, nothing may write to the descriptor, close it, or drop output.
 """
 
+import threading
+
+from cpython.pythread cimport PyThread_get_thread_ident
 from libc.stdint cimport uint64_t
 from libc.stdlib cimport malloc
 from libc.string cimport memcpy
@@ -54,6 +57,8 @@ cdef Core* owner = NULL
 # The process that the thread belongs to: a forked child has no threads.
 cdef int process = 0
 cdef bint may_run = has_several_processors()
+# The thread never ends, so a server that is embedded in another thread must not start it.
+cdef unsigned long main_thread = threading.main_thread().ident
 
 
 cdef bint hand_over(Conn* conn) noexcept:
@@ -62,6 +67,8 @@ cdef bint hand_over(Conn* conn) noexcept:
     if conn.copy != NULL or not 0 < conn.pending <= LONGEST or conn.out_head.next != NULL:
         return False
     if oldest == end:
+        if <unsigned long>PyThread_get_thread_ident() != main_thread:
+            return False
         if not (may_run and (process == getpid() or start_thread())):
             return False
         owner = conn.core
