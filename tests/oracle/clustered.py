@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import dropwhile
 
 from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row
@@ -103,6 +104,12 @@ def _has_stepped_down(d: Difference, s: Situation) -> bool:
     return any(step.action == "step_down" for step in s.view.steps)
 
 
+def _has_left_a_fast_batch(s: Situation) -> bool:
+    """Whether a leader has stepped down after a message of a fast batch."""
+    later = dropwhile(lambda step: "$FI" not in str(step.messages), s.view.steps)
+    return any(step.action == "step_down" for step in later)
+
+
 def _is_single(d: Difference, s: Situation) -> bool:
     """Whether the advisory is about a consumer without a group in nats-server."""
     account, *_, stream, name = d.path.replace("<name ", "<name_").split()
@@ -176,6 +183,6 @@ CLUSTERED = [
     Row(r"answers[-\d]+", "a fast batch ends with its leader, so the next one does not confirm it",
         lambda d, s: s.request == "step_down" and d.ours is MISSING and "$FI" in str(d.theirs)),
     Row(r"answers[-\d.]+body\.msgs", "nor does such a batch slow the start of the next one",
-        lambda d, s: d.theirs == 1 and _has_stepped_down(d, s), diverges=True),
+        lambda d, s: d.theirs == 1 and _has_left_a_fast_batch(s), diverges=True),
 ]
 # fmt: on
