@@ -148,8 +148,8 @@ _decoder = json.JSONDecoder(
     object_pairs_hook=JsonObject, parse_int=_integer, parse_constant=_no_constant
 )
 _plain_decoder = json.JSONDecoder(parse_constant=_no_constant)
-#: what :func:`decode` converts in its own way: an escape, or a number that may be too large
-_SPECIAL = re.compile(rb"\\u|[0-9]{20}")
+#: what :func:`decode` converts in its own way: a surrogate, or a number that may be too large
+_SPECIAL = re.compile(rb"\\u[dD]|[0-9]{20}")
 #: replaces bytes that are not UTF-8, which ``surrogateescape`` decodes to these characters
 _NOT_UTF8 = dict.fromkeys(range(0xDC80, 0xDD00), "\ufffd")
 #: An escape, or a surrogate pair of two escapes. The group matches an unpaired surrogate.

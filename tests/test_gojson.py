@@ -235,8 +235,11 @@ def test_empty_members_are_omitted() -> None:
         b'{"a":NaN}',
         b"[" * 100_000,
         b"",
+        rb'{"a.\u003e": "\u0000\\u00e9"}',
+        rb'"\u00"',
+        rb'"\uD800"',
     ],
-    ids=range(9),
+    ids=range(12),
 )
 def test_plain_decoding_gives_the_same_values_and_errors(raw: bytes) -> None:
     def outcome(read: Callable[[bytes], Any]) -> str:
