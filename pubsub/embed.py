@@ -89,6 +89,11 @@ class EmbeddedServer:
         return self._first_url("monitoring", "http_port")
 
     @property
+    def mqtt_url(self) -> str:
+        """The URL for devices, with ``mqtt={"listen": "127.0.0.1:-1"}`` or another address."""
+        return self._first_url("mqtt", "mqtt")
+
+    @property
     def listeners(self) -> Mapping[str, Sequence[str]]:
         """The URLs by their kind, as in the ports file: ``nats``, ``websocket``, ``cluster``…"""
         if self._listeners is None:
@@ -96,7 +101,7 @@ class EmbeddedServer:
         return self._listeners
 
     def _first_url(self, kind: str, option: str) -> str:
-        if not self.listeners[kind]:
+        if not self.listeners.get(kind):
             raise PubSubError(f"the server has no such listener: set {option}")
         return self.listeners[kind][0]
 

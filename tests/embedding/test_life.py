@@ -364,7 +364,7 @@ def test_many_devices_leave_no_thread_behind():
 
         before = os.listdir("/proc/self/task")
         with serve(jetstream=True, mqtt={"listen": "127.0.0.1:-1"}) as server:
-            address = "127.0.0.1", int(server.listeners["mqtt"][0].rpartition(":")[2])
+            address = "127.0.0.1", int(server.mqtt_url.rpartition(":")[2])
             devices = [socket.create_connection(address) for _ in range(50)]
             for device in devices:
                 device.sendall(b"\x10\x0c\0\4MQTT\4\2\0\0\0\0" b"\x82\6\0\1\0\1t\0")
