@@ -113,6 +113,7 @@ ROWS = (
     _memory("age-memory", "memory", _AGING),
     _restart("ids-restart", _IDS, streams.restart_ids),
     _filling("sources", "100,000 messages through them", _SOURCES, 5, touches_all=False),
+    Row("sources-runs", "the same in runs of 100", _SOURCES, streams.runs_through_sources, False),
     # nats-server does other work at its first restart than at further ones
     replace(_restart("sources-restart", _SOURCES, streams.restart_sources), fills=True),
     _filling("churn", "create and drop them", _CHURN),

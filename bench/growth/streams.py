@@ -28,6 +28,7 @@ __all__ = [
     "restart_log",
     "restart_sources",
     "restore",
+    "runs_through_sources",
     "through_sources",
 ]
 
@@ -190,10 +191,10 @@ def restart_ids(site: Site) -> float:
     return site.restart(repeat)
 
 
-def _pass_through(site: Site, count: int) -> None:
-    """Publish to the sources in turn, and wait until their messages have arrived."""
+def _pass_through(site: Site, count: int, run: int = 1) -> None:
+    """Publish ``run`` messages to each source in turn, and wait until all have arrived."""
     total = site.state("ALL")["messages"] + count
-    site.api.store(b"S%d.a" % (number % site.size) for number in range(count))
+    site.api.store(b"S%d.a" % (number // run % site.size) for number in range(count))
     end = time.monotonic() + _PATIENCE
     while time.monotonic() < end:
         # asking for the info of a stream with many sources would cost more
@@ -217,6 +218,11 @@ def through_sources(site: Site) -> float:
     site.add_stream("ALL", sources=[{"name": f"S{number}"} for number in range(site.size)])
     _pass_through(site, site.size)
     return site.cost(lambda: _pass_through(site, site.part_of(100_000)))
+
+
+def runs_through_sources(site: Site) -> float:
+    """The same again, in runs: so both sizes need the same number of commits."""
+    return site.cost(lambda: _pass_through(site, site.part_of(100_000), run=100))
 
 
 def restart_sources(site: Site) -> float:
