@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pubsub.jetstream.names import MQTT_STATE
 from pubsub.values.digests import short_hash
 
 __all__ = [
@@ -15,7 +16,7 @@ __all__ = [
     "address",
 ]
 
-STATE_STREAM = "$MQTT_state"
+STATE_STREAM = MQTT_STATE
 RETAINED_STREAM = "$MQTT_rmsgs"
 
 #: The prefixes for the copies of a message, as in nats-server: with QoS 1 or 2, and with RETAIN.

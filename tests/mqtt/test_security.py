@@ -74,7 +74,7 @@ def test_nats_clients_neither_read_nor_forge_what_servers_send(start: Start, rou
     while (subject := nats.receive()[0]) != "last":
         assert not subject.startswith("$MQTT.")
     assert "error" not in other.request("$JS.API.STREAM.CREATE.S", {"name": "S"})
-    for rest in ("msgs.t", "rmsgs.t", "store.x", "JSA.x.c.1"):
+    for rest in ("msgs.t", "rmsgs.t", "state", "store.x", "JSA.x.c.1"):
         subject = f"$MQTT.{rest}"
         other.publish(subject, b"forged")
         other.publish("$JS.API.INFO", b"", reply=subject)

@@ -55,6 +55,23 @@ def test_a_cluster_is_one_broker_and_outlives_its_servers(cluster: list[Site]) -
     assert "$G" in second.page("mqttz")["unavailable"]
 
 
+def test_a_server_that_does_not_confirm_a_changed_stream_is_logged(cluster: list[Site]) -> None:
+    def can_pause(site: Site) -> bool:
+        page = site.page("jsz")
+        leads = page["meta_cluster"]["leader"] == site.page("varz")["server_name"]
+        return not leads and "sessions" not in site.figures()
+
+    *others, silent = sorted(cluster, key=can_pause)
+    nats, avoided = others[0].nats(), silent.page("varz")["server_name"]
+    created = (nats.request(f"$JS.API.STREAM.CREATE.S{n}", {"name": f"S{n}"}) for n in range(50))
+    config = next(each["config"] for each in created if each["cluster"]["leader"] != avoided)
+    silent.server.pause()
+    subject = f"$JS.API.STREAM.UPDATE.{config['name']}"
+    assert "error" not in nats.request(subject, config | {"subjects": ["new"]})
+    wait_for(lambda: any("PUBACKs may not wait" in each.server.log for each in others), "the line")
+    silent.server.resume()
+
+
 def test_a_device_stays_connected_while_its_store_restarts(
     start: Start, free_port: Callable[[], int]
 ) -> None:

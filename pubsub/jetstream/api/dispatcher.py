@@ -18,6 +18,7 @@ from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.names import MQTT_STATE
 from pubsub.jetstream.streams.work import StreamWork
 from pubsub.steps import NOTICEABLE, report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
@@ -355,12 +356,23 @@ class Dispatcher:
         """Call a function when the PUBACKs of all servers wait for a stream as it is now."""
         account = self.account
         # a single server has told its store, its workers and its leaf nodes already
-        is_single = self._router is None and "$MQTT_state" in account.streams
-        if is_single or stream.startswith("$MQTT_") or not account.has_stream("$MQTT_state"):
+        is_single = self._router is None and MQTT_STATE in account.streams
+        if is_single or stream.startswith("$MQTT_") or not account.has_stream(MQTT_STATE):
             then()
             return
+
+        def unconfirmed(failure: Failure) -> None:
+            if account.faults.admits((account.name, stream)):
+                self._log.warn(
+                    "Stream {account} > {stream} has changed, but not all servers with MQTT clients"
+                    " have confirmed that: for a moment, their PUBACKs may not wait for it",
+                    account=account.name,
+                    stream=stream,
+                )
+
         subject = f"$MQTT.store.streams.{account.scope}".encode()
-        account.client.request(subject, stream.encode(), _MQTT_WAIT).addBoth(lambda _: then())
+        informed = account.client.request(subject, stream.encode(), _MQTT_WAIT)
+        informed.addErrback(unconfirmed).addCallback(lambda _: then())
 
     def _not_stored(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
         """Answer with an error if the changes that the request made were lost."""

@@ -14,6 +14,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.names import MQTT_STATE
 from pubsub.jetstream.store.changes import existing
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.indexed import IndexedStream
@@ -198,6 +199,9 @@ class Retention:
 
     def apply_limits(self) -> Steps[None]:
         """Remove all messages that exceed the limits, in steps, after the limits have changed."""
+        if self._stream.config.name == MQTT_STATE and self._stream.config.mirror is None:
+            # its oldest messages are sessions; its service refuses new ones at ``max_bytes``
+            return
         most = self._stream.config.max_msgs_per_subject
 
         def add_subject(subject: bytes, state: SubjectState) -> None:

@@ -16,7 +16,7 @@ from pubsub.errors import BadSubjectTransform
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.limits import MAX_SEQ, ServerLimits
-from pubsub.jetstream.names import MAX_NAME, is_valid_name
+from pubsub.jetstream.names import MAX_NAME, MQTT_STATE, is_valid_name
 from pubsub.jetstream.origins.rules import FindStream, check_origins
 from pubsub.jetstream.patterns import PatternTree, in_parts
 from pubsub.jetstream.streams.config import (
@@ -80,6 +80,19 @@ class _Rule(NamedTuple):
     problem: Problem = errors.STREAM_INVALID_CONFIG
 
 
+def _harms_sessions(config: StreamConfig) -> bool:
+    """Whether the stream of MQTT would lose records, get foreign ones, or ignore a field."""
+    if config.name != MQTT_STATE or config.mirror is not None:
+        return False
+    limits = config.max_msgs, config.max_msgs_per_subject, config.max_age, config.max_msg_size
+    return (
+        max(limits) > 0
+        or config.retention != LIMITS
+        or any((config.sealed, config.sources, config.subject_transform, config.republish))
+        or tuple(config.subjects) != ("$MQTT.state",)
+    )
+
+
 _NAME_TEXT = "stream name is required and can not contain '.', '*', '>', '\\', '/'"
 
 #: rules that are checked before the defaults are filled in
@@ -103,6 +116,12 @@ _FORM: tuple[_Rule, ...] = (
     _Rule(lambda c: c.max_age < 0, "max age can not be negative"),
     _Rule(lambda c: 0 < c.max_age < _SHORTEST, "max age needs to be >= 100ms"),
     _Rule(lambda c: c.first_seq > MAX_SEQ, f"first sequence must not exceed {MAX_SEQ}"),
+    _Rule(
+        _harms_sessions,
+        "the stream of MQTT sessions needs the subject $MQTT.state and limits retention, and allows"
+        " no seal, sources, transform, republish, or limit on messages except max_bytes; see the"
+        " mqtt options session_expiry and max_queued",
+    ),
 )
 
 #: rules that are checked with the defaults

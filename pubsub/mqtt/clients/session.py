@@ -380,6 +380,8 @@ class ClientSession:
         if client.is_accepted and not is_known and len(channel.notes) < _DISCARDS:
             seq = channel.committed_before(self._arrived - _SIMULTANEOUS)
             channel.note("discard", self.client_id, seq if self._has_others else _ANY_EPOCH)
+        elif client.is_accepted and not is_known:
+            client.log(LogLevel.warn, "Too many clean starts wait: an earlier session may stay")
         self.is_closed = True
         self.account.remove(self)
         client.context.deadlines.cancel(self._deadline)

@@ -63,9 +63,9 @@ class SessionIntake:
 
     def begin(self) -> None:
         """Read what is the same for all messages of a step."""
-        stream, config = self._stream, self._stream.config
+        stream = self._stream
         self._now, self._is_in_doubt = stream.now(), stream.commits.is_in_doubt
-        self._space = stream.account.free_space(config.storage, config.num_replicas)
+        self._space = self._state.free_space()
 
     def receive_run(self, batch: Batch) -> bool:
         """Process the first messages of a batch in compiled code; return whether it took any."""

@@ -25,9 +25,10 @@ from itertools import chain, count
 from math import inf
 from typing import TYPE_CHECKING, Any
 
+from twisted.logger import Logger
+
 from pubsub.config.options import MqttOptions
 from pubsub.connection.deadlines import Deadlines
-from pubsub.jetstream.errors import ApiError
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
 from pubsub.mqtt.encoding import pack_ids, unpack_ids, unpack_texts
 from pubsub.mqtt.names import LONGEST_QUEUED
@@ -51,6 +52,8 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
 
 __all__ = ["SessionStore"]
+
+_log = Logger()
 
 #: about the bytes of the records of a new session
 _RECORDS = 256
@@ -112,14 +115,11 @@ class SessionStore:
     def _milliseconds(self) -> int:
         return self.stream.now() // 1_000_000
 
-    def has_space(self, size: int) -> bool:
-        """Whether the limits of the account and the disk allow so many more bytes."""
-        config = self.stream.config
-        try:
-            self.stream.account.check_space(config.storage, size, config.num_replicas)
-        except ApiError:
-            return False
-        return True
+    def free_space(self) -> int:
+        """The bytes that the limits of the stream, the account and the disk still allow."""
+        stream, config = self.stream, self.stream.config
+        free: int = stream.account.free_space(config.storage, config.num_replicas)
+        return min(free, config.max_bytes - stream.store.size) if config.max_bytes > 0 else free
 
     # the life of a session
 
@@ -226,7 +226,7 @@ class SessionStore:
             return Reason.SESSION_TAKEN_OVER if known.since > request.epoch else 0
         if request.expiry and not (known is not None and known.name):
             is_full = 0 < request.max_sessions <= len(self.named)
-            if is_full or not self.has_space(_RECORDS + len(request.client_id)):
+            if is_full or _RECORDS + len(request.client_id) > self.free_space():
                 return Reason.QUOTA_EXCEEDED
         return 0
 
@@ -328,7 +328,11 @@ class SessionStore:
     def _hold_will(
         self, server: bytes, cid: int, session: StoredSession, will: WillMessage, durably: bool
     ) -> None:
-        durably = durably and self.has_space(_RECORDS + len(will.payload))
+        if durably and _RECORDS + len(will.payload) > self.free_space():
+            durably = False
+            if self.stream.may_log():
+                text = "Account {account}: JetStream is full, so an MQTT will is only in memory"
+                _log.warn(text, account=self.stream.account.name)
         self.wills.hold(server, cid, session.client_id, will, durably=durably)
 
     def end(self, session: StoredSession) -> None:
@@ -476,7 +480,7 @@ class SessionStore:
     ) -> None:
         """Queue retained messages, unless that was done before."""
         session, texts = attachment.session, iter(unpack_texts(*packed))
-        if packed[1] and not self.has_space(len(packed[1])):
+        if packed[1] and len(packed[1]) > self.free_space():
             self.expel(attachment, Reason.QUOTA_EXCEEDED)
             return
         if self.readings.advance(session.name, number, position):
