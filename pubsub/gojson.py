@@ -148,8 +148,8 @@ _decoder = json.JSONDecoder(
     object_pairs_hook=JsonObject, parse_int=_integer, parse_constant=_no_constant
 )
 _plain_decoder = json.JSONDecoder(parse_constant=_no_constant)
-#: what :func:`decode` converts in its own way: a surrogate, or a number that may be too large
-_SPECIAL = re.compile(rb"\\u[dD]|[0-9]{20}")
+#: Lets plain searches find surrogates and long numbers. A pattern takes longer than decoding.
+_ALIKE = bytes.maketrans(b"D123456789", b"d000000000")
 #: replaces bytes that are not UTF-8, which ``surrogateescape`` decodes to these characters
 _NOT_UTF8 = dict.fromkeys(range(0xDC80, 0xDD00), "\ufffd")
 #: An escape, or a surrogate pair of two escapes. The group matches an unpaired surrogate.
@@ -188,7 +188,9 @@ def decode(raw: bytes) -> Any:
 def decode_plain(raw: bytes) -> Any:
     """The same as :func:`decode`, but its objects may be plain dictionaries. Most texts need no
     Python call for each value then."""
-    if _SPECIAL.search(raw) is None:
+    # :func:`decode` has its own way with surrogates, and with numbers that may be too large
+    alike = raw.translate(_ALIKE)
+    if b"\\ud" not in alike and b"0" * 20 not in alike:
         try:
             text = raw.decode()
             value, end = _plain_decoder.raw_decode(text)
