@@ -7,7 +7,7 @@ from pubsub.wire.mqtt.packets import name_of
 from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
 from pubsub.wire.mqtt.topics import MAX_LEVELS
 
-__all__ = ["bad_alias", "check_levels", "not_committed", "wrong_packet"]
+__all__ = ["bad_alias", "check_levels", "not_committed", "too_large", "wrong_packet"]
 
 
 def bad_alias(alias: int, highest: int) -> MqttFault:
@@ -26,6 +26,14 @@ def check_levels(subject: bytes) -> None:
 def wrong_packet(kind: int, packet_id: int) -> MqttFault:
     """A packet does not continue the exchange that has its id."""
     return protocol_error(f"unexpected {name_of(kind)} with the packet id {packet_id}")
+
+
+def too_large(subject: bytes) -> ClientFault:
+    """A message is left out, as the standard requires. The client is not told."""
+    return ClientFault(
+        f"A message on {go_quote(subject[:256])} exceeds the client's Maximum Packet Size,"
+        " and is left out; further ones are not logged for this connection"
+    )
 
 
 def not_committed(cause: bytes, closes: bool) -> ClientFault:

@@ -248,6 +248,9 @@ def test_a_packet_above_the_clients_maximum_is_left_out(fleet: Fleet) -> None:
     device.subscribe(b"a")
     assert device.say(publish(b"a", b"xy", v5=b"") + publish(b"a", v5=b"")) == b"\x30\5\0\1a\0x"
     assert device.say(publish(b"a", b"xy", QOS1, v5=b"")) == ack(PUBACK)
+    assert [(each.closes, "Maximum Packet Size" in str(each)) for each in device.faults] == [
+        (False, True)
+    ]
 
 
 def test_a_stored_subscription_gets_only_what_the_store_does_not_have(fleet: Fleet) -> None:

@@ -14,6 +14,7 @@ cdef class MqttOutput:
     cdef int most_in_flight
     cdef int most_aliases_out
     cdef size_t max_packet_out
+    cdef bint has_left_out
     cdef object filters
     cdef bint may_overlap
     # the last arguments and result of ``matching``

@@ -12,7 +12,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport UINT32_MAX, int64_t
 from libc.string cimport memchr, memcmp, memcpy
 
-from pubsub.router.mqtt_faults import wrong_packet
+from pubsub.router.mqtt_faults import too_large, wrong_packet
 from pubsub.router.mqtt_filters import PARENT
 from pubsub.wire.mqtt.packets import name_of
 
@@ -433,6 +433,9 @@ cdef inline bint write_packet(
         body += varint_size(properties)
     cdef size_t size = 1 + varint_size(body) + body
     if size > client.max_packet_out:
+        if not client.has_left_out:
+            client.has_left_out = True
+            (<object>conn.handler).fault(too_large(message.subject.data[:message.subject.size]))
         return False
     if payload.size <= WHOLE_FRAME:
         at = reserve(conn, size)

@@ -20,7 +20,7 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.errors import SlowConsumer
-from pubsub.router.mqtt_faults import wrong_packet
+from pubsub.router.mqtt_faults import too_large, wrong_packet
 from pubsub.router.mqtt_filters import NOT_OWN, PARENT, MqttFilters, grant_of
 from pubsub.router.mqtt_interfaces import Grant, IMqttHandler, MqttSettings
 from pubsub.router.python.delivery import stall_limit, stall_publisher, traced_payload
@@ -86,6 +86,7 @@ class MqttOutput:
         self._window: dict[int, tuple[int, int]] = {}
         self._last_id = 0
         self._held: deque[_Outgoing] = deque()
+        self._has_left_out = False
         self._aliases_out: dict[bytes, int] = {}
         #: for the handler; None if no acknowledgement has arrived since the last report
         self._events: list[tuple[int, int, int]] | None = None
@@ -218,6 +219,9 @@ class MqttOutput:
         named = b"" if known else topic
         head = publish_head(outgoing.flags, named, packet_id, properties, len(payload))
         if len(head) + len(payload) > min(settings.max_packet_out or MAX_VARINT, MAX_VARINT):
+            if not self._has_left_out:
+                self._has_left_out = True
+                link.handler.fault(too_large(outgoing.subject))
             return -1
         if alias:
             self._aliases_out[topic] = alias
