@@ -121,7 +121,7 @@ class Row(NamedTuple):
     measure: Callable[[Runs, Row, Server], Figures] = Runs.plain
     #: the peer that lacks the feature, would take minutes, or has a row with another size
     without: str = ""
-    #: the most rounds, so that all rows take less than nine minutes; 0 for no limit
+    #: the most rounds, so that all rows take about ten minutes; 0 for no limit
     rounds: int = 3
 
 
