@@ -159,6 +159,12 @@ def _will_in_line(channel: StoreChannel, client_id: bytes, will: Any, cid: int) 
     channel.send(store_channel._Will(will, cid, inf))
 
 
+def _in_one_part(session: Any, items: Any, act: Any, then: Any) -> None:
+    session.client.pause_input(session.client.WAITING)
+    act(items)
+    then()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("server", ["nearby"], indirect=True)
 @pytest.mark.parametrize(
@@ -167,7 +173,7 @@ def _will_in_line(channel: StoreChannel, client_id: bytes, will: Any, cid: int) 
         (retained_messages, (retained, "_PAGE", 10**6)),
         (a_backlog, (queues, "_RUN", 10**6)),
         (many_filters, (packets, "_FILTERS_IN_A_STEP", 10**6)),
-        (many_filters, (subscriptions, "_PART", 10**6)),
+        (many_filters, (subscriptions, "_each_part", _in_one_part)),
         (many_wills, (store_channel, "TURN", 100)),
         (many_wills, (StoreChannel, "send_will", _will_in_line)),
     ],
