@@ -148,7 +148,7 @@ _decoder = json.JSONDecoder(
     object_pairs_hook=JsonObject, parse_int=_integer, parse_constant=_no_constant
 )
 _plain_decoder = json.JSONDecoder(parse_constant=_no_constant)
-#: Lets plain searches find surrogates and long numbers. A pattern takes longer than decoding.
+#: Lets plain searches find surrogates and long numbers. They are faster than a pattern.
 _ALIKE = bytes.maketrans(b"D123456789", b"d000000000")
 #: replaces bytes that are not UTF-8, which ``surrogateescape`` decodes to these characters
 _NOT_UTF8 = dict.fromkeys(range(0xDC80, 0xDD00), "\ufffd")

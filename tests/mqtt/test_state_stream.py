@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from tests.mqtt.conftest import Site, Start
+from tests.mqtt.device import LastWill
+from tests.patience import wait_for
 
 
 def _update(site: Site, **changes: object) -> Any:
@@ -64,3 +66,46 @@ def test_an_account_that_requires_max_bytes_creates_the_streams_itself(start: St
     site.offline("a", "t")
     assert site.device().publish("t", b"kept", retain=True) == 0
     assert site.session("a").payloads(1) == [b"kept"]
+
+
+def test_the_stream_cannot_be_created_so_that_a_purge_removes_sessions(site: Site) -> None:
+    nats, subject = site.nats(), "$JS.API.STREAM.CREATE.$MQTT_state"
+    config = {"subjects": ["$MQTT.state"], "deny_delete": True, "deny_purge": True}
+    for name, value in {
+        "deny_delete": False,
+        "deny_purge": False,
+        # these two turn ``deny_purge`` off
+        "allow_msg_schedules": True,
+        "subject_delete_marker_ttl": 10**9,
+    }.items():
+        answer = nats.request(subject, {"name": "$MQTT_state", **config, name: value})
+        assert "MQTT sessions" in answer["error"]["description"]
+
+
+def test_an_imported_message_does_not_displace_sessions(start: Start) -> None:
+    site = start("""no_auth_user: a, accounts {
+        A { jetstream: enabled, users: [{user: a, password: secret}]
+            imports: [{stream: {account: B, subject: x}, to: "$MQTT.state"}] }
+        B { users: [{user: b, password: secret}], exports: [{stream: x}] }
+    }""")
+    site.offline("a", "t")
+    assert "error" not in _update(site, max_bytes=1000)
+    other, nats = site.nats("b"), site.nats()
+    other.publish("x", bytes(950))
+    last = "$JS.API.STREAM.MSG.GET.$MQTT_state", {"last_by_subj": "$MQTT.state"}
+    wait_for(lambda: "message" in nats.request(*last), "the imported message")
+    site.crash()
+    assert site.session("a").present
+
+
+def test_a_full_stream_keeps_its_sessions_under_a_new_leader(cluster: list[Site]) -> None:
+    site, _, leader = sorted(cluster, key=lambda each: "sessions" in each.figures())
+    site.offline("a", "t")
+    assert site.device().publish("t", bytes(2000)) == 0
+    assert "error" in _update(site, max_msgs=1)
+    assert "error" not in _update(site, max_bytes=1000)
+    assert site.device(version=5, will=LastWill("will")).publish("t") == 0x80
+    wait_for(lambda: "will is only in memory" in leader.server.log, "the line")
+    leader.server.kill()
+    wait_for(site.has_sessions, "the next leader")
+    assert site.session("a").payloads(1) == [bytes(2000)]

@@ -175,10 +175,15 @@ class Retention:
     def _is_full(self) -> bool:
         """Whether the oldest messages have to be removed."""
         config, store = self._stream.config, self._stream.store
-        return config.discard != NEW and bool(
+        is_over = config.discard != NEW and bool(
             0 < config.max_msgs < store.messages
             or (0 < config.max_bytes < store.size and store.messages)
         )
+        return is_over and not self._has_sessions()
+
+    def _has_sessions(self) -> bool:
+        """Whether the oldest messages are MQTT sessions. Their service refuses new ones instead."""
+        return self._stream.config.name == MQTT_STATE and self._stream.config.mirror is None
 
     def _share(self, excess: int) -> int:
         """How many of the messages that are too many to remove while others are stored.
@@ -199,8 +204,7 @@ class Retention:
 
     def apply_limits(self) -> Steps[None]:
         """Remove all messages that exceed the limits, in steps, after the limits have changed."""
-        if self._stream.config.name == MQTT_STATE and self._stream.config.mirror is None:
-            # its oldest messages are sessions; its service refuses new ones at ``max_bytes``
+        if self._has_sessions():
             return
         most = self._stream.config.max_msgs_per_subject
 

@@ -88,6 +88,8 @@ def _harms_sessions(config: StreamConfig) -> bool:
     return (
         max(limits) > 0
         or config.retention != LIMITS
+        or not (config.deny_delete and config.deny_purge)
+        or any((config.allow_msg_schedules, config.subject_delete_marker_ttl))
         or any((config.sealed, config.sources, config.subject_transform, config.republish))
         or tuple(config.subjects) != ("$MQTT.state",)
     )
@@ -118,9 +120,9 @@ _FORM: tuple[_Rule, ...] = (
     _Rule(lambda c: c.first_seq > MAX_SEQ, f"first sequence must not exceed {MAX_SEQ}"),
     _Rule(
         _harms_sessions,
-        "the stream of MQTT sessions needs the subject $MQTT.state and limits retention, and allows"
-        " no seal, sources, transform, republish, or limit on messages except max_bytes; see the"
-        " mqtt options session_expiry and max_queued",
+        "the stream of MQTT sessions needs the subject $MQTT.state, limits retention, deny_delete"
+        " and deny_purge, and allows no seal, sources, transform, republish, schedules, markers, or"
+        " limit on messages except max_bytes; see the mqtt options session_expiry and max_queued",
     ),
 )
 
