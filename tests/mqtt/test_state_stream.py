@@ -9,10 +9,10 @@ from tests.mqtt.device import LastWill
 from tests.patience import wait_for
 
 
-def _update(site: Site, **changes: object) -> Any:
+def _update(site: Site, stream: str = "$MQTT_state", **changes: object) -> Any:
     nats = site.nats()
-    config = nats.request("$JS.API.STREAM.INFO.$MQTT_state")["config"]
-    return nats.request("$JS.API.STREAM.UPDATE.$MQTT_state", config | changes)
+    config = nats.request(f"$JS.API.STREAM.INFO.{stream}")["config"]
+    return nats.request(f"$JS.API.STREAM.UPDATE.{stream}", config | changes)
 
 
 def test_no_update_removes_sessions_or_mixes_other_messages_in(site: Site) -> None:
@@ -39,6 +39,23 @@ def test_no_update_removes_sessions_or_mixes_other_messages_in(site: Site) -> No
         assert device.present
         assert device.payloads(1) == [b"kept"]
     assert all("MQTT sessions" in each["error"]["description"] for each in answers)
+
+
+def test_no_update_brings_replaced_retained_messages_back(site: Site) -> None:
+    device = site.device()
+    device.publish("t/a", b"old", retain=True)
+    changes = [
+        {"discard": "new", "discard_new_per_subject": True},
+        {"discard_new_per_subject": False, "max_msgs_per_subject": -1},
+        {"max_msgs_per_subject": 2},
+    ]
+    answers = [_update(site, "$MQTT_rmsgs", **each) for each in changes]
+    assert "error" not in _update(site, "$MQTT_rmsgs", max_age=3600 * 10**9)
+    device.publish("t/a", b"new", retain=True)
+    device.publish("t/b", b"last", retain=True)
+    device.subscribe("t/+")
+    assert device.payloads(2) == [b"new", b"last"]
+    assert all("retained MQTT" in each["error"]["description"] for each in answers)
 
 
 def test_max_bytes_refuses_new_messages_and_removes_none(site: Site) -> None:

@@ -95,6 +95,15 @@ def _harms_sessions(config: StreamConfig) -> bool:
     )
 
 
+def _keeps_old_retained(config: StreamConfig) -> bool:
+    """Whether MQTT's subscribers would get retained messages that were replaced or deleted."""
+    return (
+        config.name == "$MQTT_rmsgs"
+        and "$MQTT.rmsgs.>" in config.subjects
+        and (config.max_msgs_per_subject != 1 or config.discard_new_per_subject)
+    )
+
+
 _NAME_TEXT = "stream name is required and can not contain '.', '*', '>', '\\', '/'"
 
 #: rules that are checked before the defaults are filled in
@@ -123,6 +132,11 @@ _FORM: tuple[_Rule, ...] = (
         "the stream of MQTT sessions needs the subject $MQTT.state, limits retention, deny_delete"
         " and deny_purge, and allows no seal, sources, transform, republish, schedules, markers, or"
         " limit on messages except max_bytes; see the mqtt options session_expiry and max_queued",
+    ),
+    _Rule(
+        _keeps_old_retained,
+        "the stream of retained MQTT messages needs max_msgs_per_subject 1, without"
+        " discard_new_per_subject",
     ),
 )
 
