@@ -143,7 +143,11 @@ cdef class RecordReader:
         data = None if held is None else held.read(place, wanted)
         try:
             if data is None:
-                descriptor = files.descriptor(self.log.segments[place >> 32].path)
+                segment = self.log.segments[place >> 32]
+                if offset + size <= <uint64_t>segment.size:
+                    # After the entries come zeros, or the end of the file and so a second call.
+                    wanted = min(wanted, <size_t>(<uint64_t>segment.size - offset))
+                descriptor = files.descriptor(segment.path)
                 if files.disk.distant and files.disk.fetch(descriptor, wanted, offset) is not None:
                     # the Python code waits for it
                     return 0

@@ -13,6 +13,7 @@ from pubsub.jetstream.consumers import push
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.native.client import Client
+from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
 from tests.router.recording import native_backend
 
@@ -162,3 +163,18 @@ def test_a_large_pull_request_is_served_in_several_turns() -> None:
     assert 0 < len(client.replies()) <= 2048
     world.advance()
     assert world.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 5000
+
+
+def test_a_consumer_at_the_end_reads_only_the_new_entries(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = _start(native_backend())
+    world.stream()
+    world.consumer()
+    client = Client(world)
+    client.subscribe("a.x")
+    client.pull("a.x", batch=1000)
+    sizes, read = [], TestDisk.read
+    monkeypatch.setattr(TestDisk, "read", lambda *given: sizes.append(given[2]) or read(*given))
+    _publish(world, 10)
+    assert len(client.replies()) == 10
+    assert len(sizes) == 1
+    assert sizes[0] < 1000
