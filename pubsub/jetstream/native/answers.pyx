@@ -83,12 +83,21 @@ cdef class PackedAnswers:
 
     def send(self):
         """Publish the answers."""
+        if self.end:
+            self.publish_all(NULL, 0)
+            self.outlet.flush_later()
+
+    def send_now(self):
+        """Publish the answers, forget them, and flush. The caller must not be the router."""
         self.publish_all(NULL, 0)
+        self.end = 0
+        self.link.router.flush()
 
     def send_all(self, bytes answer not None):
         """Publish the same answer to all publishers, instead of the collected ones."""
         cdef bytes text = answer + b"\r\n"
         self.publish_all(text, <int>len(answer))
+        self.outlet.flush_later()
 
     cdef int publish_all(self, const char* text, int length) except -1:
         """Publish the collected answers, or the same text for each."""
@@ -116,5 +125,4 @@ cdef class PackedAnswers:
                 n = write_number(digits, answer.seq)
                 memcpy(digits + n, b"}\r\n", 3)
                 send(conn, reply, answer.rlen, body, head + n + 1)
-        self.outlet.flush_later()
         return 0

@@ -72,7 +72,7 @@ class StreamContext:
         self.notices = Notices(account.slices, self.filters, self.arrivals)
         self.work = StreamWork(account.slices)
         #: The last durable sequence: consumers may deliver messages up to here. It rises only when
-        #: the commit of these messages and all earlier commits have ended.
+        #: these messages are durable, and all earlier commits have ended.
         self.visible = store.last_seq
         self.closed = False
         #: whether :meth:`_announce_purge` is waiting to begin

@@ -185,13 +185,26 @@ class Intake:
         before = stream.store.last_seq
         stream.commits.hold()
         try:
-            self._confirm((self.compiled or self).store_all(batch, now, end), before)
+            compiled = self.compiled
+            answers = (compiled or self).store_all(batch, now, end)
+            is_awaited = self._confirm(answers, before)
         finally:
             stream.commits.flush()
             if not stream.closed:
                 # after the commit has begun, so that the disk works meanwhile
                 stream.count()
+        if is_awaited and compiled is not None:
+            answer = partial(self._answer_now, answers, stream.store.last_seq)
+            stream.commits.call_first(answer, own=2)
         return self.held and self._store_held(self.held)
+
+    def _answer_now(self, answers: Any, seq: int) -> bool:
+        """Send answers ahead of the two calls that :meth:`_confirm` has planned; return whether
+        these have nothing left to do. The commit ends while the answers travel."""
+        # a publisher in this process may ask for its message at once
+        self._stream.visible = seq
+        answers.send_now()
+        return not self._stream.readers
 
     def _wait(self, replication: IReplication) -> Steps[None]:
         """Wait for the followers, and refuse the messages for which there is no room meanwhile."""
@@ -214,14 +227,18 @@ class Intake:
                 if reply and not stream.config.no_ack:
                     stream.outlet.publish(reply, answer, headers=code)
 
-    def _confirm(self, answers: Answers, before: int) -> None:
-        """Send the answers when the messages after the sequence ``before`` are durable."""
+    def _confirm(self, answers: Answers, before: int) -> bool:
+        """Send the answers when the messages after the sequence ``before`` are durable; return
+        whether there are both messages and answers."""
         stream = self._stream
-        if stream.store.last_seq != before:
+        has_stored: bool = stream.store.last_seq != before
+        if has_stored:
             stream.appended()
             self.scheduler.mark()
-        if answers and not stream.config.no_ack:
-            stream.commits.after(answers.send, partial(self._refuse, answers))
+        if not answers or stream.config.no_ack:
+            return False
+        stream.commits.after(answers.send, partial(self._refuse, answers))
+        return has_stored
 
     def _store_held(self, held: _Held) -> Steps[None]:
         stream = self._stream

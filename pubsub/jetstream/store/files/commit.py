@@ -140,6 +140,8 @@ class GroupCommit:
         self._work: Sequence[SyncWork] = ()
         #: the stream that had the last sync for itself, while no other commit waited
         self._alone: Committed | None = None
+        #: see :meth:`call_first`; only during a sync
+        self._first: Callable[[], object] | None = None
         # streams that commit in the same turn share the sync
         self._soon = EndOfTurnCall(clock, self._begin)
         #: begins the next sync when the interval is over
@@ -198,6 +200,12 @@ class GroupCommit:
         if not self._syncing:
             self._soon.plan()
         return done
+
+    def call_first(self, stream: Committed, callback: Callable[[], object]) -> None:
+        """See :meth:`pubsub.jetstream.store.files.stream.FileStream.call_first`."""
+        is_alone = self._begins_early and len(self._group) == 1 and stream in self._group
+        if is_alone and stream.log.is_covered and not self._refused:
+            self._first = callback
 
     def refuse(self, stream: Committed) -> Deferred[None]:
         """Fails after the earlier commits have ended, because the stream could not write."""
@@ -359,9 +367,16 @@ class GroupCommit:
 
         :param errors: the OSError of each stream, or ``None``; may be empty if there is none.
         """
+        seconds = self.clock.seconds() - self._began
+        first, self._first = self._first, None
+        # if other commits wait, their sync is more urgent
+        if first is not None and not (errors or self._distrusted or self._waiting):
+            try:
+                first()
+            except Exception:  # noqa: BLE001  the commits have to end
+                _log.failure("A call after a sync failed")
         self._syncing = False
         group, self._group, self._work = self._group, {}, ()
-        seconds = self.clock.seconds() - self._began
         self.syncs.add(seconds if seconds > 0 else 0.0)
         if seconds >= NOTICEABLE:
             report_operation("sync of streams", seconds, streams=len(group))

@@ -275,6 +275,13 @@ class FileStream(ReplicatedStream):
             return self._group.refuse(self)
         return succeed(None) if self.log.is_synced else self._group.commit(self)
 
+    def call_first(self, callback: Callable[[], object]) -> None:
+        """Call a function as soon as the last commit is on disk, before its Deferred fires.
+
+        This is only a shortcut: there is no call if the disk has other work, or has failed.
+        """
+        self._group.call_first(self, callback)
+
     def _changes(self) -> tuple[int, int]:
         """A value that differs after each change."""
         return self.log.entry, self._index.freed
