@@ -116,7 +116,7 @@ ROWS = (
     Row("sources-runs", "the same in runs of 100", _SOURCES, streams.runs_through_sources, False),
     # nats-server does other work at its first restart than at further ones
     replace(_restart("sources-restart", _SOURCES, streams.restart_sources), fills=True),
-    _filling("churn", "create and drop them", _CHURN),
+    _filling("churn", "create and drop them", _CHURN, 3),
     _memory("churn-memory", "memory afterwards", _CHURN, touches_all=False),
     _filling("pending", "deliver them", _PENDING, 3),
     _memory("pending-memory", "memory", _PENDING),
