@@ -111,8 +111,7 @@ class JetStreamAccount:
         self.server_limits = server_limits
         self.client = client
         self.now = now
-        #: returns the hook that checks messages before they are stored, ``None`` if there is none
-        self.hook = hook
+        self._hook = hook
         self.slices = slices
         self.faults = faults
         self.usage = AccountUsage(limits)
@@ -185,6 +184,10 @@ class JetStreamAccount:
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
         if size > self.usage.free_space(storage, replicas):
             raise ApiError(errors.ACCOUNT_RESOURCES_EXCEEDED)
+
+    def hook(self) -> IStreamHook | None:
+        """The hook that checks messages before they are stored, ``None`` if there is none."""
+        return self._hook()
 
     def free_space(self, storage: str, replicas: int = 1) -> int:
         """The size of the largest message that :meth:`check_space` accepts."""
