@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import LastWill
 from tests.patience import wait_for
@@ -56,6 +58,20 @@ def test_no_update_brings_replaced_retained_messages_back(site: Site) -> None:
     device.subscribe("t/+")
     assert device.payloads(2) == [b"new", b"last"]
     assert all("retained MQTT" in each["error"]["description"] for each in answers)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"retention": "interest"}, {"subject_transform": {"src": ">", "dest": "other.>"}}],
+    ids=["retention", "transform"],
+)
+def test_no_update_loses_confirmed_retained_messages(site: Site, change: Any) -> None:
+    device = site.device()
+    answer = _update(site, "$MQTT_rmsgs", **change)
+    assert device.publish("t", b"kept", retain=True) == 0
+    last = {"last_by_subj": "$MQTT.rmsgs.t"}
+    assert "message" in site.nats().request("$JS.API.STREAM.MSG.GET.$MQTT_rmsgs", last)
+    assert "retained MQTT" in answer["error"]["description"]
 
 
 def test_max_bytes_refuses_new_messages_and_removes_none(site: Site) -> None:

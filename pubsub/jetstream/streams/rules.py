@@ -95,12 +95,14 @@ def _harms_sessions(config: StreamConfig) -> bool:
     )
 
 
-def _keeps_old_retained(config: StreamConfig) -> bool:
-    """Whether MQTT's subscribers would get retained messages that were replaced or deleted."""
+def _harms_retained(config: StreamConfig) -> bool:
+    """Whether MQTT's subscribers would miss retained messages, or get replaced ones."""
+    if config.name != "$MQTT_rmsgs" or "$MQTT.rmsgs.>" not in config.subjects:
+        return False
     return (
-        config.name == "$MQTT_rmsgs"
-        and "$MQTT.rmsgs.>" in config.subjects
-        and (config.max_msgs_per_subject != 1 or config.discard_new_per_subject)
+        config.max_msgs_per_subject != 1
+        or config.retention != LIMITS
+        or any((config.discard_new_per_subject, config.subject_transform))
     )
 
 
@@ -134,9 +136,9 @@ _FORM: tuple[_Rule, ...] = (
         " limit on messages except max_bytes; see the mqtt options session_expiry and max_queued",
     ),
     _Rule(
-        _keeps_old_retained,
-        "the stream of retained MQTT messages needs max_msgs_per_subject 1, without"
-        " discard_new_per_subject",
+        _harms_retained,
+        "the stream of retained MQTT messages needs max_msgs_per_subject 1 and limits retention,"
+        " and allows no discard_new_per_subject or transform",
     ),
 )
 
