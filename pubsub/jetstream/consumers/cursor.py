@@ -261,11 +261,27 @@ class Cursor:
 
     def _count(self) -> Steps[None]:
         """Count the messages to deliver in steps."""
-        with self._notices.promptly(self):
-            if self.selected is None:
-                self.recount()
-            else:
+        self.update()
+        if self.selected is None:
+            self.recount()
+        elif not self._count_subject(self.selected.literal):
+            with self._notices.promptly(self):
                 yield from self._count_selected(self.selected)
+
+    def _count_subject(self, subject: bytes) -> bool:
+        """Count without a search if all messages of the only subject are to be delivered, or none;
+        return whether that is so.
+
+        :param subject: empty if the filters can select several.
+        """
+        if not subject:
+            return False
+        state = self._store.subject_state(subject)
+        if state is not None and state.first < self.seq <= state.last:
+            return False
+        self.left = state.messages if state is not None and self.seq <= state.first else 0
+        self.counted, self._searched = max(self._store.last_seq, self.seq - 1), 0
+        return True
 
     def _count_selected(self, selected: SubjectFilter) -> Steps[None]:
         store = self._store

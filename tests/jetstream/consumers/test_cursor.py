@@ -15,6 +15,7 @@ from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams.arrivals import Arrivals
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.notices import Notices
+from pubsub.jetstream.streams.search import counts
 from pubsub.jetstream.streams.selection import Selection
 from pubsub.store_interfaces import StoreFailed
 from tests.finished import finished
@@ -146,3 +147,24 @@ def test_last_messages_return_when_a_purge_is_reverted() -> None:
     assert files.settle(stream.commit()).check(StoreFailed)
     cursor.reverted()
     assert _all(cursor) == [(2, 4), (3, 3), (4, 2), (5, 1)]
+
+
+@pytest.mark.parametrize("subject", ["a", "absent"])
+@pytest.mark.parametrize("start", range(1, 9))
+def test_one_subject_is_searched_only_from_a_start_amid_its_messages(subject, start, monkeypatch):
+    searches = []
+    monkeypatch.setattr(
+        "pubsub.jetstream.consumers.cursor.counts",
+        lambda *arguments: searches.append(arguments) or counts(*arguments),
+    )
+    stream = _stream(b"a", b"b", b"a", b"b", b"a", b"b")
+    stream.remove_before(2)
+    cursor = _cursor(
+        stream, filter_subject=subject, deliver_policy="by_start_sequence", opt_start_seq=start
+    )
+    assert len(searches) == (subject == "a" and start in (4, 5))
+    for _ in range(2):
+        stream.append(1, subject.encode(), b"", b"")
+    assert cursor.advance(8)
+    seqs = [seq for seq in ((3, 5, 7, 8) if subject == "a" else (7, 8)) if seq >= start]
+    assert _all(cursor) == [(seq, len(seqs) - at) for at, seq in enumerate(seqs)]
