@@ -17,7 +17,7 @@ changed, since the server may not be the leader any more.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeAlias, cast
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["CONFIRMED", "Commits"]
+__all__ = ["CONFIRMED", "Commits", "Waiting"]
 
 #: Seconds until changes are committed that no client waits for. A crash before the commit causes
 #: redeliveries.
@@ -50,7 +50,7 @@ CONFIRMED = 0.25
 
 #: A function to call after the commit, and one to call if the changes are lost. The first is
 #: ``None`` if the second is no answer, but reverts a change: then it cannot wait.
-_Waiting: TypeAlias = tuple[Callable[[], object] | None, Callable[[StoreFailed], object]]
+Waiting: TypeAlias = tuple[Callable[[], object] | None, Callable[[StoreFailed], object]]
 _CALLBACK = itemgetter(0)
 
 
@@ -58,7 +58,7 @@ def _ignore(failure: StoreFailed) -> None:
     """No client waits for an answer."""
 
 
-def _call_ahead(callback: Callable[[], bool], group: list[_Waiting], own: list[_Waiting]) -> None:
+def _call_ahead(callback: Callable[[], bool], group: list[Waiting], own: list[Waiting]) -> None:
     count = len(own)
     # before the call or during it, these may have been cancelled, and others added
     if group[:count] == own and callback() and group[:count] == own:
@@ -103,8 +103,8 @@ class Commits:
         self._changed = False
         self._touched = 0
         self._held = False
-        self._collecting: list[_Waiting] = []
-        self._under_way: deque[list[_Waiting]] = deque()
+        self._collecting: list[Waiting] = []
+        self._under_way: deque[list[Waiting]] = deque()
         self._due = DueCalls(slices, clock)
         self._soon = EndOfTurnCall(clock, self.flush)
         #: Outlasts a commit, as it is cheaper to postpone a timer than to replace it.
@@ -271,12 +271,18 @@ class Commits:
         """
         return self._failure if begun < self.failed_last else None
 
-    def flush(self) -> None:
-        """Commit the changes now."""
+    def flush(self, waiting: Iterable[Waiting] | None = None) -> None:
+        """Commit the changes now.
+
+        :param waiting: stands for a call of :meth:`changed`, and one of :meth:`after` for each
+            item. It is read after the store's write, so a generator does not keep the disk waiting.
+        """
         self._held = False
         if self._soon.is_planned:
             self._soon.cancel()
-        if not self._changed and not self._touched:
+        if waiting is not None:
+            self._changed = True
+        elif not self._changed and not self._touched:
             return
         if self.before_commit is not None:
             prepare, self.before_commit = self.before_commit, None
@@ -291,12 +297,14 @@ class Commits:
         else:
             began = self._clock.seconds()
             ended = self._commit().addCallback(self._confirmed, began)
+        if waiting is not None:
+            group += waiting
         ended.addCallbacks(self._committed, self._lost, callbackArgs=given, errbackArgs=given)
 
     def _confirmed(self, _: object, began: float) -> None:
         self._confirmed_until = began + CONFIRMED
 
-    def _committed(self, _: object, group: list[_Waiting], number: int) -> None:
+    def _committed(self, _: object, group: list[Waiting], number: int) -> None:
         under_way = self._under_way
         if under_way and under_way[0] is group:
             under_way.popleft()
@@ -310,18 +318,18 @@ class Commits:
         if group:
             self._due.add(filter(None, map(_CALLBACK, group)))
 
-    def _position(self, group: list[_Waiting]) -> int:
+    def _position(self, group: list[Waiting]) -> int:
         """The number of groups before this one; -1 if it is not under way any more."""
         return next((at for at, each in enumerate(self._under_way) if each is group), -1)
 
-    def _end(self, group: list[_Waiting]) -> list[_Waiting]:
+    def _end(self, group: list[Waiting]) -> list[Waiting]:
         """Remove a group, and return it."""
         at = self._position(group)
         if at >= 0:
             del self._under_way[at]
         return group
 
-    def _lost(self, failure: Failure, group: list[_Waiting], number: int) -> None:
+    def _lost(self, failure: Failure, group: list[Waiting], number: int) -> None:
         if self._outcomes is None:
             return
         failure.trap(StoreFailed)

@@ -148,9 +148,10 @@ class StreamContext:
         """Notify consumers of new messages when these are durable."""
         commits = self.commits
         commits.changed()
-        commits.after(partial(self._show, self.store.last_seq, commits.begun))
+        commits.after(partial(self.show, self.store.last_seq, commits.begun))
 
-    def _show(self, seq: int, begun: int) -> None:
+    def show(self, seq: int, begun: int) -> None:
+        """Let consumers deliver up to a sequence, which the commit after ``begun`` has stored."""
         assert self.commits.ended > begun or self.closed
         # a later commit may have failed while this call waited, and has set what is visible
         if self.commits.failed_last <= begun:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -33,6 +33,7 @@ from pubsub.router.transforms import SubjectTransform
 if TYPE_CHECKING:
     from pubsub.interfaces import IMessageTrace
     from pubsub.jetstream.interfaces import IReplication
+    from pubsub.jetstream.streams.commits import Waiting
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.duplicates import Duplicates
     from pubsub.jetstream.streams.expiry import Expiry
@@ -182,25 +183,36 @@ class Intake:
             return self._wait(stream.replication)
         if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
             return self._ids.read()
-        before = stream.store.last_seq
-        stream.commits.hold()
+        store, commits, waiting = stream.store, stream.commits, None
+        before = store.last_seq
+        commits.hold()
         try:
             compiled = self.compiled
             answers = (compiled or self).store_all(batch, now, end)
-            is_awaited = self._confirm(answers, before)
+            if (last := store.last_seq) == before:
+                self._confirm(answers)
+            else:
+                if stream.config.allow_msg_schedules:
+                    self.scheduler.mark()
+                waiting = self._confirmations(answers, last, commits.begun)
         finally:
-            stream.commits.flush()
+            commits.flush(waiting)
             if not stream.closed:
                 # after the commit has begun, so that the disk works meanwhile
                 stream.count()
-        if is_awaited and compiled is not None:
-            answer = partial(self._answer_now, answers, stream.store.last_seq)
-            stream.commits.call_first(answer, own=2)
+        if waiting and compiled is not None and answers and not stream.config.no_ack:
+            commits.call_first(partial(self._answer_now, answers, last), own=2)
         return self.held and self._store_held(self.held)
 
+    def _confirmations(self, answers: Answers, last: int, begun: int) -> Iterator[Waiting]:
+        """The calls that wait for the commit of the messages up to ``last``."""
+        yield partial(self._stream.show, last, begun), lambda failure: None
+        if answers and not self._stream.config.no_ack:
+            yield answers.send, partial(self._refuse, answers)
+
     def _answer_now(self, answers: Any, seq: int) -> bool:
-        """Send answers ahead of the two calls that :meth:`_confirm` has planned; return whether
-        these have nothing left to do. The commit ends while the answers travel."""
+        """Send answers ahead of the two calls of :meth:`_confirmations`; return whether these
+        have nothing left to do. The commit ends while the answers travel."""
         # a publisher in this process may ask for its message at once
         self._stream.visible = seq
         answers.send_now()
@@ -227,18 +239,10 @@ class Intake:
                 if reply and not stream.config.no_ack:
                     stream.outlet.publish(reply, answer, headers=code)
 
-    def _confirm(self, answers: Answers, before: int) -> bool:
-        """Send the answers when the messages after the sequence ``before`` are durable; return
-        whether there are both messages and answers."""
-        stream = self._stream
-        has_stored: bool = stream.store.last_seq != before
-        if has_stored:
-            stream.appended()
-            self.scheduler.mark()
-        if not answers or stream.config.no_ack:
-            return False
-        stream.commits.after(answers.send, partial(self._refuse, answers))
-        return has_stored
+    def _confirm(self, answers: Answers) -> None:
+        """Send answers when all changes so far are durable."""
+        if answers and not self._stream.config.no_ack:
+            self._stream.commits.after(answers.send, partial(self._refuse, answers))
 
     def _store_held(self, held: _Held) -> Steps[None]:
         stream = self._stream
@@ -252,7 +256,10 @@ class Intake:
             answer = self._answer(*held[1:], stream.now())
             if held.reply and answer:
                 answers.add(held.reply, answer)
-            self._confirm(answers, before)
+            if stream.store.last_seq != before:
+                stream.appended()
+                self.scheduler.mark()
+            self._confirm(answers)
             stream.count()
 
     def _prepare(self, subject: bytes, headers: bytes) -> Steps[None]:

@@ -288,7 +288,7 @@ class Notices:
 
         def paced(batch: Batch, end: float) -> Steps[None] | None:
             nonlocal has_waited
-            has_waited = self.is_long and not has_waited
+            has_waited = bool(self.backlog) and self.is_long and not has_waited
             return self._pass_all() if has_waited else receive(batch, end)
 
         return paced

@@ -288,3 +288,25 @@ def test_commit_is_durable_only_when_all_earlier_ones_have_ended(setting: _Setti
         setting.store.commits[at].callback(None)
         numbers.append(setting.commits.durable)
     assert numbers == [0, 1, 3]
+
+
+@pytest.mark.parametrize("at_once", [False, True])
+@pytest.mark.parametrize("fails", [False, True])
+def test_callbacks_that_join_after_the_write_get_its_outcome(setting, at_once, fails):
+    def end():
+        (commit,) = setting.store.commits
+        commit.errback(StoreFailed("full")) if fails else commit.callback(None)
+
+    def waiting():
+        assert setting.store.commits
+        if at_once:
+            end()
+        yield lambda: setting.called.append("b"), lambda failure: setting.called.append("not b")
+
+    setting.commits.changed()
+    setting.call_after("a")
+    setting.commits.flush(waiting())
+    if not at_once:
+        assert not setting.called
+        end()
+    assert setting.called == (["not a", "not b"] if fails else ["a", "b"])

@@ -139,7 +139,11 @@ class GroupCommit:
         self._group: dict[Committed, list[Deferred[None]]] = {}
         self._work: Sequence[SyncWork] = ()
         #: the stream that had the last sync for itself, while no other commit waited
-        self._alone: Committed | None = None
+        self.alone: Committed | None = None
+        #: lets the disk begin with a write of that stream, see ``Syncer.start_writing``
+        self.start_writing: Callable[[int], object] | None = (
+            self._syncer.start_writing if self._begins_early else None
+        )
         #: see :meth:`call_first`; only during a sync
         self._first: Callable[[], object] | None = None
         # streams that commit in the same turn share the sync
@@ -176,9 +180,7 @@ class GroupCommit:
 
         Then the disk works during the rest of the turn. A wrong guess costs the others one sync.
         """
-        if stream is self._alone and not self._waiting and stream.log.held is None:
-            if stream.log.overwritten is not None:
-                self._syncer.start_writing(stream.log.overwritten)
+        if stream is self.alone and not self._waiting and stream.log.held is None:
             self._waiting[stream] = []
             self._sync()
 
@@ -220,9 +222,9 @@ class GroupCommit:
         self._settling = None
         for stream in streams:
             if stream not in self._quiet:
-                if stream is self._alone:
+                if stream is self.alone:
                     # it may have been deleted, and must not stay in memory
-                    self._alone = None
+                    self.alone = None
                 stream.settle()
         self.note_ends({**streams, **self._quiet})
         if self._quiet:
@@ -328,7 +330,7 @@ class GroupCommit:
         if not group:
             return
         self._group, self._waiting = group, {}
-        self._syncing, self._alone = True, None
+        self._syncing, self.alone = True, None
         journal = self._journal if len(group) >= MANY and not self.reserve.is_short else None
         work: list[SyncWork] = []
         descriptors: list[int | None] = []
@@ -399,7 +401,7 @@ class GroupCommit:
             else:
                 self._begin_later()
         elif len(group) == 1 and self._begins_early and not failures:
-            (self._alone,) = group
+            (self.alone,) = group
         if self._ending:
             ending, self._ending = self._ending, []
             for done in ending:

@@ -12,6 +12,8 @@ The log of a replica passes its writes to ``held``, which appends them to the fi
 
 Each segment repeats the state of the stream and of its consumers (see ``checkpoint``). Then older
 segments are needed only for their messages, and can be removed when they have none.
+
+This is one file because writes, syncs and reads depend on the same sizes of the segments.
 """
 
 from __future__ import annotations
@@ -144,8 +146,6 @@ class StreamLog:
     :ivar checkpoint: the number of the last segment with a complete checkpoint; 0 if unknown.
     :ivar least_number: the lowest number for a new segment; those before may have been in use.
     :ivar is_queue: most messages are removed at once, so the stream is small even if it is busy.
-    :ivar overwritten: right after :meth:`write`, the descriptor of the file if all that is left to
-        sync is a few bytes in the place of zeros.
     :ivar segment_synced: called when the name of a new segment is on disk.
     """
 
@@ -163,7 +163,6 @@ class StreamLog:
         self.is_queue = False
         self.segment_synced: Callable[[], object] = lambda: None
         self.held: HeldWrites | None = None
-        self.overwritten: int | None = None
         self._named = False
         #: the segment whose last entry from before the start may not be on disk, until a sync
         self._inherited = ""
@@ -302,9 +301,11 @@ class StreamLog:
             entry = records.size_group(bytes(buffer[start:end]), buffer[end:], self.salt)
             buffer[start:end] = entry
 
-    def write(self) -> bool:
+    def write(self, overwritten: Callable[[int], object] | None = None) -> bool:
         """Write the buffered entries; return whether there were any.
 
+        :param overwritten: called at once with the descriptor of the file, if all that is left to
+            sync is a few bytes in the place of zeros.
         :raises OSError: some entries may be in the file, but ``active.size`` does not include them.
         """
         if not self._buffer:
@@ -315,14 +316,14 @@ class StreamLog:
         if self.held is not None:
             self.held.hold()
             return True
-        descriptor = self.append(active, self._buffer, active.size)
-        size = len(self.take())
+        size = len(self._buffer)
+        has_room = active.size + 2 * size <= active.zeroed
+        if not has_room or size > _MUCH or self._write_size:
+            overwritten = None
+        descriptor = self.append(active, self._buffer, active.size, overwritten)
+        self.take()
         self._small_writes = self._small_writes + 1 if size <= _MUCH else 0
-        self.overwritten = None
-        if active.size + size <= active.zeroed:
-            if len(self._writes) == 1:
-                self.overwritten = descriptor
-        elif self._small_writes >= _OFTEN:
+        if not has_room and self._small_writes >= _OFTEN:
             self._write_ahead(descriptor)
         return True
 
@@ -333,9 +334,16 @@ class StreamLog:
         self._written_entry, self._written_mark = self.entry, self._marked
         return data
 
-    def append(self, segment: Segment, data: bytearray, offset: int) -> int:
+    def append(
+        self,
+        segment: Segment,
+        data: bytearray,
+        offset: int,
+        then: Callable[[int], object] | None = None,
+    ) -> int:
         """Write entries at the end of a file; return its descriptor.
 
+        :param then: called with the descriptor right after the write.
         :raises OSError: some of them may be in the file.
         """
         path = segment.path
@@ -343,6 +351,8 @@ class StreamLog:
         if not offset:
             self._new_names.append(self.directory)
         at, written = self.files.disk.append(descriptor, data, offset)
+        if then is not None:
+            then(descriptor)
         self._write_size += len(data)
         if self._write_size <= _MUCH:
             # the constructor of a named tuple is Python code

@@ -288,20 +288,20 @@ class FileStream(ReplicatedStream):
 
     def _write(self) -> None:
         """Write all changes to the active segment."""
-        log = self.log
+        log, group = self.log, self._group
         self._add_changes()
         has_checkpoint = log.checkpoint == log.active.number
         if not has_checkpoint:
             self._checkpoints.advance()
         try:
-            wrote = log.write()
+            wrote = log.write(group.start_writing if group.alone is self else None)
         except OSError as error:
             wrote = self._write_into_reserve(error, removes=self._index.can_revert)
             if not wrote:
                 self._failure = store_failed(f"write {self.log.active.path}", error)
                 return
         if wrote:
-            self._group.written(self)
+            group.written(self)
         self._keep()
         due = bool(self._erased)
         if due:

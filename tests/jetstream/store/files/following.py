@@ -215,9 +215,9 @@ class Scene:
         classes are changed, since compiled code does not accept a subclass."""
         write, commit, renew = StreamLog.write, FileStream.commit, FileStream.renew
 
-        def write_and_send(log: StreamLog) -> bool:
+        def write_and_send(log: StreamLog, *arguments: Any) -> bool:
             place, data = place_at(log.active.number, log.active.size), bytes(log._buffer)
-            if wrote := write(log):
+            if wrote := write(log, *arguments):
                 self._follower_of(log).receive(place, data)
             return wrote
 
