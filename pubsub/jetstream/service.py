@@ -22,6 +22,7 @@ from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.owners import StreamOwners
 from pubsub.jetstream.singles import SingleStreams, problems_of
 from pubsub.jetstream.streams.config import FILE
+from pubsub.jetstream.streams.rules import mqtt_conflict
 from pubsub.jetstream.unserved import UnservedStream
 from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
@@ -228,7 +229,8 @@ class JetStream:
         problems += self.singles.problems()
         for account in self.accounts.values():
             for hosted in filter(None, map(account.streams.get, account.serviced)):
-                if hosted.service is not None and (text := hosted.service.problem):
+                text = hosted.service.problem if hosted.service is not None else ""
+                if text := text or mqtt_conflict(hosted.stream.config):
                     problems.append(StoreProblem(text, account.name, hosted.stream.name))
         problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
+from twisted.internet.defer import maybeDeferred
+from twisted.internet.task import Clock
 
+from pubsub.jetstream.store.files.store import FileStore
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import LastWill
 from tests.patience import wait_for
@@ -72,6 +76,37 @@ def test_no_update_loses_confirmed_retained_messages(site: Site, change: Any) ->
     last = {"last_by_subj": "$MQTT.rmsgs.t"}
     assert "message" in site.nats().request("$JS.API.STREAM.MSG.GET.$MQTT_rmsgs", last)
     assert "retained MQTT" in answer["error"]["description"]
+
+
+@pytest.mark.parametrize(
+    ("name", "field", "harmful", "right"),
+    [("$MQTT_state", "max_age", 3600 * 10**9, 0), ("$MQTT_rmsgs", "max_msgs_per_subject", 2, 1)],
+)
+def test_a_stored_harmful_configuration_shows_until_it_is_updated(
+    site, name, field, harmful, right
+):
+    site.offline("a", "t")
+    site.device().publish("t", b"kept", retain=True)
+    directory = site.page("jsz")["config"]["store_dir"]
+    assert site.is_healthy()
+    assert "needs an update" not in site.server.log
+    site.server.stop()
+    clock = Clock()
+    store = FileStore(directory, clock, maybeDeferred)
+    for _, stream in store.recover():
+        if stream.name == name:
+            stream.update(json.dumps(json.loads(stream.config) | {field: harmful}).encode())
+        stream.commit()
+        stream.close()
+        clock.advance(0)
+    store.close()
+    clock.advance(0)
+    site.server.start()
+    assert site.session("a").payloads(1) == [b"kept"]
+    assert f"{name}: its configuration needs an update" in site.server.log
+    assert not site.is_healthy()
+    assert "error" not in _update(site, name, **{field: right})
+    assert site.is_healthy()
 
 
 def test_max_bytes_refuses_new_messages_and_removes_none(site: Site) -> None:

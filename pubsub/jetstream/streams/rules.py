@@ -44,6 +44,7 @@ __all__ = [
     "check_stream",
     "check_update",
     "has_too_many_entries",
+    "mqtt_conflict",
     "size_of",
 ]
 
@@ -106,6 +107,27 @@ def _harms_retained(config: StreamConfig) -> bool:
     )
 
 
+_MQTT = (
+    _Rule(
+        _harms_sessions,
+        "the stream of MQTT sessions needs the subject $MQTT.state, limits retention, deny_delete"
+        " and deny_purge, and allows no seal, sources, transform, republish, schedules, markers, or"
+        " limit on messages except max_bytes; see the mqtt options session_expiry and max_queued",
+    ),
+    _Rule(
+        _harms_retained,
+        "the stream of retained MQTT messages needs max_msgs_per_subject 1 and limits retention,"
+        " and allows no discard_new_per_subject or transform",
+    ),
+)
+
+
+def mqtt_conflict(config: StreamConfig) -> str:
+    """How a stored configuration, which may be older than the rules, harms MQTT; else ``""``."""
+    text = next((rule.text for rule in _MQTT if rule.broken(config)), "")
+    return text and f"its configuration needs an update: {text}"
+
+
 _NAME_TEXT = "stream name is required and can not contain '.', '*', '>', '\\', '/'"
 
 #: rules that are checked before the defaults are filled in
@@ -129,17 +151,7 @@ _FORM: tuple[_Rule, ...] = (
     _Rule(lambda c: c.max_age < 0, "max age can not be negative"),
     _Rule(lambda c: 0 < c.max_age < _SHORTEST, "max age needs to be >= 100ms"),
     _Rule(lambda c: c.first_seq > MAX_SEQ, f"first sequence must not exceed {MAX_SEQ}"),
-    _Rule(
-        _harms_sessions,
-        "the stream of MQTT sessions needs the subject $MQTT.state, limits retention, deny_delete"
-        " and deny_purge, and allows no seal, sources, transform, republish, schedules, markers, or"
-        " limit on messages except max_bytes; see the mqtt options session_expiry and max_queued",
-    ),
-    _Rule(
-        _harms_retained,
-        "the stream of retained MQTT messages needs max_msgs_per_subject 1 and limits retention,"
-        " and allows no discard_new_per_subject or transform",
-    ),
+    *_MQTT,
 )
 
 #: rules that are checked with the defaults

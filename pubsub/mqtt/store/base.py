@@ -10,6 +10,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from pubsub.jetstream.fields import render_moment
+from pubsub.jetstream.streams.rules import mqtt_conflict
 from pubsub.mqtt import names
 from pubsub.mqtt.store.sweeper import Sweeper
 from pubsub.steps import awaited
@@ -46,6 +47,13 @@ class StreamService:
 
     def start(self) -> None:
         """Begin."""
+        if text := mqtt_conflict(self.stream.config):
+            self._log.error(
+                "Stream {account} > {stream}: {text}",
+                account=self.stream.account.name,
+                stream=self.stream.config.name,
+                text=text,
+            )
         self._ticks.start(1.0, now=False)
 
     def tick(self) -> None:
