@@ -85,6 +85,9 @@ _AGING = Content("subjects with max_age", 100_000, partial(streams.fill_subjects
 _IDS = Content("message ids", 50_000, streams.fill_ids)
 _SOURCES = Content("sources", 20, streams.through_sources)
 _STREAMS = Content("streams", 1000, streams.add_many)
+_SYNCED_STREAMS = replace(
+    _STREAMS, noun="streams, against sync_interval: always", peer_options="sync_interval: always"
+)
 _SYNCED = Content("against sync_interval: always", 0, lambda site: 0.0, "sync_interval: always")
 
 _ONE_SUBJECT = partial(streams.filter_from_middle, wildcard=False)
@@ -125,5 +128,12 @@ ROWS = (
     _filling("streams", "create them, with a message each", _STREAMS),
     _memory("streams-memory", "memory", _STREAMS),
     Row("streams-publish", "one message to one of them", _STREAMS, streams.publish_to_one, False),
+    Row(
+        "streams-synced",
+        "one message to one of them",
+        _SYNCED_STREAMS,
+        streams.publish_to_one,
+        False,
+    ),
     Row("single", "one message in flight", _SYNCED, streams.one_in_flight, False, unit=RATE),
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 import tempfile
 import time
 from collections.abc import Callable, Iterable
@@ -118,14 +119,20 @@ class Site:
             count += 1
         return (self._cpu_at_rest() - before) / count
 
-    def restart(self, first_use: Callable[[], object]) -> float:
-        """Stop the server in order, and return the CPU time of a new one up to its first use."""
+    def restart(self, first_use: Callable[[], object], peer_seconds: float = math.inf) -> float:
+        """Stop the server in order, and return the CPU time of a new one up to its first use.
+
+        :raises Failure: the first use of a peer has taken more than ``peer_seconds``.
+        """
         self.api.close()
         self.reader.close()
         self.instance.terminate()
         wait_for([], self.instance.ended, _PATIENCE, "no end of the server", lambda: None, 0.01)
         self._start()
+        began = time.monotonic()
         first_use()
+        if not self._server.ours and time.monotonic() - began > peer_seconds:
+            raise Failure("it has stalled, and its CPU time includes our polling")
         return self._cpu_at_rest()
 
     def request_all(self, requests: Iterable[tuple[str, object]]) -> None:

@@ -227,7 +227,8 @@ def runs_through_sources(site: Site) -> float:
 
 def restart_sources(site: Site) -> float:
     """Restart, and pass a message through each source."""
-    return site.restart(lambda: _pass_through(site, site.size))
+    # nats-server 2.15.4 usually resumes its sources within a few seconds, but sometimes after 12
+    return site.restart(lambda: _pass_through(site, site.size), peer_seconds=9)
 
 
 def add_many(site: Site) -> float:
