@@ -134,6 +134,19 @@ def test_only_a_peer_gets_further_attempts(
     assert site.call_count == attempts
 
 
+@pytest.mark.parametrize(
+    ("ours", "seconds", "counts"), [(False, 12, False), (False, 2, True), (True, 12, True)]
+)
+def test_only_a_stalled_restart_of_a_peer_does_not_count(ours, seconds, counts, monkeypatch):
+    monkeypatch.setattr("bench.growth.site.time", Mock(monotonic=iter([0, seconds]).__next__))
+    site = Mock(_server=Mock(ours=ours), _cpu_at_rest=lambda: 500)
+    if counts:
+        assert Site.restart(site, Mock(), peer_seconds=9) == 500
+    else:
+        with pytest.raises(Failure, match="stalled"):
+            Site.restart(site, Mock(), peer_seconds=9)
+
+
 def test_row_fails_if_the_work_was_not_done(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

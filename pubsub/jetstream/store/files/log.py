@@ -317,6 +317,7 @@ class StreamLog:
             self.held.hold()
             return True
         size = len(self._buffer)
+        # for this write and another like it, so that the zeros are renewed before they run out
         has_room = active.size + 2 * size <= active.zeroed
         if not has_room or size > _MUCH or self._write_size:
             overwritten = None
