@@ -17,6 +17,7 @@ from pubsub.jetstream.consumers.rules import (
     check_consumer,
     check_consumer_update,
     consumer_tier,
+    fit_replicas,
     wanted_replicas,
 )
 from pubsub.jetstream.errors import ApiError
@@ -99,7 +100,9 @@ class AccountConsumers:
         cursor: Cursor,
         progress: Progress,
     ) -> Consumer:
-        config, ended = record.config, partial(self._ended, hosted)
+        # the stream may have stopped between its update and :meth:`follow_scaling`
+        config = fit_replicas(record.config, hosted.stream.config)
+        ended = partial(self._ended, hosted)
         progress.skipped = record.skipped
         consumer = hosted.add_consumer(name, config, record.created, kept, ended, cursor, progress)
         if consumer.sender.push is not None:
@@ -259,6 +262,15 @@ class AccountConsumers:
             yield from self._revert(hosted, known.name)
         else:
             self._revert_if_lost(hosted, known)
+
+    def follow_scaling(self, hosted: HostedStream) -> Steps[None]:
+        """Adapt the consumers' ``num_replicas`` to an updated stream, in steps. Clients change a
+        consumer by sending back the configuration that its info shows."""
+        for known in list(hosted.consumers.values()):
+            config = fit_replicas(known.config, hosted.stream.config)
+            if config is not known.config and hosted.consumers.get(known.name) is known:
+                yield from self.update(hosted, known, config)
+            yield
 
     def _update(
         self, known: Consumer, config: ConsumerConfig, *, is_stored: bool = False

@@ -269,6 +269,8 @@ class StreamAdmission:
         yield from awaited(account.slices.begin(account.subjects.release(name, gone)))
         yield from hosted.listen()
         yield from hosted.stream.conform(before)
+        if (before.num_replicas, before.retention) != (config.num_replicas, config.retention):
+            yield from account.consumers.follow_scaling(hosted)
         account.advise("UPDATED", "modify", config.name)
         return hosted
 

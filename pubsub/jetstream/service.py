@@ -28,6 +28,7 @@ from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices
 from pubsub.store_interfaces import StoreFailed, StoreProblem
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILink, InternalMessage, IServerAccess, IStreamHook
     from pubsub.jetstream.account import CreateService
+    from pubsub.jetstream.api.requests import Row
     from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.clustered import ClusteredJetStream
@@ -428,7 +430,7 @@ class JetStream:
     def _may_refuse(self, name: str) -> bool:
         """Whether an account without JetStream is told so. Clients of one that imports
         ``$JS.API.INFO`` take "no responders" to mean that they may skip a request."""
-        if self._is_silent or name == self._server.system_account:
+        if self._is_silent:
             return False
         imported = self._server.accounts.imported_services(name)
         return not any(is_subset(b"$JS.API.INFO", pattern) for pattern in imported)
@@ -439,9 +441,14 @@ class JetStream:
         client = server.internal_client(name)
         advisories = Advisories(client, self.domain, self._now, name)
 
-        def is_silent() -> bool:
-            # a server behind a leaf node may have the account's streams
-            if accounts.leafnodes(name):
+        def is_silent(row: Row, request: InternalMessage) -> bool:
+            if name == server.system_account:
+                # it also carries the requests of other accounts, and those of operators
+                is_imported = get_header(request.headers, b"Nats-Request-Info") is not None
+                if is_imported or (row.names_account and self.cluster is not None):
+                    return True
+            elif accounts.leafnodes(name):
+                # a server behind a leaf node may have the account's streams
                 return True
             if self.cluster is not None:
                 return not self.cluster.router.refuses(server.router.requester())

@@ -195,3 +195,11 @@ def copy_from_beyond_the_end_with_interest(s: Situation) -> object:
         if stream and beyond and stream["config"]["retention"] == "interest":
             return True
     return False
+
+
+@RULES.add
+def sealed_with_features_that_exclude_it(s: Situation) -> object:
+    """nats-server refuses the configuration that it shows for such a stream."""
+    features = ("allow_msg_counter", "allow_msg_schedules", "subject_delete_marker_ttl")
+    config = s.config if s.request == "STREAM.SNAPSHOT" else s.fields
+    return config.get("sealed") and config.get("deny_purge") and any(map(config.get, features))

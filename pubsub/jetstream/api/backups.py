@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
-from pubsub.jetstream.api.requests import Answer, ApiRequest, Body, Row
+from pubsub.jetstream.api.requests import Answer, ApiRequest, Body, Row, check_file_name
 from pubsub.jetstream.api.streams import describe_stream, with_level
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
@@ -89,8 +89,10 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
 
     # ``state`` is ignored: the archive contains it, too
     config = request.read(_RestoreRequest, lenient=True).config
+    config = replace(config, name=config.name or request.names[0])
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
+    check_file_name(config.name, errors.STREAM_NAME_CONTAINS_PATH_SEPARATORS)
     account, name, client = request.account, config.name, request.describe_requester()
     start = render_moment(account.now())
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, cast
 from pubsub.consensus.interfaces import server_of
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
-from pubsub.jetstream.api.requests import ApiRequest, Body, Row
+from pubsub.jetstream.api.requests import ApiRequest, Body, Row, is_empty
 from pubsub.jetstream.api.streams import describe_stream
 from pubsub.jetstream.catalog.info import peer_id
 from pubsub.jetstream.errors import ApiError
@@ -142,7 +142,7 @@ def _change(request: ApiRequest, change: Callable[[StreamRecord], StreamRecord])
 
 def _peer(request: ApiRequest) -> str:
     _homes(request)
-    peer = "" if request.payload.strip() in (b"", b"{}") else request.read(_PeerRequest).peer
+    peer = "" if is_empty(request.payload) else request.read(_PeerRequest).peer
     if not peer:
         raise ApiError(errors.BAD_REQUEST)
     return peer

@@ -15,11 +15,13 @@ from pubsub.jetstream.api.requests import (
     Body,
     EncodedAnswer,
     Row,
+    check_file_name,
     page,
 )
 from pubsub.jetstream.api.streams import required_level, with_versions
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, NO_PRIORITY, ConsumerConfig
 from pubsub.jetstream.consumers.consumer import Consumer
+from pubsub.jetstream.consumers.rules import GROUP_NAME
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
 from pubsub.jetstream.host import HostedStream
@@ -88,6 +90,7 @@ def _make(
     """Create or update a consumer whose name is final."""
     if body.stream_name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
+    check_file_name(config.name, errors.CONSUMER_NAME_CONTAINS_PATH_SEPARATORS)
     yield from request.release()
     hosted = request.stream()
     known = hosted.consumers.get(config.durable_name or config.name)
@@ -245,10 +248,12 @@ def _pause(request: ApiRequest) -> Steps[dict[str, Any]]:
 def _unpin(request: ApiRequest) -> Answer:
     if not request.payload.strip():
         raise ApiError(errors.INVALID_JSON, "unexpected end of JSON input")
-    group = request.read(_UnpinRequest).group
+    group = request.read(_UnpinRequest, lenient=True).group
     consumer = _consumer(request)
     if not group:
         raise ApiError(errors.INVALID_JSON, "consumer group not specified")
+    if not GROUP_NAME.fullmatch(group):
+        raise ApiError(errors.CONSUMER_INVALID_GROUP_NAME)
     if group not in consumer.config.priority_groups:
         raise ApiError(errors.CONSUMER_INVALID_PRIORITY_GROUP)
     consumer.sender.unpin()

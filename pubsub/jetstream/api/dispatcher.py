@@ -106,7 +106,7 @@ def audit(
 class Refusals:
     """Refuses the API requests of an account without JetStream.
 
-    :param is_silent: whether requests get no answer from here, as another server may answer them.
+    :param is_silent: whether a request gets no answer from here, as another server may answer it.
     :param is_addressed: whether the current request, with this subject, is for this JetStream.
     :param refused: called with each request and its answer.
     """
@@ -114,7 +114,7 @@ class Refusals:
     def __init__(
         self,
         client: IInternalClient,
-        is_silent: Callable[[], bool],
+        is_silent: Callable[[Row, InternalMessage], bool],
         is_addressed: Callable[[bytes], bool],
         refused: Callable[[InternalMessage, bytes], object],
     ) -> None:
@@ -128,7 +128,7 @@ class Refusals:
     def received(self, message: InternalMessage) -> None:
         """Refuse a request."""
         found = find_row(message.subject)
-        if found is None or not message.reply or self._is_silent():
+        if found is None or not message.reply or self._is_silent(found[0], message):
             return
         if not self._is_addressed(message.subject):
             return

@@ -8,6 +8,7 @@ the type of the answer, and the function that handles the request. The function 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
@@ -41,11 +42,25 @@ __all__ = [
     "EncodedAnswer",
     "Page",
     "Row",
+    "check_file_name",
+    "is_empty",
     "page",
 ]
 
 
 _Fields = TypeVar("_Fields", bound=JsonFields)
+_EMPTY = re.compile(rb"(\{[ \t\r\n]*\})?")
+
+
+def is_empty(payload: bytes) -> bool:
+    """Whether a request has no payload, or a JSON object without fields."""
+    return _EMPTY.fullmatch(payload.strip()) is not None
+
+
+def check_file_name(name: str, problem: errors.Problem) -> None:
+    """Refuse the name of a new stream or consumer if it contains a path separator."""
+    if "/" in name or "\\" in name:
+        raise ApiError(problem)
 
 
 class EncodedAnswer(NamedTuple):
@@ -165,10 +180,9 @@ class ApiRequest:
         level = get_header(self.headers, REQUIRED_API_LEVEL) if self.headers else None
         if level is not None and not (level.isdigit() and int(level) <= API_LEVEL):
             raise ApiError(errors.REQUIRED_API_LEVEL)
-        text = self.payload.strip()
-        if self.row.body == Body.NONE and text not in (b"", b"{}"):
+        if self.row.body == Body.NONE and not is_empty(self.payload):
             raise ApiError(errors.NOT_EMPTY_REQUEST)
-        if self.row.body == Body.REQUIRED and text in (b"", b"{}"):
+        if self.row.body == Body.REQUIRED and is_empty(self.payload):
             raise ApiError(errors.BAD_REQUEST)
 
     @property

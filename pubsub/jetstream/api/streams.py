@@ -20,6 +20,7 @@ from pubsub.jetstream.api.requests import (
     EncodedAnswer,
     Page,
     Row,
+    check_file_name,
     page,
 )
 from pubsub.jetstream.errors import ApiError
@@ -140,6 +141,7 @@ def _create(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
+    check_file_name(config.name, errors.STREAM_NAME_CONTAINS_PATH_SEPARATORS)
     account, passage = request.account, request.passage
     if passage is None or config.name in account.streams:
         request.hosted = yield from account.admission.create(config, pedantic=pedantic)

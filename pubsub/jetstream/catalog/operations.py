@@ -16,6 +16,7 @@ from pubsub.gojson import InvalidJson, decode, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.advisories import Advisories
+from pubsub.jetstream.api.requests import is_empty
 from pubsub.jetstream.catalog.info import meta_replicas, peer_id, quorum, voters
 from pubsub.jetstream.catalog.records import Evacuate, RemoveServer
 from pubsub.jetstream.catalog.state import Conflict
@@ -178,7 +179,7 @@ class MetaOperations:
         return {"server": self._server.server_name, "server_id": self._server.server_id}
 
     def _read(self, kind: type[_Fields], text: bytes) -> _Fields:
-        if len(text) > _LONGEST or (kind is not _StepDown and text in (b"", b"{}")):
+        if len(text) > _LONGEST or (kind is not _StepDown and is_empty(text)):
             raise ApiError(errors.BAD_REQUEST)
         try:
             return kind.from_json(decode(text), unknown=None if self._strict else lambda name: None)

@@ -46,11 +46,13 @@ from pubsub.steps import Steps
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
+    "GROUP_NAME",
     "RULES",
     "check_consumer",
     "check_consumer_update",
     "check_reset",
     "consumer_tier",
+    "fit_replicas",
     "wanted_replicas",
 ]
 
@@ -64,7 +66,7 @@ _PINNED = 120 * _SECOND
 #: highest one. Mirrors notice by missing heartbeats that their origin is gone.
 _HEARTBEAT, _LONGEST_HEARTBEAT = _SECOND, 60 * _SECOND
 
-_GROUP = re.compile(r"[a-zA-Z0-9/_=-]{1,16}")
+GROUP_NAME = re.compile(r"[a-zA-Z0-9/_=-]{1,16}")
 _INTEGER = re.compile(r"[+-]?[0-9]+")
 _NUMBER = re.compile(r"[+]?[0-9]{1,9}%?")
 
@@ -255,7 +257,7 @@ _WITH_PRIORITY: tuple[_Rule, ...] = (
     _Rule(lambda c, s: not c.priority_groups, errors.CONSUMER_PRIORITY_POLICY_WITHOUT_GROUP),
     _Rule(lambda c, s: "" in c.priority_groups, errors.CONSUMER_EMPTY_GROUP_NAME),
     _Rule(
-        lambda c, s: not all(map(_GROUP.fullmatch, c.priority_groups)),
+        lambda c, s: not all(map(GROUP_NAME.fullmatch, c.priority_groups)),
         errors.CONSUMER_INVALID_GROUP_NAME,
     ),
 )
@@ -304,6 +306,13 @@ def wanted_replicas(config: ConsumerConfig, stream: StreamConfig) -> int:
         return min(config.num_replicas, stream.num_replicas)
     is_needed = config.durable_name or stream.retention in (INTEREST, WORK_QUEUE)
     return stream.num_replicas if is_needed else 1
+
+
+def fit_replicas(config: ConsumerConfig, stream: StreamConfig) -> ConsumerConfig:
+    """Return the configuration with a number of replicas that the stream allows."""
+    must_match = stream.retention in (INTEREST, WORK_QUEUE) and config.num_replicas
+    replicas = stream.num_replicas if must_match else min(config.num_replicas, stream.num_replicas)
+    return config if replicas == config.num_replicas else config.changed(num_replicas=replicas)
 
 
 def consumer_tier(config: ConsumerConfig, stream: StreamConfig, limits: JetStreamLimits) -> int:

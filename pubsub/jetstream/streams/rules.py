@@ -164,7 +164,7 @@ _RULES: tuple[_Rule, ...] = (
     _Rule(lambda c: 0 < c.duplicate_window < _SHORTEST, "duplicates window needs to be >= 100ms"),
     _Rule(lambda c: c.deny_purge and c.allow_rollup_hdrs, "roll-ups require the purge permission"),
     _Rule(
-        lambda c: c.allow_msg_counter and c.discard == NEW,
+        lambda c: c.allow_msg_counter and c.discard == NEW and not _shows_seal(c),
         "counter stream cannot use discard new",
     ),
     _Rule(
@@ -195,7 +195,7 @@ _RULES: tuple[_Rule, ...] = (
         lambda c: c.subject_delete_marker_ttl < 0, "subject delete marker TTL must not be negative"
     ),
     _Rule(
-        lambda c: c.allow_msg_schedules and c.discard == NEW,
+        lambda c: c.allow_msg_schedules and c.discard == NEW and not _shows_seal(c),
         "message scheduling cannot use discard new",
     ),
     _Rule(
@@ -261,7 +261,8 @@ def check_stream(
     if server.duplicate_window and config.duplicate_window > server.duplicate_window:
         longest = format_duration(server.duplicate_window / _SECOND)
         raise _invalid(f"duplicates window can not be larger then server limit of {longest}")
-    config = _with_rollups(_with_markers(config, pedantic), pedantic)
+    if not _shows_seal(config):
+        config = _with_rollups(_with_markers(config, pedantic), pedantic)
     config = yield from check_origins(config, find, pedantic=pedantic)
     if create and config.sealed:
         raise _invalid("stream configuration for create can not be sealed")
@@ -269,6 +270,12 @@ def check_stream(
     _check_bytes(config, limits.tier(config.num_replicas))
     _check_transform(config)
     return _with_republish(config, pedantic)
+
+
+def _shows_seal(config: StreamConfig) -> bool:
+    """Whether a configuration has the values that sealing sets. Some features exclude them, but
+    the info and the backup of a sealed stream have them all the same."""
+    return config.sealed and config.deny_purge and config.deny_delete and config.discard == NEW
 
 
 def _filled(config: StreamConfig, server: ServerLimits, pedantic: bool) -> StreamConfig:

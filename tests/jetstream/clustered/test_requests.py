@@ -279,3 +279,25 @@ def test_an_unreadable_request_of_another_server_is_dropped(cluster: Cluster) ->
             client.publish(subject, json.dumps(head).encode() + b"\n")
     assert sum("unreadable" in line for line in cluster.log) == 3
     assert cluster.client(one).request("INFO")["streams"] == 0
+
+
+@pytest.mark.parametrize(
+    ("before", "asked", "update", "shown"),
+    [
+        ({}, 3, {"num_replicas": 1}, 1),
+        ({}, 1, {"num_replicas": 2}, 1),
+        ({}, 1, {"retention": "interest"}, 3),
+        ({"retention": "workqueue", "num_replicas": 1}, 1, {"num_replicas": 3}, 3),
+    ],
+)
+def test_a_shown_consumer_is_accepted_back_after_scaling(cluster, before, asked, update, shown):
+    client = cluster.client()
+    stream = client.stream(**before)["config"]
+    client.consumer(num_replicas=asked)
+    assert "error" not in client.request("STREAM.UPDATE.S", {**stream, **update})
+    cluster.advance(2)
+    consumer = client.request("CONSUMER.INFO.S.c")["config"]
+    assert consumer["num_replicas"] == shown
+    for action in ("create", "update"):
+        body = {"stream_name": "S", "config": consumer, "action": action}
+        assert client.request("CONSUMER.CREATE.S.c", body)["config"] == consumer

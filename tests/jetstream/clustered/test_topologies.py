@@ -56,7 +56,9 @@ def test_clients_of_a_server_without_jetstream() -> None:
         _start(cluster)
         for number, each in enumerate(("n4", "n4", "n4", "n1")):
             _use(cluster.client(each), f"S{number}", 1 + number % 2 * 2)
-        assert [cluster.client(each, "N").refused("INFO") for each in cluster] == [10039] * 4
+        for account in ("N", "SYS"):
+            for api in ("INFO", "STREAM.NAMES", "CONSUMER.INFO.S0.c"):
+                assert {cluster.client(each, account).refused(api) for each in cluster} == {10039}
 
 
 def _link_by_gateways(cluster: Cluster, names: str) -> None:
