@@ -281,6 +281,7 @@ class IHost(Interface):
     """All groups of one server."""
 
     server = Attribute("int: the key of this server")
+    level = Attribute("int: that of the cluster, which the owner sets; see pubsub.values.levels")
     groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
     problem = Attribute("str | None: why the log cannot be written at present")
     failure = Attribute("str: the first exception after which a group may be stuck; else ``''``")

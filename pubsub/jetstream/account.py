@@ -39,6 +39,7 @@ from pubsub.jetstream.usage import (
 from pubsub.router.internal import MessageSink
 from pubsub.store_interfaces import ICompressingStore, IReservingStore, StoreFailed
 from pubsub.values.digests import short_hash
+from pubsub.values.levels import LEVEL
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -100,6 +101,7 @@ class JetStreamAccount:
         self.server_name = server_name
         #: the name of this server's cluster if JetStream is clustered; else ``None``
         self.cluster: str | None = None
+        self.level: int = LEVEL
         #: requests to the API
         self.requests = 0
         self.refused = 0

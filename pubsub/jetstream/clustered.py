@@ -114,6 +114,7 @@ class ClusteredJetStream:
         """Let a new account keep its streams in the cluster."""
         account.catalog = ReplicatedCatalog(account, self.meta, self.members)
         account.homes, account.cluster = self.homes, self.meta.cluster
+        account.level = self.meta.level
 
     def keep_silent(self, silent: bool) -> None:
         """Leave all requests to the other servers, or take a share of them."""
@@ -122,7 +123,7 @@ class ClusteredJetStream:
 
     def _meta_changed(self) -> None:
         for account in self._accounts.values():
-            account.cluster = self.meta.cluster
+            account.cluster, account.level = self.meta.cluster, self.meta.level
 
     def announced(self, account: str, cluster: object) -> Deferred[Any]:
         """Fires when a client can reach new subscriptions of this server through any server of its

@@ -126,6 +126,7 @@ class IStreamAccount(Interface):
     name = Attribute("str: the name of the account")
     server_name = Attribute("str: the name of this server")
     cluster = Attribute("str | None: the name of its cluster, if JetStream is clustered")
+    level = Attribute("int: that of the cluster, or else of this release; see pubsub.values.levels")
     domain = Attribute("str: the domain of the server, '' without one")
     scope = Attribute("str: domain and account in subjects: 'hub.szMpdrwD', '_.szMpdrwD'")
     limits = Attribute("JetStreamLimits")

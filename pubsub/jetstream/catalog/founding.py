@@ -33,7 +33,9 @@ from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.catalog.presence import Hello, Presence
 from pubsub.jetstream.catalog.snapshot import MetaMembership
 from pubsub.jetstream.catalog.state import Conflict
+from pubsub.jetstream.catalog.upgrade import ClusterUpgrade
 from pubsub.jetstream.catalog.writes import Unavailable
+from pubsub.values.levels import LEVEL
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -67,6 +69,10 @@ _DUPLICATE = (
 _REMOVED = (
     "JetStream is suspended: this server was removed from the cluster. Its streams are kept. It "
     "can return by a restart, five minutes after its removal"
+)
+_OUTDATED = (
+    "JetStream is suspended: its cluster has level {needs}, and this release has level {has}. "
+    "Upgrade this server"
 )
 _ISOLATED = (
     "JetStream waits for one of {names}: this server has no streams yet, and the others may have "
@@ -112,7 +118,8 @@ class Founding:
         )
         self.is_clustered = self._was_member = remembered.was_member
         self._membership = remembered.membership
-        self._identity = 0
+        self._identity, self._level = 0, LEVEL
+        self._upgrade = ClusterUpgrade(meta)
         #: why it cannot take part
         self._inability = ""
         self._has_been_current = self._is_busy = self._is_closed = False
@@ -190,7 +197,8 @@ class Founding:
         self.consider()
 
     def _able(self) -> list[Hello]:
-        return [hello for hello in self.presence.peers.values() if not hello.refusal]
+        peers, outdated = self.presence.peers.items(), self._upgrade.outdated
+        return [hello for key, hello in peers if not hello.refusal and key not in outdated]
 
     def members(self) -> list[Hello]:
         """The other online servers of this server's group."""
@@ -200,9 +208,10 @@ class Founding:
     def _hello(self) -> Hello:
         meta, (record, report) = self.meta, self._site.describe()
         position, catalog = meta.position, meta.catalog
+        removed = (key for key, until in catalog.removed.items() if until > self._now())
         return Hello(
             self._server.server_id,
-            record._replace(identity=self._identity, first_key=meta.server),
+            record._replace(identity=self._identity, first_key=meta.server, level=self._level),
             report,
             self._membership,
             self._was_member,
@@ -212,7 +221,9 @@ class Founding:
             (position.term, position.index) if position is not None else (0, 0),
             meta.leader,
             tuple(self.presence.duplicates),
-            tuple(key for key, until in catalog.removed.items() if until > self._now()),
+            (*removed, *self._upgrade.outdated),
+            level=meta.level,
+            outdated=self._upgrade.outdated,
         )
 
     def _founder(self) -> str:
@@ -225,6 +236,8 @@ class Founding:
         """Apply the rules, and announce what has changed."""
         if self._is_closed:
             return
+        self.presence.require(self.meta.level)
+        self._upgrade.find_outdated(self.presence.peers.values())
         meta, own = self.meta, self._hello()
         self._has_been_current |= meta.is_current
         members = self.members()
@@ -238,6 +251,8 @@ class Founding:
             self._choose(own)
         if meta.leads:
             self._add_servers([self._hello(), *members])
+            able = (hello for hello in self._able() if hello.record.key not in own.removed)
+            self._upgrade.raise_level([own, *able])
         own = self._hello()
         if self._announced is None or own.essence != self._announced:
             self._announced = own.essence
@@ -256,12 +271,13 @@ class Founding:
                 self._inability = _UNABLE.format(error=error)
             else:
                 self.meta.host, self.presence.received, self._inability = host, host.received, ""
+                host.level = self.meta.level
         return not self._inability
 
     def _choose(self, own: Hello) -> None:
         able = self._able()
         best = self._best([own, *able])
-        if self._is_duplicate() or self._is_removed() or self._rivals(own):
+        if self._is_duplicate() or self._is_removed() or self._missed_level() or self._rivals(own):
             return
         if best is not None:
             if best != self._membership:
@@ -317,7 +333,13 @@ class Founding:
         return bool(twins) and not peers
 
     def _is_removed(self) -> bool:
-        return any(self.meta.server in hello.removed for hello in self.members())
+        key = self.meta.server
+        return any(key in hello.removed and key not in hello.outdated for hello in self.members())
+
+    def _missed_level(self) -> int:
+        """The level of the cluster, if it is above that of this release; else 0."""
+        levels = (hello.level for hello in self._able() if self.meta.server in hello.outdated)
+        return max((level for level in levels if level > self._level), default=0)
 
     def _run(self, work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
         async def guarded() -> None:
@@ -392,6 +414,8 @@ class Founding:
             return self._logged
         if self._is_removed():
             return _REMOVED
+        if level := self._missed_level():
+            return _OUTDATED.format(needs=level, has=self._level)
         if rivals := self._rivals(self._announced or self._hello()):
             return _TWO_CLUSTERS.format(names=", ".join(rivals))
         if not self.is_clustered and self._site.is_isolated():

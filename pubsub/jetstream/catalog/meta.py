@@ -44,6 +44,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.usage import UNLIMITED
 from pubsub.steps import Slices, complete, for_each
+from pubsub.values.levels import LEVEL_1
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -169,6 +170,11 @@ class MetaGroup:
         return self._has_read and bool(self.leader)
 
     @property
+    def level(self) -> int:
+        """The level of the cluster, or a lower one; see :mod:`pubsub.values.levels`."""
+        return self.catalog.level if self.is_known else LEVEL_1
+
+    @property
     def leads(self) -> bool:
         """Whether this server is the meta leader."""
         return self.group is not None and bool(self.group.leads)
@@ -200,7 +206,7 @@ class MetaGroup:
         self._stream_listeners.append(changed)
 
     def watch(self, changed: Callable[[], object]) -> None:
-        """Call a function when the leader, the servers or ``is_current`` may have changed."""
+        """Call a function when leader, servers, ``level`` or ``is_current`` may have changed."""
         self._listeners.append(changed)
 
     @property
@@ -410,6 +416,8 @@ class MetaGroup:
         known = self.catalog.servers
         for record in (*known.values(), *servers):
             known[record.key] = record._replace(adopted=False)
+        if not membership.generation:
+            self.catalog.level = min(record.level for record in servers)
         self.membership, self.position = membership, None
         self.catalog.writers.clear()
         self.catalog.changed = self._stream_changed
@@ -487,11 +495,15 @@ class MetaGroup:
         except ValueError as error:
             self._stop(f"entry {position.index} of the catalog cannot be applied: {error}")
             return
-        catalog, servers = self.catalog, {**self.catalog.servers}
+        catalog, servers, level = self.catalog, {**self.catalog.servers}, self.catalog.level
         outcomes = entry and (yield from catalog.apply_entry(entry, position.index))
         if membership == self.membership:
             self.position = position
-        if servers != catalog.servers:
+        if level != catalog.level:
+            self._log.info("JetStream: the cluster has level {new} now", new=catalog.level)
+            # from now on, an earlier release must not start on this store
+            self.sync().addErrback(lambda failure: failure.trap(OSError))
+        if servers != catalog.servers or level != catalog.level:
             self.changed()
         if entry is not None and outcomes is not None and entry.writer == self.server:
             self._writes.applied(body, outcomes)
@@ -541,6 +553,8 @@ class MetaGroup:
     def changed(self) -> None:
         """Want all servers of the catalog, send waiting changes to the leader, and tell the
         listeners."""
+        if self.host is not None:
+            self.host.level = self.level
         if self.group is not None:
             is_member = self.leads or self.is_current or (self._has_read and self._is_removed)
             contacts = () if is_member else (self.server, *self._contacts)

@@ -18,6 +18,7 @@ from pubsub.consensus.interfaces import INetwork
 from pubsub.jetstream.catalog.meta import Report
 from pubsub.jetstream.catalog.records import ServerRecord, decode_change, encode_change
 from pubsub.jetstream.catalog.snapshot import MetaMembership
+from pubsub.values.levels import LEVEL_1
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -58,6 +59,11 @@ class Hello(NamedTuple):
     #: the keys of removed servers that may not return yet
     removed: tuple[int, ...] = ()
     is_stopping: bool = False
+    #: that of its cluster; ``record`` has that of its release
+    level: int = LEVEL_1
+    #: The keys of servers below that level. They are in ``removed``, too, which is the only way to
+    #: suspend a release of level 1.
+    outdated: tuple[int, ...] = ()
 
     @property
     def essence(self) -> Hello:
@@ -85,7 +91,7 @@ class Hello(NamedTuple):
 
 #: has the type of each field, and one item for each sequence
 _TYPES = Hello("", ServerRecord("", tags=("",)), Report(), MetaMembership(0, 0))._replace(
-    duplicates=("",), removed=(0,)
+    duplicates=("",), removed=(0,), outdated=(0,)
 )
 
 
@@ -129,6 +135,7 @@ class Presence:
         self._targets: dict[int, bytes] = {}
         self._sources: dict[int, bytes] = {}
         self._accepted: set[bytes] = set()
+        self._level = LEVEL_1
         client.subscribe(self._subject, self._hello_received)
         client.subscribe_passively(f"$NRG.FRAMES.{server_id}.*".encode(), self._frame_received)
 
@@ -140,6 +147,13 @@ class Presence:
     def ids(self) -> Collection[str]:
         """The ids of all servers that have announced themselves lately."""
         return self._times.keys()
+
+    def require(self, level: int) -> None:
+        """Exchange frames only with servers whose release has at least this level."""
+        if level != self._level:
+            self._level = level
+            for hello in [*self.peers.values()]:
+                self._accept(hello)
 
     def announce(self, hello: Hello) -> None:
         """Send an announcement to all servers."""
@@ -184,6 +198,9 @@ class Presence:
         self.duplicates.pop(hello.id, None)
         self.peers[key] = hello
         self._accepted.discard(self._sources.get(key, b""))
+        if hello.record.level < self._level:
+            self._targets.pop(key, None)
+            return
         self._targets[key] = f"$NRG.FRAMES.{hello.id}.{self._id}".encode()
         self._sources[key] = f"$NRG.FRAMES.{self._id}.{hello.id}".encode()
         self._accepted.add(self._sources[key])

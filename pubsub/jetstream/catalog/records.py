@@ -2,7 +2,8 @@
 
 A server is named by its key (:func:`~pubsub.consensus.interfaces.server_key`). Entries and
 snapshots contain the records as JSON arrays, so a new field goes to the end, and has a default.
-It raises the format of snapshots. Entries keep theirs, so that servers can be upgraded one by one.
+An earlier release drops such a field, and stops at a new kind of change: both need a new level of
+the cluster (:mod:`pubsub.values.levels`).
 """
 
 from __future__ import annotations
@@ -11,10 +12,12 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from pubsub.consensus.interfaces import server_key
+from pubsub.values.levels import LEVEL_1
 
 __all__ = [
     "Adopted",
     "Change",
+    "ClusterLevel",
     "Confirm",
     "Delete",
     "Evacuate",
@@ -97,6 +100,8 @@ class ServerRecord(NamedTuple):
     adopted: bool = False
     #: the key of the name with which it has joined; a server keeps it when it is renamed
     first_key: int = 0
+    #: That of its release. It may be too low in a catalog that an earlier release has stored.
+    level: int = LEVEL_1
 
     @property
     def key(self) -> int:
@@ -155,8 +160,21 @@ class RemoveServer(NamedTuple):
     until: int
 
 
+class ClusterLevel(NamedTuple):
+    """Raises the level of the cluster. Earlier releases cannot read a snapshot with it."""
+
+    level: int
+
+
 Change: TypeAlias = (
-    StreamRecord | Delete | Confirm | ServerRecord | Evacuate | Adopted | RemoveServer
+    StreamRecord
+    | Delete
+    | Confirm
+    | ServerRecord
+    | Evacuate
+    | Adopted
+    | RemoveServer
+    | ClusterLevel
 )
 
 _KINDS: dict[str, Any] = {
@@ -168,6 +186,7 @@ _KINDS: dict[str, Any] = {
     "evacuate": Evacuate,
     "adopted": Adopted,
     "remove": RemoveServer,
+    "level": ClusterLevel,
 }
 _NAMES = {kind: name for name, kind in _KINDS.items()}
 

@@ -1,10 +1,10 @@
 """The files of the meta group, in the directory of the store.
 
-``catalog`` is a snapshot: the text ``pubsub catalog 2`` and a newline, then frames (see
+``catalog`` is a snapshot: the text ``pubsub catalog 3`` and a newline, then frames (see
 :mod:`~pubsub.jetstream.store.files.frames`), each with a checksum or encrypted. Their contents are
 lines of JSON: a head with the membership, the position and the number of records, then the records.
 
-``membership`` has the same format, with only the membership in its head. So a server still knows
+``membership`` has format 2, with only the membership in its head. So a server still knows
 its cluster when either file is damaged. Both are written as ``*.new``, synced and renamed.
 """
 
@@ -18,11 +18,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import Position
-from pubsub.jetstream.catalog.records import decode_change, encode_change
+from pubsub.jetstream.catalog.records import ClusterLevel, decode_change, encode_change
 from pubsub.jetstream.store.files.disk import sync_file
 from pubsub.jetstream.store.files.frames import COMPLETE, parse_head
 from pubsub.jetstream.store.files.keys import plain_framing
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.levels import LEVEL, LEVEL_1
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
@@ -32,9 +33,10 @@ __all__ = ["CatalogSnapshot", "MetaFiles", "MetaMembership", "Remembered", "has_
 
 _T = TypeVar("_T")
 
-#: Readers of format 1 may drop the field ``consumers`` of a stream.
-_VERSION = 2
-_MAGIC = b"pubsub catalog %d\n" % _VERSION
+#: The latest format. That of a catalog is one above its level, so that a server can go back to an
+#: earlier release exactly until the level rises. Readers of format 1 may drop the field
+#: ``consumers`` of a stream.
+_VERSION = LEVEL + 1
 _FORMAT = re.compile(rb"pubsub catalog ([0-9]{1,9})\n")
 _CATALOG, _MEMBERSHIP = "catalog", "membership"
 
@@ -195,11 +197,12 @@ class MetaFiles:
 
     def write_catalog(self, snapshot: CatalogSnapshot) -> None:
         """Replace the snapshot durably."""
-        self._write(_CATALOG, snapshot.encode())
+        levels = (each.level for each in snapshot.records if isinstance(each, ClusterLevel))
+        self._write(_CATALOG, snapshot.encode(), next(levels, LEVEL_1) + 1)
 
     def write_membership(self, membership: MetaMembership, name: str) -> None:
         """Replace the membership durably."""
-        self._write(_MEMBERSHIP, _encode(membership, name, {}, ()))
+        self._write(_MEMBERSHIP, _encode(membership, name, {}, ()), LEVEL_1 + 1)
 
     def _read(self, name: str) -> bytes | None:
         disk, path = self._disk, f"{self.directory}/{name}"
@@ -233,10 +236,11 @@ class MetaFiles:
             self._sound.add(name)
         return b"".join(parts)
 
-    def _write(self, name: str, data: bytes) -> None:
+    def _write(self, name: str, data: bytes, version: int) -> None:
         disk, path = self._disk, f"{self.directory}/{name}"
-        frames = self._framing(f"{name} {_VERSION}").encode_all(data, 0, COMPLETE, compress=True)
-        disk.replace(f"{path}.new", b"".join([_MAGIC, *(frame for _, frame in frames)]))
+        frames = self._framing(f"{name} {version}").encode_all(data, 0, COMPLETE, compress=True)
+        magic = b"pubsub catalog %d\n" % version
+        disk.replace(f"{path}.new", b"".join([magic, *(frame for _, frame in frames)]))
         descriptor = disk.open(f"{path}.new")
         try:
             sync_file(disk, descriptor, path)

@@ -17,6 +17,7 @@ from pubsub.gojson import decode_object
 from pubsub.jetstream.catalog.quota import NO_QUOTA, Quota, Share, Shares
 from pubsub.jetstream.catalog.records import (
     Adopted,
+    ClusterLevel,
     Confirm,
     Delete,
     Evacuate,
@@ -28,6 +29,7 @@ from pubsub.jetstream.catalog.records import (
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
+from pubsub.values.levels import LEVEL_1
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.records import Change
@@ -103,6 +105,7 @@ class Catalog:
 
     :ivar changed: called with account and name when a stream or its tombstone has changed.
     :ivar version: the number of changes of streams so far.
+    :ivar level: that of the cluster, which never falls; no server has a lower one.
     :ivar writers: by server, the index of the last entry that it has written.
     :ivar removed: by server, the time before which it may not return.
     """
@@ -110,6 +113,7 @@ class Catalog:
     def __init__(self) -> None:
         self.changed: Callable[[str, str], object] = lambda account, name: None
         self.version = 0
+        self.level = LEVEL_1
         self.writers: dict[int, int] = {}
         self.servers: dict[int, ServerRecord] = {}
         self.removed: dict[int, int] = {}
@@ -168,7 +172,11 @@ class Catalog:
                 yield from self._delete(change)
             case Confirm():
                 self._confirm(change)
-            case ServerRecord():
+            case ClusterLevel(level):
+                self.level = max(self.level, level)
+                for key, each in self.servers.items():
+                    self.servers[key] = each._replace(level=max(each.level, level))
+            case ServerRecord() if change.level >= self.level:
                 # What a removed server has beside the catalog's streams was deleted meanwhile.
                 known = self.servers.get(change.key, change)
                 self.servers[change.key] = change._replace(
@@ -262,14 +270,16 @@ class Catalog:
 
     # snapshots
 
-    def contents(self) -> tuple[dict[str, Any], list[StreamRecord | ServerRecord | Tombstone]]:
+    def contents(self) -> tuple[dict[str, Any], list[Change | Tombstone]]:
         """Return the numbers and the records, as a copy that a thread can encode."""
         numbers = {
             "version": self.version,
             "writers": [*self.writers.items()],
             "removed": [*self.removed.items()],
         }
-        records: list[StreamRecord | ServerRecord | Tombstone] = [*self.servers.values()]
+        records: list[Change | Tombstone] = [*self.servers.values()]
+        if self.level > LEVEL_1:
+            records.append(ClusterLevel(self.level))
         for account in self.accounts.values():
             records += account.records.values()
         for kept in self.tombstones.values():
@@ -292,4 +302,6 @@ class Catalog:
                 self.servers[record.key] = record
             elif isinstance(record, Tombstone):
                 self._keep(record)
+            elif isinstance(record, ClusterLevel):
+                self.level = record.level
             yield

@@ -20,6 +20,7 @@ from pubsub.monitor.metrics.table import (
     field_of,
 )
 from pubsub.steps import for_each
+from pubsub.values.levels import LEVEL
 
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import Replica
@@ -76,6 +77,8 @@ def _replication(scrape: Scrape) -> Rows:
         **counts,
         "meta_leader": int(meta.leads),
         "meta_has_leader": int(bool(meta.leader)),
+        "level": meta.level,
+        "release_level": LEVEL,
         "servers": len(meta.catalog.servers),
         "offline": sum(not meta.is_online(server) for server in meta.catalog.servers),
     }
@@ -102,6 +105,8 @@ REPLICATION = MetricGroup(
         _server("meta_leader", "meta_leader", "1 on the meta leader, else 0."),
         _server("meta_has_leader", "meta_has_leader", "1 if the server knows a meta leader."),
         _server("meta_servers_offline", "offline", "Members that the server does not hear."),
+        _server("meta_level", "level", "Level of the cluster: the lowest of its members."),
+        _server("meta_release_level", "release_level", "Level of the release of the server."),
         _server("replicas", "replicas", "Replicas of streams that have several."),
         _server("replicas_leading", "leaders", "Replicas that lead their stream."),
         _server("replicas_without_leader", "leaderless", "Replicas that know no leader."),

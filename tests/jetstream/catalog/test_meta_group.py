@@ -13,11 +13,12 @@ from zope.interface.verify import verifyObject
 
 from pubsub.consensus.interfaces import INetwork, IStateMachine
 from pubsub.errors import ConfigError
-from pubsub.jetstream.catalog import meta, snapshot, writes
+from pubsub.jetstream.catalog import meta, writes
 from pubsub.jetstream.catalog.quota import Quota
 from pubsub.jetstream.catalog.records import Change, Confirm, Delete, StreamRecord
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.errors import ApiError
+from pubsub.values.levels import LEVEL
 from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, stored
 from tests.simulation.cluster import Cluster
@@ -203,14 +204,13 @@ def test_after_the_loss_of_all_catalogs_a_rescue_finds_the_streams(cluster: Clus
 def test_a_catalog_of_a_later_release_is_left_alone(cluster: Cluster, logged_failures: Any) -> None:
     machine = cluster["n1"]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(snapshot, "_VERSION", 3)
-        patch.setattr(snapshot, "_MAGIC", b"pubsub catalog 3\n")
+        patch.setattr(meta_of(cluster["n1"]).catalog, "level", LEVEL + 1)
         cluster.client().stream()
         stop_all(cluster)
     before = machine.disk.copy_of(CATALOG)
     machine.start()
     cluster.advance(1)
-    assert "has format 3, which needs a later release" in cluster.failures.pop()
+    assert f"has format {LEVEL + 2}, which needs a later release" in cluster.failures.pop()
     assert machine.disk.copy_of(CATALOG) == before
     logged_failures.flush(ConfigError)
 

@@ -1,0 +1,22 @@
+"""The levels of a JetStream cluster, which say what its servers may send to each other.
+
+A release has a level, and reads all that belongs to this level or a lower one. A cluster has the
+lowest level of its members; see :mod:`pubsub.jetstream.catalog.upgrade`. The meta group, the Raft
+host and each account have it as ``level``.
+
+Compare it before you send or store something new, never before you accept it: servers learn of a
+higher level at different times, and one that has restarted may assume a lower one for a while.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2"]
+
+#: The releases that announce no level.
+LEVEL_1: Final = 1
+#: The catalog has its level.
+LEVEL_2: Final = 2
+#: That of this release.
+LEVEL: Final = LEVEL_2
