@@ -235,6 +235,17 @@ class Cluster:
             for target in targets:
                 self.network.block(self[source].address, self[target].address)
 
+    def links(self, *machines: str | Machine, delay: float = 0.0, rate: float = 0.0) -> None:
+        """Make the links of some machines, or of all, long or narrow; by default neither.
+
+        :param delay: seconds in each direction.
+        :param rate: bytes a second in each direction, for all connections of two machines.
+        """
+        for one in map(self.__getitem__, machines or self):
+            for other in self.others(one):
+                self.network.shape(one.address, other.address, delay, rate)
+                self.network.shape(other.address, one.address, delay, rate)
+
     def heal(self) -> None:
         """End all partitions."""
         self.network.heal()

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import errno
+import math
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -63,6 +65,10 @@ class Process(Reactor):
             return None
         if not self.is_alive:
             raise Crash(name)
+        if name in ("sync", "sync_directory"):
+            path = self.machine.disk._open[arguments[0]][0] if name == "sync" else arguments[0]
+            if self.machine.sync_seconds(path):
+                self.slow_calls.append(partial(self.machine.sync_seconds, path))
         try:
             return getattr(self.machine.disk, name)(*arguments, **named)
         except Crash:
@@ -86,6 +92,7 @@ class Machine:
         self.network = network
         self.disk = _Disk()
         self.skew = 0.0
+        self._slow_syncs = 0.0, ""
         self.processes: list[Process] = []
         #: what happens at the disk's ``last_call``
         self.halt: Callable[[], None] = self.power_cut
@@ -185,6 +192,18 @@ class Machine:
         """Kill the process, and replace the disk by an empty one."""
         self.crash()
         self.disk = _Disk()
+
+    def slow_syncs(self, seconds: float = math.inf, under: str = "") -> None:
+        """Let each sync take so long, also those under way. By default they hang; 0 ends it.
+
+        :param under: only those of paths that begin with this.
+        """
+        self._slow_syncs = seconds, under
+
+    def sync_seconds(self, path: str) -> float:
+        """The time that a sync of a file or a directory takes."""
+        seconds, under = self._slow_syncs
+        return seconds if path.startswith(under) else 0.0
 
     def pause(self, paused: bool = True) -> None:
         """Stop the process as SIGSTOP does, or let it go on."""

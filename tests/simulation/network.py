@@ -3,12 +3,15 @@
 A connection delivers its bytes in order, after seeded delays. While a direction is blocked, they
 wait, and the sender's buffer fills up. The peer of a killed process sees its connections close. The
 peer of a machine without power sees nothing until it writes to that machine after its return.
+
+A direction may also be long or narrow. Its connections then take turns with their packets.
 """
 
 from __future__ import annotations
 
 import struct
 from collections import deque
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet import error
@@ -24,6 +27,17 @@ __all__ = ["Network"]
 #: Bytes under way at which the writer is paused: the buffers of both sockets.
 _WINDOW = 256 * 1024
 _DIAL_TIMEOUT = 1.0
+#: Seconds for which one packet occupies a narrow direction.
+_PACKET = 0.02
+
+
+@dataclass
+class _Way:
+    """One direction between two machines; see :meth:`Network.shape`."""
+
+    delay: float = 0.0
+    rate: float = 0.0
+    busy_until: float = 0.0
 
 
 class Network:
@@ -37,6 +51,7 @@ class Network:
         self.scheduler = scheduler
         self.latency = 0.0003
         self.powered: set[str] = set()
+        self.ways: dict[tuple[str, str], _Way] = {}
         self._blocked: set[tuple[str, str]] = set()
         self._ports: dict[tuple[str, int], _Port] = {}
         self._ends: list[_End] = []
@@ -45,6 +60,12 @@ class Network:
         """Deliver nothing in one direction."""
         self._blocked.add((source, target))
 
+    def shape(self, source: str, target: str, delay: float, rate: float) -> None:
+        """Give a direction more seconds of delay, and so many bytes a second; 0 for any number."""
+        self.ways.pop((source, target), None)
+        if delay or rate:
+            self.ways[source, target] = _Way(delay, rate)
+
     def heal(self) -> None:
         """Unblock all directions; what has waited arrives."""
         self._blocked.clear()
@@ -52,7 +73,7 @@ class Network:
 
     def retransmit(self) -> None:
         """Send what waits again."""
-        self._ends = [end for end in self._ends if end.connected or end.queue]
+        self._ends = [end for end in self._ends if end.connected or end.is_sending]
         for end in self._ends:
             end.transmit()
 
@@ -64,7 +85,7 @@ class Network:
         """Break the connections between two machines; what is under way is lost."""
         for end in self._ends:
             if {end.host.host, end.peer.host.host} == {one, other}:
-                end.queue.clear()
+                end.drop()
                 end.reactor.arrive(end.lost, error.ConnectionLost())
 
     def process_ended(self, reactor: Reactor, *, silently: bool) -> None:
@@ -148,6 +169,10 @@ class _End:
         self.disconnecting = False
         self.queue: deque[bytes] = deque()
         self._network = network
+        #: before ``queue``, on a long or narrow way: what waits for it, and what is on it
+        self._unsent: deque[memoryview] = deque()
+        self._flying: deque[bytes] = deque()
+        self._is_occupying = False
         self._unread: deque[bytes] = deque()
         self._under_way = 0
         self._last_data, self._is_established = network.scheduler.now, True
@@ -174,9 +199,8 @@ class _End:
 
     def write(self, data: bytes) -> None:
         if data and self.connected and not self.disconnecting:
-            self.queue.append(bytes(data))
             self._under_way += len(data)
-            self.transmit()
+            self._send(bytes(data))
             if self._under_way > _WINDOW and self._producer is not None and not self._is_full:
                 self._is_full = True
                 self._producer.pauseProducing()
@@ -184,13 +208,12 @@ class _End:
     def loseConnection(self) -> None:
         if self.connected and not self.disconnecting:
             self.disconnecting = True
-            self.queue.append(b"")
-            self.transmit()
+            self._send(b"")
             self.reactor.arrive(self.lost, error.ConnectionDone())
 
     def abortConnection(self) -> None:
         if self.connected and not self.disconnecting:
-            self.queue.clear()
+            self.drop()
             self.loseConnection()
 
     def registerProducer(self, producer: Any, streaming: bool) -> None:
@@ -208,6 +231,8 @@ class _End:
 
     def vanish(self, silently: bool) -> None:
         """The process has ended. Some of what it has written may still arrive."""
+        self._unsent.clear()
+        self._flying.clear()
         for _ in range(self._network.scheduler.chance.randint(0, len(self.queue))):
             self.queue.pop()
         self.connected = False
@@ -222,6 +247,59 @@ class _End:
                 self._producer.stopProducing()
             if self.protocol is not None:
                 self.protocol.connectionLost(Failure(reason))
+
+    @property
+    def is_sending(self) -> bool:
+        return bool(self.queue or self._unsent or self._flying)
+
+    def drop(self) -> None:
+        """Lose all that is under way."""
+        for stage in self._unsent, self._flying, self.queue:
+            stage.clear()
+
+    def _send(self, data: bytes) -> None:
+        is_shaped = (self.host.host, self.peer.host.host) in self._network.ways
+        if is_shaped or self._unsent or self._flying:
+            self._unsent.append(memoryview(data))
+            self._occupy()
+        else:
+            self.queue.append(data)
+            self.transmit()
+
+    def _occupy(self) -> None:
+        """Put the next packet on the way, behind those of other connections."""
+        if self._is_occupying or not self._unsent:
+            return
+        scheduler, unsent = self._network.scheduler, self._unsent
+        way = self._network.ways.get((self.host.host, self.peer.host.host)) or _Way()
+        room, packet = int(way.rate * _PACKET) or 2**40, bytearray()
+        while unsent and len(packet) < room and (unsent[0] or not packet):
+            data, size = unsent.popleft(), room - len(packet)
+            packet += data[:size]
+            if len(data) > size:
+                unsent.appendleft(data[size:])
+        way.busy_until = max(way.busy_until, scheduler.now) + (way.rate and len(packet) / way.rate)
+        self._is_occupying = True
+        self._flying.append(bytes(packet))
+        scheduler.at(way.busy_until, self._departed, len(packet), way.delay)
+
+    def _departed(self, size: int, delay: float) -> None:
+        # the buffers of TCP grow by what a long way holds
+        self._is_occupying = False
+        self._taken(size)
+        self._network.scheduler.after(delay, self._landed)
+        self._occupy()
+
+    def _landed(self) -> None:
+        if self._flying:
+            self._under_way += len(self._flying[0])
+            self.queue.append(self._flying.popleft())
+            self.transmit()
+
+    def _taken(self, size: int) -> None:
+        self._under_way -= size
+        if self._is_full and self._under_way <= _WINDOW:
+            self.reactor.arrive(self._drained)
 
     def transmit(self) -> None:
         if self.queue and not self._is_transmitting:
@@ -242,8 +320,8 @@ class _End:
                     peer._last_data = network.scheduler.now if data else peer._last_data
             peer.reactor.arrive(peer._read)
             self.transmit()
-        elif network.reaches(peer.host.host, self.host.host) and not peer.queue:
-            self.queue.clear()
+        elif network.reaches(peer.host.host, self.host.host) and not peer.is_sending:
+            self.drop()
             self.reactor.arrive(self.lost, error.ConnectionLost())
 
     def _read(self) -> None:
@@ -251,10 +329,7 @@ class _End:
             return
         is_over, data = not self._unread[-1], b"".join(self._unread)
         self._unread.clear()
-        peer = self.peer
-        peer._under_way -= len(data)
-        if peer._is_full and peer._under_way <= _WINDOW:
-            peer.reactor.arrive(peer._drained)
+        self.peer._taken(len(data))
         if data:
             self.protocol.dataReceived(data)
         if is_over:

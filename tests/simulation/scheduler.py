@@ -3,7 +3,7 @@
 Nothing happens by itself: :meth:`Scheduler.step` runs the next event, and all delays come from one
 seed. A reactor works in turns like a real one: first the timers that are due, then the input that
 has arrived. A function "in a thread" runs as a whole between two turns, and its result arrives
-later.
+later. A slow call of the disk delays that result, or, if a turn has made it, the next turn.
 """
 
 from __future__ import annotations
@@ -95,6 +95,9 @@ class Reactor:
         self.thread_delay = 0.0005
         self.is_alive = True
         self.is_paused = False
+        #: for each slow call that the running code has made: returns the seconds that it takes
+        self.slow_calls: list[Callable[[], float]] = []
+        self._is_blocked = False
         self._timers: list[tuple[float, int, Any]] = []
         self._numbers = itertools.count()
         self._input: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
@@ -190,7 +193,7 @@ class Reactor:
         if planned != self._planned:
             return
         scheduler = self.scheduler
-        if self.is_paused or not self.is_alive:
+        if self.is_paused or self._is_blocked or not self.is_alive:
             self._planned = _NEVER
             return
         self._planned = -_NEVER
@@ -207,6 +210,9 @@ class Reactor:
             self._call(function, *arguments)
         scheduler.running = None
         self._planned = _NEVER
+        if self.slow_calls:
+            self._is_blocked = True
+            self._after_slow_calls(self._unblock)
         timers = self._timers
         while timers and not timers[0][2].active():
             heapq.heappop(timers)
@@ -214,6 +220,24 @@ class Reactor:
             first = 0.0 if self._input else self._when(timers[0][0])
             self._plan(max(first, scheduler.now + 1e-6 + scheduler.delay(5e-5)))
         scheduler.after_turn(self)
+
+    def _unblock(self) -> None:
+        self._is_blocked = False
+        self._plan(self.scheduler.now)
+
+    def _after_slow_calls(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Let the time of the slow calls pass, which a test may change meanwhile."""
+        calls, self.slow_calls, began = self.slow_calls, [], self.scheduler.now
+
+        def look() -> None:
+            left = began + sum(seconds() for seconds in calls) - self.scheduler.now
+            if left < 1e-9:
+                with self.entered():
+                    function(*arguments)
+            elif self.is_alive:
+                self.scheduler.after(min(left, 0.1), look)
+
+        look()
 
     def _due(self) -> list[Any]:
         # the margin covers what the conversions have rounded away
@@ -246,5 +270,5 @@ class Reactor:
                 return
             except Exception:  # noqa: BLE001  (what threads do)
                 result = False, Failure()
-            done(*result)
+        self._after_slow_calls(done, *result)
         self.scheduler.after_turn(self)

@@ -71,3 +71,24 @@ def test_messages_wait_while_a_server_is_paused_or_cut_off(cluster: Cluster) -> 
     cluster.heal()
     cluster.advance(0.1)
     assert first[0].json["seq"] == 1
+
+
+def test_long_links_narrow_links_and_slow_syncs_take_their_simulated_time() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream("S")
+        client = cluster.client(cluster.leader_of("S"))
+
+        def seconds(size: int = 1) -> float:
+            cluster.advance(3)
+            began = cluster.scheduler.now
+            client.publish("S.a", bytes(size))
+            return cluster.scheduler.now - began
+
+        cluster.links(delay=0.1)
+        assert 0.2 < seconds() < 0.3
+        cluster.links(rate=100_000)
+        assert 0.5 < seconds(50_000) < 0.6
+        cluster.links()
+        for machine in cluster:
+            machine.slow_syncs(0.03)
+        assert 0.05 < seconds() < 0.1
