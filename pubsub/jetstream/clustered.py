@@ -70,7 +70,6 @@ class ClusteredJetStream:
         self._service, self._server, self._slices = service, server, slices
         self._accounts = accounts = service.accounts
         system, domain = server.system_account, service.domain
-        prefix = f"$NRG.API.{domain or '_'}".encode()
         self._client = server.internal_client(system)
         self.members = CatalogMembers(
             server.internal_client(system),
@@ -78,9 +77,10 @@ class ClusteredJetStream:
             slices,
             self,
             accounts,
-            prefix + b".ALL",
+            self._prefix(meta.server) + b".ALL",
             lambda: self.room.check(),
             _MEASURING,
+            b"$NRG.API.*.ALL",
         )
         self.members.actions["flush"] = self._flush_gateways
         site = ReplicaSite(
@@ -101,7 +101,7 @@ class ClusteredJetStream:
         self.room = Room(self.homes, service.usage)
         self.router = RequestRouter(
             server,
-            prefix,
+            self._prefix,
             self.homes,
             dispatchers,
             owners.fetch_once,
@@ -109,6 +109,9 @@ class ClusteredJetStream:
             self.announced,
         )
         meta.watch(self._meta_changed)
+
+    def _prefix(self, server: int) -> bytes:
+        return f"$NRG.API.{self.meta.domains.get(server, self._service.domain) or '_'}".encode()
 
     def add_account(self, account: JetStreamAccount) -> None:
         """Let a new account keep its streams in the cluster."""
@@ -119,9 +122,12 @@ class ClusteredJetStream:
     def keep_silent(self, silent: bool) -> None:
         """Leave all requests to the other servers, or take a share of them."""
         self._is_silent = silent
-        self.router.take_imported(not silent)
+        self._meta_changed()
 
     def _meta_changed(self) -> None:
+        # each domain has its own queue group, and only one server may take a request
+        is_first = all(self._service.domain <= each for each in self.meta.domains.values())
+        self.router.take_imported(is_first and not self._is_silent)
         for account in self._accounts.values():
             account.cluster, account.level = self.meta.cluster, self.meta.level
 

@@ -64,6 +64,7 @@ class JetStreamPeers:
     :param changed: called when the rivals may be others.
     :ivar connected: called when there is a new route or gateway.
     :ivar disconnected: called with the id of a server whose route has closed.
+    :ivar domains: those of the servers with which this one is one JetStream.
     """
 
     def __init__(
@@ -81,6 +82,7 @@ class JetStreamPeers:
         self._announced: dict[str, Peer] = {}
         self._gateways: set[str] = set()
         self._pings = 0
+        self.domains: Collection[str] = ()
         self.connected: Callable[[], object] = lambda: None
         self.disconnected: Callable[[str], object] = lambda server_id: None
         #: whether this server replicates; the ids of the linked servers that have said so, too
@@ -248,6 +250,7 @@ class JetStreamPeers:
             is_awaited = self._replicates and self._is_unheard(server_id, peer)
             if self._is_rival(server_id, peer) or (is_awaited and not self._is_clustered):
                 return False
-            if server_id == sender and peer.domain != domain and (peer.jetstream or peer.domain):
+            is_foreign = peer.domain != domain and peer.domain not in self.domains
+            if server_id == sender and is_foreign and (peer.jetstream or peer.domain):
                 return False
         return True

@@ -185,6 +185,7 @@ class Replication:
         """Give the meta group to JetStream, once the server is clustered."""
         founding = self.founding
         self.meta.unique_tag = self._state.options.jetstream.unique_tag
+        self._peers.domains = self.meta.domains.values()
         self._peers.replicate_with(founding.presence.ids(), founding.is_clustered)
         if founding.is_clustered and not self._has_joined:
             self._has_joined = True

@@ -67,7 +67,7 @@ class Forwarding:
     """Sends requests to other servers, and receives theirs.
 
     :param client: a client of the system account.
-    :param prefix: of the subjects; the key of a server follows it.
+    :param prefix: returns that of the subject of a server, whose key follows it.
     :param server: the key of this server.
     :param cluster: returns the name of its cluster.
     :param arrived: called with each request that is this server's now, in their order.
@@ -79,7 +79,7 @@ class Forwarding:
         self,
         client: IInternalClient,
         clock: IReactorTime,
-        prefix: bytes,
+        prefix: Callable[[int], bytes],
         server: int,
         cluster: Callable[[], str],
         arrived: Callable[[Passage], object],
@@ -94,7 +94,7 @@ class Forwarding:
         #: by account: the requests behind one whose copy is missing, and until when they wait
         self._early: dict[str, deque[tuple[Passage, float]]] = {}
         self._timers: dict[str, IDelayedCall] = {}
-        client.subscribe(b"%b.%d" % (prefix, server), self._received)
+        client.subscribe(b"%b.%d" % (prefix(server), server), self._received)
 
     def send(self, passage: Passage, server: int) -> bool:
         """Pass a request on; return False if this server still has it, as there is no route."""
@@ -110,7 +110,7 @@ class Forwarding:
             passage.failed,
         ]
         payload = b"".join([json.dumps(head).encode(), b"\n", *message])
-        return bool(self._client.publish(b"%b.%d" % (self._prefix, server), payload))
+        return bool(self._client.publish(b"%b.%d" % (self._prefix(server), server), payload))
 
     def _received(self, carrier: InternalMessage) -> None:
         head, _, rest = carrier.payload.partition(b"\n")

@@ -82,7 +82,7 @@ def _size(passage: Passage) -> int:
 class RequestRouter:
     """Routes the API requests of all accounts.
 
-    :param prefix: of the subjects between the servers.
+    :param prefix: returns that of the subjects of a server.
     :param dispatchers: those of the accounts that have JetStream here.
     :param fetch: asks the resolver for an account.
     :param is_addressed: whether a request from a link's handler is for this JetStream.
@@ -92,7 +92,7 @@ class RequestRouter:
     def __init__(
         self,
         server: IServerAccess,
-        prefix: bytes,
+        prefix: Callable[[int], bytes],
         homes: Assignments,
         dispatchers: Mapping[str, Dispatcher],
         fetch: Callable[[str], object],
@@ -116,11 +116,13 @@ class RequestRouter:
         self._forwarding = Forwarding(
             client, self._clock, prefix, self._meta.server, lambda: self._meta.cluster, self.route
         )
-        self._queue = prefix
+        self._queue = prefix(self._meta.server)
         self._sids: list[bytes] = []
 
     def take_imported(self, takes: bool) -> None:
         """Join the queue group for the requests in the system account, or leave it."""
+        if takes == bool(self._sids) or self._is_closed:
+            return
         while self._sids:
             self._client.unsubscribe(self._sids.pop())
         for subject in API_SUBJECTS if takes else ():

@@ -35,7 +35,7 @@ from pubsub.jetstream.catalog.snapshot import MetaMembership
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.upgrade import ClusterUpgrade
 from pubsub.jetstream.catalog.writes import Unavailable
-from pubsub.values.levels import LEVEL
+from pubsub.values.levels import LEVEL, LEVEL_2
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -74,6 +74,14 @@ _OUTDATED = (
     "JetStream is suspended: its cluster has level {needs}, and this release has level {has}. "
     "Upgrade this server"
 )
+_OTHER_DOMAIN = (
+    "JetStream: other servers of this cluster have the domain {other!r}, and this one has {own!r}. "
+    "They stay one JetStream; give all of them the same domain"
+)
+_DOMAIN_TOO_EARLY = (
+    "JetStream cannot reach {names}, whose release needs one domain on all servers. Upgrade all "
+    "servers before you change the domain"
+)
 _ISOLATED = (
     "JetStream waits for one of {names}: this server has no streams yet, and the others may have "
     "the streams of a cluster. Start them, or remove them from routes and gateways"
@@ -107,14 +115,20 @@ class Founding:
         now: Callable[[], int],
     ) -> None:
         self._server, self._clock = server, server.clock
-        self._site = site
+        self._site, self._domain = site, domain
         self._files = files
         self._now = now
         name = remembered.name or server.server_name
         self.meta = meta = MetaGroup(files, server.clock, server.defer_to_thread, now, name)
         client = server.internal_client(server.system_account)
         self.presence = Presence(
-            client, server.clock, server.server_id, meta.server, domain, self._announced_by
+            client,
+            server.clock,
+            server.server_id,
+            meta.server,
+            domain,
+            lambda: self._membership,
+            self._announced_by,
         )
         self.is_clustered = self._was_member = remembered.was_member
         self._membership = remembered.membership
@@ -224,6 +238,7 @@ class Founding:
             (*removed, *self._upgrade.outdated),
             level=meta.level,
             outdated=self._upgrade.outdated,
+            domain=self._domain,
         )
 
     def _founder(self) -> str:
@@ -243,7 +258,10 @@ class Founding:
         members = self.members()
         present = [hello for hello in members if hello.record.key not in own.removed]
         meta.reports = {hello.record.key: hello.report for hello in (own, *present)}
-        meta.reach([hello.record.key for hello in members])
+        domains = {hello.record.key: hello.domain for hello in (own, *present)}
+        for domain in sorted({*domains.values()} - {*meta.domains.values(), own.domain}):
+            self._log.warn(_OTHER_DOMAIN, other=domain, own=own.domain)
+        meta.reach([hello.record.key for hello in members], domains)
         if self._has_been_current and self._is_removed():
             self._inability = _REMOVED
         if (self.presence.peers or self._was_member) and self._attach() and not self._is_busy:
@@ -432,6 +450,9 @@ class Founding:
             return refusal
         if self._is_duplicate():
             return _DUPLICATE.format(name=self.meta.name)
+        apart = [hello.record for hello in self.members() if hello.domain != self._domain]
+        if names := sorted(record.name for record in apart if record.level < LEVEL_2):
+            return _DOMAIN_TOO_EARLY.format(names=", ".join(names))
         if self._membership is not None and not self.meta.is_known:
             return _UNKNOWN
         if not self.is_clustered or self._membership is not None:

@@ -74,6 +74,7 @@ class CatalogMembers:
     :param accounts: those of this server.
     :param subject: that of the requests.
     :param tick: called as often as the space of accounts is measured.
+    :param pattern: matches the subjects of the other servers, if these may differ.
     :ivar actions: what other servers can let this one :meth:`perform`, by name.
     """
 
@@ -87,6 +88,7 @@ class CatalogMembers:
         subject: bytes,
         tick: Callable[[], object] = lambda: None,
         interval: float = INTERVAL,
+        pattern: bytes = b"",
     ) -> None:
         self.actions: dict[str, Callable[[], Deferred[Any]]] = {}
         self._subject = subject
@@ -99,7 +101,7 @@ class CatalogMembers:
         self._inbox = f"_INBOX.{random_name()}{random_name()}"
         self._numbers = itertools.count()
         self._gathering: dict[bytes, _Gathering] = {}
-        client.subscribe(subject, self._received)
+        client.subscribe(pattern or subject, self._received)
         client.subscribe(f"{self._inbox}.*".encode(), self._answered)
         self._measuring = LoopingCall(self._measure)
         self._measuring.clock = clock

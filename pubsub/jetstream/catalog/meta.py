@@ -107,6 +107,7 @@ class MetaGroup:
     :ivar catalog: for reading. A snapshot replaces it, so keep no reference to it.
     :ivar group: ``None`` while this server is no member.
     :ivar reports: of the online servers, this one included.
+    :ivar domains: those of the same servers, which differ during a change of the domain.
     :ivar problem: why the catalog cannot be stored or applied; ``""`` if it can.
     """
 
@@ -129,6 +130,7 @@ class MetaGroup:
         self.membership: MetaMembership | None = None
         self.group: IGroup | None = None
         self.reports: dict[int, Report] = {}
+        self.domains: dict[int, str] = {}
         self._stream_listeners: list[Callable[[str, str], object]] = []
         self._listeners: list[Callable[[], object]] = []
         self.problem = ""
@@ -430,10 +432,10 @@ class MetaGroup:
         self._opened = self._clock.seconds()
         self.changed()
 
-    def reach(self, servers: Collection[int]) -> None:
+    def reach(self, servers: Collection[int], domains: dict[int, str]) -> None:
         """Name the online servers of the group, which an old catalog may not have."""
-        if servers != self._contacts:
-            self._contacts = servers
+        if (servers, domains) != (self._contacts, self.domains):
+            self._contacts, self.domains = servers, domains
             self.changed()
 
     def retire(self) -> Deferred[bool]:

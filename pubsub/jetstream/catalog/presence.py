@@ -3,6 +3,9 @@
 Each server announces itself every second on ``$NRG.HELLO.<domain>`` in the system account, and
 receives frames on ``$NRG.FRAMES.<its id>.<id of the sender>``. Ids are new at each start, and keys
 are not: of two running servers with one key, the others keep to the one that they heard first.
+
+The domain only says which cluster a new server joins. The members of one meta group hear each other
+in any domain, so that a rolling restart can change it.
 """
 
 from __future__ import annotations
@@ -64,6 +67,8 @@ class Hello(NamedTuple):
     #: The keys of servers below that level. They are in ``removed``, too, which is the only way to
     #: suspend a release of level 1.
     outdated: tuple[int, ...] = ()
+    #: A receiver takes it from the subject, as level 1 has no such field.
+    domain: str = ""
 
     @property
     def essence(self) -> Hello:
@@ -103,9 +108,10 @@ def _is_like(value: Any, example: Any) -> bool:
 
 @implementer(INetwork)
 class Presence:
-    """The other servers of the domain that can form a cluster with this one.
+    """The other servers that form a cluster with this one, or can do so.
 
     :param client: a client of the system account; it is closed with this object.
+    :param membership: returns that of this server.
     :param announced: called with the announcement of another server, and its previous one.
     :ivar peers: the latest announcements of the online servers, by key.
     :ivar duplicates: those of servers whose key this one or a peer has, by id.
@@ -119,6 +125,7 @@ class Presence:
         server_id: str,
         key: int,
         domain: str,
+        membership: Callable[[], MetaMembership | None],
         announced: Callable[[Hello, Hello | None], object],
     ) -> None:
         self.peers: dict[int, Hello] = {}
@@ -127,7 +134,7 @@ class Presence:
         self._client = client = cast("InternalClient", client)
         self._clock = clock
         self._id, self._key = server_id, key
-        self._announced = announced
+        self._membership, self._announced = membership, announced
         self._subject = f"$NRG.HELLO.{domain or '_'}".encode()
         #: by id: when it was last heard
         self._times: dict[str, float] = {}
@@ -136,7 +143,7 @@ class Presence:
         self._sources: dict[int, bytes] = {}
         self._accepted: set[bytes] = set()
         self._level = LEVEL_1
-        client.subscribe(self._subject, self._hello_received)
+        client.subscribe(b"$NRG.HELLO.*", self._hello_received)
         client.subscribe_passively(f"$NRG.FRAMES.{server_id}.*".encode(), self._frame_received)
 
     def close(self) -> None:
@@ -177,6 +184,11 @@ class Presence:
         hello = Hello.decode(message.payload)
         if hello is None or hello.id == self._id:
             return
+        is_member = hello.membership is not None and hello.membership == self._membership()
+        if message.subject != self._subject and not is_member:
+            return
+        domain = message.subject.rpartition(b".")[2].decode(errors="replace")
+        hello = hello._replace(domain=hello.domain if domain == "_" else domain)
         is_new = hello.id not in self._times
         if is_new and len(self._times) >= _MOST:
             return
