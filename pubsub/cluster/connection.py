@@ -23,7 +23,7 @@ from twisted.python.failure import Failure
 from pubsub.connection.base import Connection
 from pubsub.connection.handshake_settings import loss_text
 from pubsub.connection.tls_refusal import tls_refusal
-from pubsub.errors import ClientFault, ClosedState, SlowConsumer
+from pubsub.errors import ClientFault, ClosedState, PublishPermissionViolation, SlowConsumer
 from pubsub.interfaces import GLOBAL_ACCOUNT, ILink, LinkOptions, ServerPeer
 
 if TYPE_CHECKING:
@@ -43,6 +43,18 @@ _LINK_OPTIONS = LinkOptions(
     verbose=False, pedantic=False, echo=True, headers=True, max_payload=-1, max_subscriptions=0
 )
 
+#: Pull requests, direct gets and writes to buckets. Streams and consumers receive these themselves,
+#: and do not know which server has sent them.
+_WITHIN_DOMAIN = (b"$JS.API.CONSUMER.MSG.NEXT.", b"$JS.API.DIRECT.GET.", b"$KV.", b"$O.")
+
+
+def _may_enter(subject: bytes) -> bool:
+    return not subject.startswith(_WITHIN_DOMAIN)
+
+
+def _may_leave(subject: bytes, queue: bytes) -> bool:
+    return _may_enter(subject)
+
 
 class ServerConnection(Connection):
     """A connection to another server.
@@ -61,6 +73,7 @@ class ServerConnection(Connection):
         self.dialled = dialled
         self.no_reconnect = False
         self.credentials = ("", "")
+        self._separates_domains = False
         #: one for each PING since :meth:`synchronize` that has no PONG yet
         self.unanswered: deque[Deferred[None]] = deque()
 
@@ -139,6 +152,18 @@ class ServerConnection(Connection):
             self.close(ClosedState.TLS_HANDSHAKE_ERROR)
         else:
             super().interrupted(reason)
+
+    def separate_domains(self, separates: bool) -> None:
+        """Keep the requests for one JetStream from crossing in either direction, or let them."""
+        if self.link is not None and separates != self._separates_domains:
+            self._separates_domains = separates
+            enter, leave = (_may_enter, _may_leave) if separates else (None, None)
+            self.link.set_permissions(enter, None, leave)
+
+    def fault(self, fault: ClientFault) -> None:
+        """Handle an error of the other server. A request for its own domain is none."""
+        if not isinstance(fault, PublishPermissionViolation):
+            super().fault(fault)
 
     def describe_fault(self, fault: ClientFault) -> tuple[LogLevel, str]:
         """Return the log line for an error of the other server."""

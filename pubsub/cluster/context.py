@@ -63,6 +63,8 @@ class LinkContext:
     chain_refusal: ChainRefusal = no_chain_refusal
     #: Twisted's ``deferToThread``
     defer_to_thread: Callable[..., Deferred[Any]] = _no_threads
+    #: called when the INFO of another server has identified it, before its first message
+    identified: Callable[[], object] = lambda: None
     #: returns epoch seconds
     wall: Callable[[], float] = time.time
     #: returns seconds that are comparable with ``ILink.blocked_since``

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -18,12 +18,12 @@ from pubsub.jetstream.admission import StreamAdmission
 from pubsub.jetstream.catalog.own import OwnCatalog
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
+from pubsub.jetstream.consumers.subjects import scope_of
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.interest import InterestObservers
 from pubsub.jetstream.interfaces import IStreamAccount
 from pubsub.jetstream.limits import API_LEVEL
-from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.jetstream.origins.stream import StreamOrigins
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
@@ -38,7 +38,6 @@ from pubsub.jetstream.usage import (
 )
 from pubsub.router.internal import MessageSink
 from pubsub.store_interfaces import ICompressingStore, IReservingStore, StoreFailed
-from pubsub.values.digests import short_hash
 from pubsub.values.levels import LEVEL
 
 if TYPE_CHECKING:
@@ -108,7 +107,8 @@ class JetStreamAccount:
         #: the number of restores that are under way
         self.restores = 0
         self.domain = domain
-        self.scope = f"{domain or '_'}.{short_hash(name, HASH_LENGTH).decode()}"
+        self.scope = scope_of(domain, name)
+        self.namesakes: Container[tuple[str, str, str]] = ()
         self.limits = limits
         self.server_limits = server_limits
         self.client = client

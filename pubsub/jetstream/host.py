@@ -8,6 +8,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from twisted.logger import Logger
+
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_acks
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ACK_FLOW_CONTROL, ACK_NONE, ALL
@@ -45,6 +47,8 @@ if TYPE_CHECKING:
     from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = ["HostedStream"]
+
+_log = Logger()
 
 #: Clients cannot join this queue group: so exactly one server answers each direct get.
 _GROUP = b"_sys_"
@@ -91,6 +95,10 @@ class HostedStream:
         self._answers_alone = False
         self._mirror_sids: list[bytes] = []
         self._sids: dict[str, list[bytes]] = {}
+        self._short_sids: dict[str, list[bytes]] = {}
+        # a get must not go to a stream of the same name in another domain instead
+        domain = stream.context.account.domain
+        self._group = b"%b.%b" % (_GROUP, domain.encode()) if domain else _GROUP
         self.origins = origins
         #: set before the stream starts, if it is one of the server's own
         self.service: IStreamService | None = None
@@ -149,7 +157,7 @@ class HostedStream:
         if self._direct_sids:
             head = f"$JS.API.DIRECT.GET.{self.stream.name}".encode()
             found += [
-                (each, b"" if self._answers_alone else _GROUP) for each in (head, head + b".>")
+                (each, b"" if self._answers_alone else self._group) for each in (head, head + b".>")
             ]
         return found
 
@@ -168,7 +176,9 @@ class HostedStream:
         head = f"$JS.API.DIRECT.GET.{name}"
         for subject in (head, f"{head}.>"):
             answer = partial(self._get, len(head.encode()) + 1)
-            sids.append(self._client.subscribe(subject.encode(), answer, b"" if alone else _GROUP))
+            sids.append(
+                self._client.subscribe(subject.encode(), answer, b"" if alone else self._group)
+            )
 
     def _caught_up(self) -> None:
         """A mirror has almost all messages of its origin, so it can answer direct gets for it."""
@@ -294,23 +304,45 @@ class HostedStream:
         return consumer
 
     def _subscribe(self, consumer: Consumer) -> None:
-        place = f"{self.stream.name}.{consumer.name}"
-        subscriptions: list[tuple[bytes, Callable[[InternalMessage], object]]] = [
-            (f"$JS.API.CONSUMER.MSG.NEXT.{place}".encode(), partial(self._pull, consumer)),
-        ]
-        policy = consumer.config.ack_policy
-        if policy not in (ACK_NONE, ACK_FLOW_CONTROL):
-            acknowledge = partial(_acknowledge, consumer)
+        pulls = f"$JS.API.CONSUMER.MSG.NEXT.{self.stream.name}.{consumer.name}".encode()
+        sids = [self._inbox.subscribe(pulls, partial(self._pull, consumer))]
+        self._sids[consumer.name] = sids + self._subscribe_answers(consumer, is_long=True)
+        self._short_sids[consumer.name] = self._subscribe_answers(consumer, is_long=False)
+        self.namesakes_changed(consumer.name)
+
+    def _subscribe_answers(self, consumer: Consumer, *, is_long: bool) -> list[bytes]:
+        """Receive acknowledgements and flow control in one form; return the sids."""
+        sids = []
+        if consumer.config.ack_policy not in (ACK_NONE, ACK_FLOW_CONTROL):
+            head, acknowledge = consumer.answers.acks[is_long], partial(_acknowledge, consumer)
+            acks = compiled_acks(consumer, self.stream.context, acknowledge, len(head))
             # later versions may add tokens to the long form
-            for head, numbers in zip(consumer.answers.acks, (_SHORT, _LONG), strict=True):
-                acks = compiled_acks(consumer, self.stream.context, acknowledge, len(head))
-                subscriptions.append((head + numbers, acks))
+            sids.append(self._inbox.subscribe(head + (_LONG if is_long else _SHORT), acks))
         if consumer.config.flow_control:
-            answer = partial(_flow_control, consumer)
-            subscriptions += [(head + b"*", answer) for head in consumer.answers.controls]
-        self._sids[consumer.name] = [
-            self._inbox.subscribe(subject, callback) for subject, callback in subscriptions
-        ]
+            head = consumer.answers.controls[is_long]
+            sids.append(self._inbox.subscribe(head + b"*", partial(_flow_control, consumer)))
+        return sids
+
+    def namesakes_changed(self, name: str) -> None:
+        """Let a consumer use the short form of answers exactly while that is unambiguous."""
+        consumer, account = self.consumers.get(name), self.stream.context.account
+        has_namesake = (account.name, self.stream.name, name) in account.namesakes
+        if not (consumer and self._sids.get(name)) or has_namesake == consumer.answers.has_namesake:
+            return
+        consumer.answers.has_namesake = has_namesake
+        if not has_namesake:
+            self._short_sids[name] = self._subscribe_answers(consumer, is_long=False)
+            return
+        _leave(self._inbox, self._short_sids[name])
+        if account.faults.admits((account.name, self.stream.name)):
+            _log.warn(
+                "Another JetStream has a consumer {account} > {stream} > {name}, too. This one now"
+                " takes only acknowledgements on {prefix}>, which permissions have to allow",
+                account=account.name,
+                stream=self.stream.name,
+                name=name,
+                prefix=consumer.answers.ack.decode(),
+            )
 
     def _pull(self, consumer: Consumer, message: InternalMessage) -> None:
         level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None
@@ -350,7 +382,7 @@ class HostedStream:
 
     def remove_consumer(self, name: str, *, with_stream: bool = False) -> None:
         """Delete an existing consumer; see :meth:`Consumer.destroy`."""
-        _leave(self._inbox, self._sids.pop(name))
+        _leave(self._inbox, self._sids.pop(name) + self._short_sids.pop(name))
         consumer = self.consumers.pop(name)
         self.counts[not consumer.config.direct] -= 1
         self._limited -= not consumer.config.is_for_copies
@@ -404,7 +436,7 @@ class HostedStream:
         self._sink.close()
         _leave(self._client, self._direct_sids)
         _leave(self._client, self._mirror_sids)
-        for sids in self._sids.values():
+        for sids in (*self._sids.values(), *self._short_sids.values()):
             _leave(self._inbox, sids)
 
 

@@ -18,6 +18,7 @@ from pubsub.jetstream.account import JetStreamAccount
 from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
+from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.owners import StreamOwners
 from pubsub.jetstream.singles import SingleStreams, problems_of
@@ -106,6 +107,7 @@ class JetStream:
         self._purge: AccountPurge | None = None
         self.usage = usage
         self.domain = domain
+        self.namesakes = Namesakes(domain)
         self._server = server
         self.stores = stores
         self._server_limits = server_limits
@@ -403,6 +405,7 @@ class JetStream:
 
             account.catalog = ShardedCatalog(account, self._shards, self._members)
         account.unserved = self.singles.of(name)
+        account.namesakes = self.namesakes
         account.create_service = self.create_service
         self.accounts[name] = account
         self._dispatchers[name] = Dispatcher(
@@ -475,6 +478,10 @@ class JetStream:
     ) -> None:
         """Notify the account, or fetch it if it has clients only on other servers."""
         known = self.accounts.get(account)
+        names = subject.startswith(b"$JS.") and self.namesakes.count(account, subject, change)
+        if names and known is not None and (hosted := known.streams.get(names[0])):
+            # not within the router's change
+            self._server.clock.callLater(0, hosted.namesakes_changed, names[1])
         if known is not None and self._is_open:
             known.interest.subscriptions_changed(subject.decode(errors="replace"), change)
         elif change > 0 and account != self._server.system_account:

@@ -264,6 +264,12 @@ class Streams(_JetStreamPart):
         service.create_service = self._create_service
         service.database = self._database() or ""
         service.keep_silent(self._is_suspended)
+        if (state := self._state) is not None:
+            # after a reload or a takeover, other servers have announced their interest already
+            routes, gateways = state.cluster.members.routes(), state.gateways.outbound()
+            for peer in (*routes, *gateways, *state.leafs.linked()):
+                for each in peer.link.subscriptions() if peer.link is not None else ():
+                    service.namesakes.count(each.account, each.subject, 1)
         return service
 
     def _create_service(

@@ -94,6 +94,9 @@ class JetStreamPeers:
         self._gateway_time = 0.0
         self._routes = cast("ClusterMembers", state.cluster.members)
         self._routes.listeners.append(self._route_changed)
+        self._contexts = [each.context for each in (self._routes, state.gateways.table) if each]
+        for context in self._contexts:
+            context.identified = self._separate_domains
         self._inbox = f"_INBOX.{access.server_id}.JETSTREAM".encode()
         self._client = None
         if access.system_account:
@@ -105,6 +108,11 @@ class JetStreamPeers:
     def close(self) -> None:
         """Unsubscribe."""
         self._routes.listeners.remove(self._route_changed)
+        for context in self._contexts:
+            context.identified = lambda: None
+        gateways = self._state.gateways
+        for link in (*self._routes.routes(), *gateways.outbound(), *gateways.inbound()):
+            link.separate_domains(False)
         if self._client is not None:
             self._client.close()
 
@@ -121,6 +129,7 @@ class JetStreamPeers:
         """This server replicates, and these have announced that they do so, too."""
         self._replicates, self._is_clustered = True, is_clustered
         self._heard.update(servers)
+        self._separate_domains()
 
     def unreached(self, *, yet: bool = False) -> list[str]:
         """The configured routes and gateways that are not connected, and the awaited servers.
@@ -167,6 +176,7 @@ class JetStreamPeers:
             return
         self._announced[server_id] = peer
         if before is None or before._replace(received=peer.received) != peer:
+            self._separate_domains()
             self._changed()
 
     def _server_stopped(self, message: InternalMessage) -> None:
@@ -198,6 +208,7 @@ class JetStreamPeers:
         if self._pings and self._client is not None:
             self._pings -= 1
             self._client.publish(b"$SYS.REQ.SERVER.PING", b"", self._inbox)
+        self._separate_domains()
         self._changed()
 
     def _linked(self) -> Iterator[tuple[str, Peer]]:
@@ -240,17 +251,37 @@ class JetStreamPeers:
         # instead, it gives way itself.
         return bool(database and peer.database) and database != peer.database
 
+    def _is_foreign(self, peer: Peer) -> bool:
+        """Whether the clients of a server use another JetStream than this one."""
+        is_other = peer.domain not in (self._state.options.jetstream.domain, *self.domains)
+        return bool(is_other and (peer.jetstream or peer.domain))
+
+    def _separate_domains(self) -> None:
+        """Tell each route and gateway whether it leads to other domains only."""
+        linked, gateways = dict(self._linked()), self._state.gateways
+        foreign = {key for key, peer in linked.items() if self._is_foreign(peer)}
+        for route in self._routes.routes():
+            route.separate_domains(route.remote_id in foreign)
+        for gateway in (*gateways.outbound(), *gateways.inbound()):
+            # statistics come later than the first messages
+            first = Peer("", gateway.info.domain if gateway.info else "", False, True)
+            peers = {gateway.remote_id: linked.get(gateway.remote_id, first)}
+            if gateway.dialled:
+                # it carries messages to a whole cluster, but only those of one server from it
+                peers |= {key: peer for key, peer in linked.items() if peer.cluster == gateway.name}
+            users = [peer for peer in peers.values() if peer.jetstream or peer.domain]
+            gateway.separate_domains(bool(users) and all(map(self._is_foreign, users)))
+
     def is_addressed(self, requester: object) -> bool:
         """Whether a request to the API is for the JetStream of this server.
 
         :param requester: the handler of the link that has delivered the request.
         """
-        sender, domain = getattr(requester, "remote_id", ""), self._state.options.jetstream.domain
+        sender = getattr(requester, "remote_id", "")
         for server_id, peer in self._linked():
             is_awaited = self._replicates and self._is_unheard(server_id, peer)
             if self._is_rival(server_id, peer) or (is_awaited and not self._is_clustered):
                 return False
-            is_foreign = peer.domain != domain and peer.domain not in self.domains
-            if server_id == sender and is_foreign and (peer.jetstream or peer.domain):
+            if server_id == sender and self._is_foreign(peer):
                 return False
         return True

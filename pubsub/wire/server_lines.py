@@ -362,16 +362,14 @@ class GatewayInfo(_Info):
         "The server sends all its interest and expects only messages with interest.",
         since="2.9",
     )
+    domain: str = _text("domain", "JetStream domain; nats-server does not send it here.")
 
 
 @dataclass(frozen=True)
 class LeafInfo(_Info):
     """INFO of the server that a leaf node has connected to."""
 
-    UNREAD = (
-        "git_commit go host port auth_required tls_verify jetstream max_payload ip"
-        " acc_is_sys api_lvl"
-    )
+    UNREAD = "git_commit go host port auth_required tls_verify max_payload ip acc_is_sys api_lvl"
 
     ip: str = _text("ip", "``host:port`` of the server for leaf nodes.")
     cid: int = _number("client_id", "Id of the connection. Routes and gateways have none.")

@@ -362,11 +362,12 @@ def test_gateway_decides_whether_it_gets_headers() -> None:
     assert raw.protocol.link.peer.headers is False
 
 
+@row(GATEWAYS, "domain")
 @row(GATEWAYS, "version tls_required")
-def test_other_fields_of_a_gateway_have_no_effect() -> None:
+def test_other_fields_of_a_gateway_have_no_effect_without_jetstream() -> None:
     peers = [
         gateways.inbound(gateways.a_server(), gateways.INFO | more).protocol.link.peer  # type: ignore[union-attr]
-        for more in ({}, {"version": "9", "tls_required": True})
+        for more in ({}, {"version": "9", "tls_required": True, "domain": "D"})
     ]
     assert peers[0] == peers[1]
 
@@ -523,7 +524,7 @@ def test_nonce_of_a_hub_is_signed_only_for_that_hub(world: World) -> None:
     assert hubs.connect_of(fields)["sig"] == client_signature(pair, b"once")
 
 
-@row(HUBS, "server_id server_name cluster domain remote_account")
+@row(HUBS, "server_id server_name cluster domain jetstream remote_account")
 def test_names_of_a_hub_are_only_displayed(world: World) -> None:
     hub, _ = linked(world, server_name="there", cluster="C", domain="D")
     hub.send(hubs.second())

@@ -55,6 +55,7 @@ def server_info_line(
         url=url,
         new_replies=True,
         interest_only=context.interest_only,
+        domain=options.jetstream.domain,
     ).to_bytes()
 
 

@@ -306,12 +306,14 @@ class GatewayTable(ConnectionTable[GatewayProtocol]):
         if gateway.name in self.outbound:
             return False
         self.outbound[gateway.name] = gateway
+        self.context.identified()
         self.order()
         return True
 
     def register_inbound(self, gateway: GatewayProtocol) -> None:
         """Register a gateway that another cluster opened, so that interest is sent on it."""
         self.inbound[gateway.cid] = gateway
+        self.context.identified()
 
     def order(self) -> None:
         """Sort the clusters, so that messages are sent to the nearest first."""

@@ -332,6 +332,8 @@ class AcceptedLeaf(LeafProtocol):
         if link.account != self.account:
             link.account = self.account
         self.configure_link(link)
+        if connect.jetstream:
+            self.warn_of_extension(connect.domain)
         self.expire_at(identity.expires)
         keepalive.plan_first_ping(self)
         self._send_second_info()

@@ -15,7 +15,15 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from pubsub.config.options import Options
 
-__all__ = ["NOTHING_DENIED", "NO_JETSTREAM", "Denied", "JetStreamSide", "denied", "jetstream_side"]
+__all__ = [
+    "NOTHING_DENIED",
+    "NO_JETSTREAM",
+    "Denied",
+    "JetStreamSide",
+    "denied",
+    "extension_warning",
+    "jetstream_side",
+]
 
 #: nats-server's denyAllClientJs, and denyAllJs in the system account
 _CLIENTS = ("$JS.API.>", "$KV.>", "$OBJ.>")
@@ -82,3 +90,16 @@ def denied(here: JetStreamSide, domain: str, account: str, system_account: str) 
         # requests to this domain stay here, even if the other end has a domain of the same name
         outgoing = (f"$JS.{here.domain}.API.>",)
     return Denied(_SYSTEM if is_system else _CLIENTS, outgoing)
+
+
+def extension_warning(here: JetStreamSide, domain: str, account: str, system_account: str) -> str:
+    """Return a warning if nats-server would make one JetStream of this one and that at the other
+    end of a link, else ``""``. The parameters are those of :func:`denied`."""
+    if not here.enabled or denied(here, domain, account, system_account).both != (_CONSENSUS,):
+        return ""
+    shared = f'the JetStream domain "{domain}"' if domain else "JetStream without a domain"
+    return (
+        f"Both ends of this link share the system account and have {shared}, but a leaf node does"
+        " not extend the JetStream of its hub: each end has streams of its own. Give each end its"
+        " own domain, or turn JetStream off at the leaf node"
+    )

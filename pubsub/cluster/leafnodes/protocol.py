@@ -21,6 +21,7 @@ from zope.interface import implementer
 
 from pubsub.client.context import link_options
 from pubsub.cluster.compression import CompressibleConnection
+from pubsub.cluster.leafnodes.domains import extension_warning
 from pubsub.cluster.leafnodes.permissions import LOOP_PREFIX, LeafPermissions
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
 from pubsub.connection.kinds import LEAFNODE
@@ -367,6 +368,12 @@ class LeafProtocol(CompressibleConnection):
         """Apply the changed limits of the account (IAccountMember)."""
         if self.link is not None and self.closed_state is None:
             self.configure_link(self.link)
+
+    def warn_of_extension(self, domain: str) -> None:
+        """Warn if the other end, which has JetStream, seems meant to share it with this one."""
+        here, system = self.context.jetstream(), self.context.client.system_account
+        if text := extension_warning(here, domain, self.account, system):
+            self.log(LogLevel.warn, text, once=True)
 
     def announce(self) -> None:
         """Announce the new link to the system account and to other clusters."""

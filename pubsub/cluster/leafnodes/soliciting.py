@@ -345,6 +345,8 @@ class SolicitedLeaf(LeafProtocol):
             self.fault(fault)
             return
         self.configure_link(self.link)
+        if self.info is not None and (self.info.jetstream or self.info.domain):
+            self.warn_of_extension(self.info.domain)
         self.remote.linked()
         self.context.propagation.join(self, self.account)
         self.announce()

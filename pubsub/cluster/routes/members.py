@@ -114,6 +114,7 @@ class ClusterMembers(RouteTable):
         route.gossip_mode = 0
         if joined:
             route.log(LogLevel.debug, f'Registering remote route "{info.server_id}"')
+            self.context.identified()
             self._notify(route, connected=True)
         else:
             route.log(LogLevel.debug, f'Detected duplicate remote route "{info.server_id}"')

@@ -8,16 +8,28 @@ The server accepts both forms, and sends the one that the feature flag ``js_ack_
     $JS.ACK.<domain>.<account>.<stream>.<consumer>.<numbers>
     $JS.FC.<stream>.<consumer>.<id>
     $JS.FC.<domain>.<account>.<stream>.<consumer>.<id>
+
+A consumer with a namesake (:mod:`~pubsub.jetstream.consumers.namesakes`) uses only the long form.
 """
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING
+
+from pubsub.jetstream.names import HASH_LENGTH
+from pubsub.values.digests import short_hash
 
 if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IStreamAccount
 
-__all__ = ["AnswerSubjects"]
+__all__ = ["AnswerSubjects", "scope_of"]
+
+
+@lru_cache(maxsize=1024)
+def scope_of(domain: str, account: str) -> str:
+    """The tokens for the domain and the account in the long form."""
+    return f"{domain or '_'}.{short_hash(account, HASH_LENGTH).decode()}"
 
 
 class AnswerSubjects:
@@ -26,10 +38,11 @@ class AnswerSubjects:
     :ivar acks: the prefixes for acknowledgements: the short form and the long form.
     """
 
-    __slots__ = ("_account", "acks")
+    __slots__ = ("_account", "acks", "has_namesake")
 
     def __init__(self, account: IStreamAccount, stream: str, consumer: str) -> None:
         self._account = account
+        self.has_namesake = False
         short = f"$JS.ACK.{stream}.{consumer}."
         long = f"$JS.ACK.{account.scope}.{stream}.{consumer}."
         self.acks = short.encode(), long.encode()
@@ -43,9 +56,9 @@ class AnswerSubjects:
     @property
     def ack(self) -> bytes:
         """The prefix of the reply subjects of messages."""
-        return self.acks[self._account.server_limits.js_ack_fc_v2]
+        return self.acks[self.has_namesake or self._account.server_limits.js_ack_fc_v2]
 
     @property
     def control(self) -> bytes:
         """The prefix of the reply subjects of flow control requests."""
-        return self.controls[self._account.server_limits.js_ack_fc_v2]
+        return self.controls[self.has_namesake or self._account.server_limits.js_ack_fc_v2]

@@ -234,6 +234,8 @@ def test_streams_work_after_a_restart_without_a_meta_leader() -> None:
             machine.power_cut()
         for name in ("n1", "n2"):
             cluster[name].start()
+        # the route of the account may come after that of the system account
+        cluster.advance(2)
         for name in "ST":
             cluster.leader_of(name)
             assert client.publish(f"{name}.a")["seq"] == stored(cluster, "n1", name) == 1

@@ -142,3 +142,63 @@ def test_another_account_imports_the_api() -> None:
             assert client.publish("JS.A.STREAM.NAMES")["total"] == number + 1
             assert client.publish("JS.A.STREAM.INFO.S0")["state"]["messages"] == 0
             assert client.request("STREAM.NAMES")["total"] == 0
+
+
+def _link_as_leaf(cluster, account="A"):
+    _edit(cluster["n1"], r"cluster \{.*", "leafnodes { host: 192.0.2.1, port: 7422 }")
+    remote = f'{{url: "nats://{account}:secret@192.0.2.1:7422", account: {account}}}'
+    _edit(cluster["n2"], r"cluster \{.*", f"leafnodes {{ remotes: [{remote}] }}")
+
+
+@pytest.mark.parametrize("second", ["domain: west", ""])
+@pytest.mark.parametrize("link", ["route", "gateway", "leaf"])
+def test_domains_keep_streams_and_consumers_of_the_same_name_apart(link, second):
+    with Cluster(2, jetstream="domain: east", start=False) as cluster:
+        _edit(cluster["n2"], "domain: east", second)
+        if link == "gateway":
+            _link_by_gateways(cluster, "EW")
+        elif link == "leaf":
+            _link_as_leaf(cluster)
+        _start(cluster)
+        east, west = clients = [cluster.client(each) for each in cluster]
+        for client, name in ((east, "east"), (west, "west")):
+            # with such a subscriber, all messages have a reason to cross
+            client.listen(">")
+            client.stream("S", name, retention="workqueue", num_replicas=1, allow_direct=True)
+            client.stream("KV_B", "$KV.B.>", num_replicas=1)
+            client.consumer()
+            client.publish(name, name.encode())
+        cluster.advance(0.1)
+        for _ in range(8):
+            assert [each.payload for each in east.send("$JS.API.DIRECT.GET.S.east")] == [b"east"]
+        east.publish("$KV.B.key")
+        assert [messages(each, "KV_B") for each in clients] == [1, 0]
+        (first,), (other,) = east.pull(), west.pull()
+        assert (first.payload, other.payload) == (b"east", b"west")
+        # as nats-server in another domain would send it
+        west.begin("$JS.ACK.S.c.1.1.1.1.0")
+        assert len(east.send(first.reply)) == 1
+        assert [messages(each, "S") for each in clients] == [0, 1]
+        assert sum("has a consumer A > S > c, too" in line for line in cluster.log) == 2
+
+        west.request("CONSUMER.DELETE.S.c")
+        cluster.advance(0.1)
+        east.publish("east")
+        (alone,) = east.pull()
+        assert alone.reply.startswith("$JS.ACK.S.c.")
+        west.send(alone.reply)
+        assert messages(east, "S") == 0
+
+
+@pytest.mark.parametrize(
+    ("hub", "leaf", "account", "warnings"),
+    [("a", "a", "SYS", 2), ("", "", "SYS", 2), ("a", "b", "SYS", 0), ("", "", "A", 0)],
+)
+def test_a_leaf_node_that_would_extend_its_hub_gets_a_warning(hub, leaf, account, warnings):
+    with Cluster(2, jetstream="DOMAIN", start=False) as cluster:
+        for machine, domain in zip(cluster, (hub, leaf), strict=True):
+            _edit(machine, "DOMAIN", domain and f"domain: {domain}")
+        _link_as_leaf(cluster, account)
+        _start(cluster)
+        assert cluster["n1"].server.leafs.linked()
+        assert sum("does not extend" in line for line in cluster.log) == warnings

@@ -200,4 +200,6 @@ def test_the_first_info_of_routes_and_gateways_has_the_fields_of_nats_server(sit
                 link_.makefile() as file,
             ):
                 found.append(sorted(json.loads(file.readline()[5:])))
+    # ours alone: it keeps domains apart from the first message on
+    found[1].remove("domain")
     assert found[:2] == found[2:]
