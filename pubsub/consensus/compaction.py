@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.consensus.interfaces import ConsensusError, IStateMachine
-from pubsub.consensus.library import Command
+from pubsub.consensus.interfaces import ConsensusError, IStateMachine, LogFailed, server_of
+from pubsub.consensus.library import Command, Condition
 
 if TYPE_CHECKING:
     from pubsub.consensus.entries import GroupLog
@@ -20,6 +20,10 @@ if TYPE_CHECKING:
 _RETRY_TICKS: Final = 5
 #: One file of the log may have entries of thousands of groups, whose syncs must leave threads free.
 _PARALLEL_SYNCS: Final = 4
+#: The ticks for which an erasure waits for a follower that confirms nothing, and for the last round
+#: of a copy, which has some megabytes to pass over a link that may be narrow.
+_FOLLOWER_TICKS: Final = 100
+_COPY_TICKS: Final = 6000
 
 
 class SyncSlots:
@@ -59,23 +63,29 @@ class LogCompaction:
         self, host: RaftHost, group: RaftGroup, entries: GroupLog, machine: IStateMachine
     ) -> None:
         self._host, self._group, self._entries, self._machine = host, group, entries, machine
-        #: the index up to which the entries should go
-        self._goal = self._damaged = 0
+        self.memory_after, self.middle_after = entries.memory_after, entries.middle_after
+        #: the index up to which the entries should go, and up to which they go whoever needs them
+        self.goal = self.abandoned = 0
         #: the index up to which the machine is durable, for the opening with that handle
         self._synced = self._handle = 0
         self._is_syncing = False
         self._not_before = 0
         #: for each replica that catches up: the index after which it needs entries, and until when
         self._holds: dict[int, tuple[int, int]] = {}
+        #: The entries up to this index are durable in the machine, and have to be overwritten.
+        self._to_erase = 0
+        #: the tick since which none of them was released; whether an overwriting has failed
+        self._waiting_since = 0
+        self._is_unerased = False
 
     def shrink(self, index: int) -> None:
         """Release the entries up to this one, as soon as that is possible."""
-        self._goal = max(self._goal, min(index, self._entries.last))
+        self.goal = max(self.goal, min(index, self._entries.last))
         self._group.review_soon()
 
     def abandon(self, index: int) -> None:
-        """Release an applied entry that is damaged: those that need it have to catch up."""
-        self._damaged = max(self._damaged, index)
+        """Release applied entries that are damaged or too many; their readers have to catch up."""
+        self.abandoned = max(self.abandoned, min(index, self._group.applied.index))
         self.shrink(index)
 
     def keep(self, replica: int, index: int) -> None:
@@ -88,44 +98,57 @@ class LogCompaction:
             self.keep(replica, self._holds[replica][0])
 
     def drop_holds(self) -> None:
-        """Keep nothing for replicas that catch up."""
+        """Keep nothing for replicas that catch up, as the machine has another state."""
         self._holds.clear()
+        self._to_erase = min(self._to_erase, self._group.applied.index)
 
     def review(self, is_applying: bool) -> None:
         """Take the next step towards the goal."""
         group, entries = self._group, self._entries
-        if self._goal <= entries.base or self._is_syncing:
+        self.continue_erasing()
+        if self.goal <= entries.base or self._is_syncing:
             return
         if self._handle != group.handle:
             self._handle, self._synced = group.handle, 0
-        goal = min(self._goal, group.applied.index, *self._needed())
+        goal = min(self.goal, group.applied.index, *(index for index, _ in self._needed()))
         if goal > entries.base and is_applying and self._host.ticks >= self._not_before:
             if goal > self._synced:
                 if self._host.sync_slots.acquire(group):
                     self._sync()
                 return
             self._release(goal)
-        if self._goal > entries.base:
+        if self.goal > entries.base:
             group.remind(_RETRY_TICKS)
 
-    def _needed(self) -> list[int]:
-        """The indexes after which others need the entries."""
+    def _needed(self) -> list[tuple[int, int]]:
+        """The indexes after which others need the entries, each with the ticks for which an
+        erasure waits for that."""
         host, entries = self._host, self._entries
         self._holds = {key: hold for key, hold in self._holds.items() if hold[1] > host.ticks}
         progress = self._group.progress()
-        needed = [each.match for each in progress.values() if each.is_active]
+        present = {
+            replica: each
+            for replica, each in progress.items()
+            if not each.is_absent and host.silence(server_of(replica)) is not None
+        }
+        # A follower that has ignored an append under load is not active for a moment.
+        needed = [
+            (each.match, _FOLLOWER_TICKS)
+            for each in present.values()
+            if each.is_active or each.condition < Condition.STALLED
+        ]
         for replica, (index, _) in list(self._holds.items()):
             if replica in progress and progress[replica].match > index:
                 del self._holds[replica]
             else:
-                needed.append(index)
+                needed.append((index, _COPY_TICKS if replica in present else 0))
         if host.problem is not None:
             # The space may be what a full disk lacks.
             return []
         return [
-            index
-            for index in needed
-            if index >= max(entries.base, self._damaged)
+            (index, ticks)
+            for index, ticks in needed
+            if index >= max(entries.base, self.abandoned)
             and entries.weight(index, entries.last) <= host.limits.kept
         ]
 
@@ -154,20 +177,47 @@ class LogCompaction:
         maybeDeferred(self._machine.sync).addBoth(finish)
 
     def _release(self, index: int) -> None:
+        self._waiting_since = self._host.ticks
         self._entries.release(index)
         self._host.command(Command.COMPACT, self._group.handle, index)
         self._host.count("releases")
         self._host.sync_later()
 
     def erase(self) -> Deferred[None]:
-        """Erasure comes before the needs of other replicas, which then have to catch up."""
+        """Overwrite the applied entries. A leader spares those that it still has to send until it
+        has done so: otherwise steady erasures would keep a distant replica behind for ever."""
         group, entries, handle = self._group, self._entries, self._group.handle
 
         def release(synced: int) -> Deferred[None]:
             if group.is_closed or handle != group.handle:
                 raise ConsensusError("the replica was closed or restored during an erasure")
-            if (index := min(synced, group.applied.index)) > entries.base:
-                self._release(index)
+            if self._to_erase <= entries.base:
+                self._waiting_since = self._host.ticks
+            self._to_erase = max(self._to_erase, min(synced, group.applied.index))
+            self._release_erased()
             return entries.log.erase(group.id)
 
         return maybeDeferred(self._machine.sync).addCallback(release)
+
+    def continue_erasing(self) -> None:
+        """Overwrite the spared entries that are not needed any more; all, unless it leads."""
+        if self._release_erased() or self._is_unerased:
+            self._is_unerased = False
+            self._entries.log.erase(self._group.id).addErrback(self._not_erased)
+
+    def _release_erased(self) -> bool:
+        group, index, base = self._group, self._to_erase, self._entries.base
+        if index > base and group.leads and not group.is_paused:
+            waited = self._host.ticks - self._waiting_since
+            index = min([index, *(each for each, ticks in self._needed() if waited < ticks)])
+            if index < self._to_erase:
+                group.remind(_RETRY_TICKS)
+        if index > base:
+            self._release(index)
+        return index > base
+
+    def _not_erased(self, failure: Failure) -> None:
+        # The log reports its own failures.
+        failure.trap(LogFailed)
+        self._is_unerased = True
+        self._group.remind(10 * _RETRY_TICKS)

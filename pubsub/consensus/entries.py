@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from array import array
-from typing import Final
+from bisect import bisect_left
+from typing import TYPE_CHECKING, Final
 
 from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry, LoggedGroup
 
+if TYPE_CHECKING:
+    from pubsub.consensus.budget import EntryBudget
+
 #: what an entry counts for beside its body, so that bounds on bytes also bound tiny entries
 _OVERHEAD: Final = 512
-#: Bodies are in memory from their arrival until they are applied, up to twice what a stream's
-#: leader leaves uncommitted. The others are read from the log.
-_CACHED: Final = 16 << 20
+#: The memory of an entry without its body: here, in the server's log, and in the engine, whose
+#: garbage collector doubles its part.
+_MEMORY: Final = 768
+#: Bodies are in memory from their arrival until they are applied, up to this many bytes for all
+#: groups: what the leaders of four streams leave uncommitted. The others are read from the log.
+_CACHED: Final = 32 << 20
 
 
 def body_size(entry: LoggedEntry) -> int:
@@ -34,7 +41,6 @@ class GroupLog:
             self._sums.append(self._sums[-1] + body_size(entry) + _OVERHEAD)
         #: by index; each belongs to the entry in ``entries``
         self._bodies: dict[int, bytes] = {}
-        self._cached = 0
         # A crash keeps the beginning of what was written, which may lack the last state.
         self._raise_term(self.term_at(self.last))
 
@@ -44,6 +50,11 @@ class GroupLog:
         log.add(group, replica, index, term)
         log.write_state(group, term, 0, index)
         return cls(log, group, LoggedGroup(replica, term, 0, index, (index, term), ()))
+
+    def open(self, budget: EntryBudget, durable: bool) -> None:
+        """Count for the memory of the server from now on. This precedes the first append."""
+        self._budget, self._has_bodies = budget, not durable
+        budget.grow(self.memory_after(0))
 
     def describe(self) -> LoggedGroup:
         """What a later opening begins with."""
@@ -69,6 +80,19 @@ class GroupLog:
         start, end = (min(max(index - self.base, 0), count) for index in (after, until))
         return self._sums[end] - self._sums[start]
 
+    def memory_after(self, index: int) -> int:
+        """The bytes of memory that the entries after an index take."""
+        count = len(self.entries) - max(index - self.base, 0)
+        if count <= 0:
+            return 0
+        bodies = self._sums[-1] - self._sums[-1 - count] - count * _OVERHEAD
+        return count * _MEMORY + bodies * self._has_bodies
+
+    def middle_after(self, index: int) -> int:
+        """The index whose release frees at least half of that memory."""
+        half, indexes = self.memory_after(index) // 2, range(self.base, self.last)
+        return self.base + bisect_left(indexes, -half, key=lambda at: -self.memory_after(at))
+
     def write_state(self, term: int, vote: int, commit: int) -> None:
         """Record the engine's state."""
         self.term, self.vote, self.commit = term, vote, commit
@@ -81,18 +105,19 @@ class GroupLog:
 
     def append(self, entry: LoggedEntry, body: bytes) -> None:
         """Add an entry. It replaces the one with its index, and all later ones."""
-        entries, sums = self.entries, self._sums
+        entries, sums, budget = self.entries, self._sums, self._budget
         place = entry.index - self.base - 1
         if place < len(entries):
             for replaced in entries[place:]:
-                self._cached -= len(self._bodies.pop(replaced.index, b""))
+                budget.cached -= len(self._bodies.pop(replaced.index, b""))
             del entries[place:], sums[place + 1 :]
         entries.append(entry)
         sums.append(sums[-1] + len(body) + _OVERHEAD)
-        if self._cached < _CACHED and not self.restoring:
+        if budget.cached < _CACHED and not self.restoring:
             self._bodies[entry.index] = body
-            self._cached += len(body)
+            budget.cached += len(body)
         self.log.append(self.group, entry, body)
+        budget.grow(_MEMORY + len(body) * self._has_bodies)
 
     def body(self, index: int) -> bytes:
         """The body of an entry in the log.
@@ -113,13 +138,13 @@ class GroupLog:
         body = self._bodies.pop(index, None)
         if body is None:
             return self.body(index)
-        self._cached -= len(body)
+        self._budget.cached -= len(body)
         return body
 
     def drop_bodies(self) -> None:
         """Read all bodies from the log from now on."""
-        self._bodies.clear()
-        self._cached = 0
+        while self._bodies:
+            self._budget.cached -= len(self._bodies.popitem()[1])
 
     def release(self, index: int) -> None:
         """Forget the entries up to an applied one."""

@@ -68,6 +68,7 @@ class RaftGroup:
         self.is_closed = False
         self.membership = Membership(host, self)
         self.compaction = LogCompaction(host, self, entries, machine)
+        entries.open(host.budget, durable)
 
         #: ``leads`` lags behind the engine: it is true from ``lead`` to ``follow``, for this term.
         self.leads = False
@@ -221,9 +222,13 @@ class RaftGroup:
         """Apply no entries, or go on."""
         self._set_condition(self._declines, paused)
 
-    def request(self, server: int, request: bytes) -> Deferred[bytes]:
+    def request(self, server: int, request: bytes, size: int = 0) -> Deferred[bytes]:
         """Ask the machine of the replica on another server."""
-        return self._host.requests.send(self, server, request)
+        return self._host.requests.send(self, server, request, size)
+
+    def request_window(self, server: int, size: int) -> int:
+        """The number of requests with answers of this size that fill the link to a server."""
+        return self._host.requests.window(server, size)
 
     def unapplied(self) -> Sequence[LoggedEntry]:
         """The entries of the log after ``applied``, committed or not."""
@@ -259,6 +264,7 @@ class RaftGroup:
         if not self.is_closed:
             self.is_closed, self.leads = True, False
             self._proposed.clear()
+            self.compaction.continue_erasing()
             self._entries.drop_bodies()
             self._set_leader(0, self.term)
             self._host.unregister(self)
@@ -312,6 +318,8 @@ class RaftGroup:
 
     def takes_entries(self) -> bool:
         """A follower bounds its memory and its log by ignoring appends; the leader then stops."""
+        if self._host.budget.is_exceeded and not self._is_applying:
+            return self.applied.index == self.committed
         return self.applied.index == self.committed or (
             self._entries.weight(self.applied.index, self.committed) <= self._host.limits.backlog
         )

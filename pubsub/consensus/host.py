@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from pubsub.consensus.budget import EntryBudget
 from pubsub.consensus.compaction import SyncSlots
 from pubsub.consensus.entries import GroupLog, body_size
 from pubsub.consensus.frames import (
@@ -95,8 +96,8 @@ class RaftHost:
         self.limits = limits or HostLimits()
         self.level: int = LEVEL
         self._network, self._disk_log = network, log
-        self._memory_log = MemoryRaftLog(log.identity, self.limits.memory_log)
-        log.crowded = self._memory_log.crowded = self._crowded
+        self._memory_log = MemoryRaftLog(log.identity)
+        log.crowded = self._crowded
         self.engine: RaftEngine | None = None
         self.groups: dict[int, RaftGroup] = {}
         self.problem: str | None = None
@@ -104,6 +105,7 @@ class RaftHost:
         self.ticks = self.turns = 0
         self.requests = ReplicaRequests(self)
         self.sync_slots = SyncSlots()
+        self.budget = EntryBudget(self.groups, self.limits.memory)
         self._handles: dict[int, RaftGroup] = {}
         self._last_handle = 0
         self._peers: dict[int, RaftPeer] = {}
@@ -602,6 +604,8 @@ class RaftHost:
             for group in self._reminders.pop(self.ticks, ()):
                 group.review_soon()
             self.sync_slots.offer()
+            if self.budget.is_exceeded:
+                self.budget.review()
             self.call_soon(self.requests.tick)
             if 0 < self._sync_tick <= self.ticks:
                 self._must_sync = True

@@ -245,9 +245,17 @@ class IGroup(Interface):
     def pause(paused: bool) -> None:
         """Vote and store entries up to a bound, but apply none and decline to lead; or go on."""
 
-    def request(server: int, request: bytes) -> Deferred[bytes]:
+    def request(server: int, request: bytes, size: int = 0) -> Deferred[bytes]:
         """Ask the machine of the replica on another server, whatever the roles of both are. It may
-        get the request twice. Fails with NoAnswer."""
+        get the request twice. Fails with NoAnswer.
+
+        :param size: the bytes of the answer, roughly, if it is part of a copy. Such requests wait
+            until the link has room for their answers.
+        """
+
+    def request_window(server: int, size: int) -> int:
+        """The number of requests with answers of this size that fill the link to a server, or this
+        group's share of it; at least one."""
 
     def unapplied() -> Sequence[LoggedEntry]:
         """The entries of the log after ``applied``, committed or not."""
@@ -268,7 +276,8 @@ class IGroup(Interface):
         later, ``catch_up`` is called again."""
 
     def erase() -> Deferred[None]:
-        """Sync the machine, and overwrite the applied entries in the log."""
+        """Sync the machine, and overwrite the applied entries in the log. Those that a leader
+        still has to send follow after the result, within a bounded time."""
 
     def close(forget: bool = False) -> None:
         """Stop; the machine is not called any more.

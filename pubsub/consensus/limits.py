@@ -37,7 +37,7 @@ class HostLimits:
     kept: int = 128 * _MIB
     #: The ticks for which they are kept after the last request of a replica that catches up.
     keep_ticks: int = 300
-    #: The entries in the log of one group. Each takes about 500 bytes of memory.
+    #: The entries in the log of one group, which are all loaded in one turn when it opens.
     entries: int = 16384
-    #: The bytes of all bodies in the log that is kept in memory.
-    memory_log: int = 32 * _MIB
+    #: The bytes of memory for the entries of all groups; see :mod:`pubsub.consensus.budget`.
+    memory: int = 96 * _MIB

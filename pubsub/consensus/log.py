@@ -272,8 +272,8 @@ class RaftLog:
         records: list[bytes] = []
         bodies: list[bytes | memoryview] = []
         entries: list[tuple[int, StoredEntry]] = []
-        size = 0
-        while queue:
+        size, most = 0, self._sizes.entries - file.count
+        while queue and len(entries) < most:
             record = queue[0]
             if isinstance(record, bytes):
                 room -= len(record)
@@ -424,13 +424,13 @@ class RaftLog:
         if not self._free and not self._is_making:
             self._make_file()
         limit = min(self.size, self._sizes.total) if self._is_short else self._sizes.total
-        used = sum(file.size for file in self._used)
+        used = sum(map(self._sizes.weight, self._used))
         self._is_pressed = 4 * used >= 3 * limit
         groups: dict[int, int] = {}
         for file in [*self._used][:-1]:
             if 2 * used < limit:
                 break
-            used -= file.size
+            used -= self._sizes.weight(file)
             for group, entries in file.entries.items() if file.live else ():
                 live = [stored.entry.index for stored in entries if not stored.forgotten]
                 if live:

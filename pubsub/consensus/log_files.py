@@ -21,10 +21,18 @@ class LogSizes(NamedTuple):
 
     A file is read and overwritten in a few milliseconds. Half of the total lets a follower miss
     seconds at the full rate, and is replayed in less than a second.
+
+    :ivar entries: the most in one file. Each takes memory until the file is recycled, even if it is
+        released, so a file with that many counts for a sixteenth of the total.
     """
 
     file: int = 4 * 2**20
     total: int = 256 * 2**20
+    entries: int = 4096
+
+    def weight(self, file: LogFile) -> int:
+        """The bytes of the total that a file counts for."""
+        return max(file.size, self.total * file.count // (16 * self.entries))
 
 
 class StoredEntry:
@@ -47,6 +55,7 @@ class StoredEntry:
     def place(self, group: int, file: LogFile, at: int) -> None:
         """Record where the body is."""
         self.file, self.at = file, at
+        file.count += 1
         file.entries.setdefault(group, []).append(self)
         if not self.forgotten:
             file.live += entry_record.size + self.size
@@ -88,6 +97,7 @@ class LogFile:
     :ivar first: the number of its first write.
     :ivar end: the end of its last write.
     :ivar entries: by group, those that are live or not yet erased.
+    :ivar count: the number of entries that it has got.
     :ivar live: the bytes of the live entries.
     :ivar previous: the number of the record before its first one.
     :ivar last: the number of its last record.
@@ -104,14 +114,14 @@ class LogFile:
         self.descriptor = disk.open(self.path, create)
         self.stale_end = self.size = disk.size(self.descriptor) // SECTOR * SECTOR
         self.first = self.end = self.live = self.previous = self.last = 0
-        self.needed_until = self.stale_since = 0
+        self.needed_until = self.stale_since = self.count = 0
         self.entries: dict[int, list[StoredEntry]] = {}
 
     def recycle(self) -> None:
         """Forget the contents."""
         if self.stale_end <= self.end:
             self.stale_end, self.stale_since = self.end, self.previous
-        self.end, self.entries = 0, {}
+        self.end, self.count, self.entries = 0, 0, {}
 
     def read(self, stored: StoredEntry) -> bytes | None:
         """The bytes of a body; ``None`` if they are damaged."""

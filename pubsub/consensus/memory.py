@@ -20,20 +20,13 @@ class _Bodies:
 
 @implementer(IRaftLog)
 class MemoryRaftLog:
-    """Keeps only bodies: the host has all the rest, and nothing is ever recovered.
+    """Keeps only bodies: the host has all the rest, and nothing is ever recovered."""
 
-    :param limit: the bytes above which each group is asked to release half of its entries.
-    """
-
-    def __init__(self, identity: int, limit: int) -> None:
+    def __init__(self, identity: int) -> None:
         self.identity = identity
         self.recovered: dict[int, LoggedGroup] = {}
         self.crowded: Callable[[Mapping[int, int]], object] = lambda groups: None
         self._groups: dict[int, _Bodies] = {}
-        self._limit = limit
-        self._size = 0
-        #: the bytes appended since ``crowded`` was last called
-        self._growth = 0
 
     def add(self, group: int, replica: int, index: int, term: int) -> None:
         """Begin a replica whose entries follow this one."""
@@ -47,19 +40,8 @@ class MemoryRaftLog:
     def append(self, group: int, entry: LoggedEntry, body: bytes | memoryview) -> None:
         """Add an entry. It replaces the one with its index, and all later ones."""
         bodies = self._groups[group]
-        self._drop(bodies, slice(entry.index - bodies.base - 1, None))
+        del bodies.entries[entry.index - bodies.base - 1 :]
         bodies.entries.append((entry.term, bytes(body)))
-        self._size += len(body)
-        self._growth += len(body)
-        if self._size > self._limit and self._growth > self._limit // 8:
-            self._growth = 0
-            self.crowded(
-                {
-                    each: kept.base + (len(kept.entries) + 1) // 2
-                    for each, kept in self._groups.items()
-                    if kept.entries
-                }
-            )
 
     def body(self, group: int, index: int, term: int) -> bytes | None:
         """The body of an entry; ``None`` if the log does not have that entry."""
@@ -73,18 +55,16 @@ class MemoryRaftLog:
         """Forget the entries up to this one."""
         bodies = self._groups[group]
         if index > bodies.base:
-            self._drop(bodies, slice(index - bodies.base))
+            del bodies.entries[: index - bodies.base]
             bodies.base = index
 
     def reset(self, group: int, index: int, term: int) -> None:
         """Forget all entries: the next one follows this one."""
-        self.remove(group)
         self._groups[group] = _Bodies(index)
 
     def remove(self, group: int) -> None:
         """Forget a replica."""
-        if (bodies := self._groups.pop(group, None)) is not None:
-            self._drop(bodies, slice(None))
+        self._groups.pop(group, None)
 
     def erase(self, group: int | None) -> Deferred[None]:
         """Released bodies are gone already."""
@@ -98,8 +78,3 @@ class MemoryRaftLog:
         """Forget all."""
         self._groups.clear()
         return succeed(None)
-
-    def _drop(self, bodies: _Bodies, part: slice) -> None:
-        for _, body in bodies.entries[part]:
-            self._size -= len(body)
-        del bodies.entries[part]

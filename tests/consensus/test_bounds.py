@@ -144,7 +144,7 @@ def test_the_log_is_kept_for_a_catch_up_for_a_bounded_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("limits", "durable"), [(HostLimits(entries=40), True), (HostLimits(memory_log=30_000), False)]
+    ("limits", "durable"), [(HostLimits(entries=40), True), (HostLimits(memory=200_000), False)]
 )
 def test_a_log_that_the_disk_does_not_bound_stays_short(limits: HostLimits, durable: bool) -> None:
     cluster = RaftCluster(limits=limits)
@@ -160,10 +160,69 @@ def test_erasing_releases_all_applied_entries() -> None:
     cluster = RaftCluster()
     machine = cluster.create(7)["a"]
     cluster.commit(7, b"secret")
+    cluster.run(0.1)
     machine.group.keep_log(1)
     cluster.wait(machine.group.erase())
     assert cluster["a"].stores[7][1] == (b"secret",)
     assert not cluster["a"].log.durable[7].entries
+
+
+def has_secret(cluster: RaftCluster) -> bool:
+    return any(body == b"secret" for _, body in cluster["a"].log.durable[7].entries.values())
+
+
+@pytest.mark.parametrize(
+    ("end", "seconds"),
+    [("confirms", 4), ("hangs", 10), ("crashes", 1), ("hand-over", 0.1), ("close", 0.1)],
+)
+def test_erasing_waits_for_a_slow_follower_within_a_bound(end: str, seconds: float) -> None:
+    cluster = RaftCluster()
+    machines = cluster.create(7)
+    group = machines["a"].group
+    cluster["c"].log.delay = lambda: 2 if end == "confirms" else 1000
+    cluster.commit(7, b"secret")
+    cluster.wait(group.erase())
+    cluster.run(1)
+    assert has_secret(cluster)
+    cluster["a"].log.erased.clear()
+    ends = {"crashes": cluster["c"].crash, "hand-over": group.transfer, "close": group.close}
+    ends.get(end, list)()
+    cluster.until(lambda: not has_secret(cluster), seconds)
+    assert cluster["a"].log.erased == [7]
+
+
+def lengths(cluster: RaftCluster, name: str) -> dict[int, int]:
+    groups = cluster[name].host.groups
+    return {number: each.log_range[1] - each.log_range[0] for number, each in groups.items()}
+
+
+@pytest.mark.parametrize("durable", [True, False])
+@pytest.mark.parametrize(("memory", "is_bounded"), [(400_000, True), (96 * MIB, False)])
+def test_all_groups_share_one_budget(memory: int, is_bounded: bool, durable: bool) -> None:
+    cluster = RaftCluster(limits=HostLimits(memory=memory))
+    for number in range(1, 11):
+        cluster.create(number, durable=durable)
+    for number in [*range(1, 11)] * 5:
+        cluster.commit(number, *[b"x"] * 10)
+    cluster.run(1)
+    assert [sum(lengths(cluster, name).values()) < 170 for name in "abc"] == [is_bounded] * 3
+
+
+def test_the_budget_ends_the_wait_for_a_follower_in_the_largest_log_first() -> None:
+    cluster = RaftCluster(limits=HostLimits(memory=400_000))
+    busy, quiet = cluster.create(7)["c"], cluster.create(8)["c"]
+    del busy.calls[:], quiet.calls[:]
+    cluster.cut = {("a", "c")}
+    cluster.commit(8, *[b"x"] * 50)
+    sums = []
+    for _ in range(100):
+        cluster.commit(7, *[b"x"] * 10)
+        sums.append(sum(lengths(cluster, "a").values()))
+    assert 450 < max(sums) < 570
+    cluster.cut.clear()
+    cluster.until(lambda: (len(busy.bodies), len(quiet.bodies)) == (1000, 50))
+    assert ("catch_up" in busy.calls, "catch_up" in quiet.calls) == (True, False)
+    assert [node.host.budget.cached for node in cluster.nodes.values()] == [0] * 3
 
 
 def test_entries_are_erased_at_the_start_and_when_their_replica_ends() -> None:

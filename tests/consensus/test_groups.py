@@ -20,7 +20,7 @@ def test_the_classes_provide_their_interfaces() -> None:
     cluster = RaftCluster("a")
     assert verifyObject(IGroup, cluster["a"].found(7).group)
     assert verifyObject(IHost, cluster["a"].host)
-    assert verifyObject(IRaftLog, MemoryRaftLog(1, 100))
+    assert verifyObject(IRaftLog, MemoryRaftLog(1))
 
 
 @pytest.mark.parametrize("durable", [True, False])

@@ -63,7 +63,7 @@ def try_in_child():
         os._exit(0)
     os.wait()
 
-host = RaftHost(1, MemoryRaftLog(1, 100), None, Clock(), Random(1))
+host = RaftHost(1, MemoryRaftLog(1), None, Clock(), Random(1))
 host.received(b"frame")
 library.missing()
 try_in_child()

@@ -47,6 +47,24 @@ def test_log_has_its_interface_and_returns_what_it_was_given() -> None:
     assert again.body(9, 11, 3) == b"body"
 
 
+@pytest.mark.parametrize(("entries", "is_bounded"), [(20, True), (4096, False)])
+def test_released_entries_leave_the_memory_although_an_old_one_stays(
+    entries: int, is_bounded: bool
+) -> None:
+    disk, sizes = TestDisk(), LogSizes(2**14, 2**20, entries)
+    log = open_log(disk, sizes)
+    for group in 8, 9:
+        log.add(group, 7, 0, 0)
+    append(log, 8, 1, b"old")
+    for index in range(1, 1001):
+        append(log, 9, index, b"x")
+        log.release(9, index, 1)
+    log.close()
+    again = open_log(disk, sizes)
+    assert (sum(len(file.entries.get(9, ())) for file in again._used) <= 320) == is_bounded
+    assert again.body(8, 1, 1) == b"old"
+
+
 @pytest.mark.parametrize(("size", "is_zeroed"), [(900, True), (50_000, False)])
 def test_new_files_are_not_written_twice_while_the_writes_are_large(
     size: int, is_zeroed: bool

@@ -29,9 +29,9 @@ def use_small_sizes(patch: pytest.MonkeyPatch, chance: Random) -> tuple[HostLimi
         backlog=32 * _KIB,
         kept=chance.choice((32, 128)) * _KIB,
         entries=chance.choice((16, 64, 256)),
-        memory_log=32 * _KIB,
+        memory=512 * _KIB,
     )
-    sizes = LogSizes(16 * _KIB, chance.choice((128, 512)) * _KIB)
+    sizes = LogSizes(16 * _KIB, chance.choice((128, 512)) * _KIB, 32)
     values: list[tuple[Any, str, Any]] = [
         (host, "HostLimits", lambda: limits),
         (host, "_BUDGET", chance.choice((16 * _KIB, host._BUDGET))),

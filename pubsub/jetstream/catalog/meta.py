@@ -20,7 +20,14 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred, fail, succeed
+from twisted.internet.defer import (
+    Deferred,
+    DeferredLock,
+    ensureDeferred,
+    fail,
+    gatherResults,
+    succeed,
+)
 from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
@@ -33,6 +40,7 @@ from pubsub.consensus.interfaces import (
     server_key,
     server_of,
 )
+from pubsub.consensus.limits import MAX_BODY
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.placement import Candidate, choose_servers
 from pubsub.jetstream.catalog.quota import NO_QUOTA, Quota
@@ -694,14 +702,18 @@ class MetaGroup:
             )
 
     async def _fetch(self, group: IGroup, leader: int) -> bytes:
-        index, size, data = 0, 1, bytearray()
-        while len(data) < size:
-            answer = await group.request(leader, _FETCH + _piece.pack(index, len(data)))
-            if len(answer) <= _piece.size:
-                raise NotLeader("it offers none")
-            index, size = _piece.unpack_from(answer)
-            data += answer[_piece.size :]
-        return bytes(data)
+        def request(index: int, offset: int) -> Deferred[bytes]:
+            return group.request(leader, _FETCH + _piece.pack(index, offset), _PIECE)
+
+        answers = [await group.request(leader, _FETCH + _piece.pack(0, 0))]
+        if (step := len(answers[0]) - _piece.size) > 0:
+            index, size = _piece.unpack_from(answers[0])
+            rest = [request(index, offset) for offset in range(step, min(size, MAX_BODY), step)]
+            gathered = gatherResults(rest, consumeErrors=True)
+            answers += await gathered.addErrback(lambda failure: failure.value.subFailure)
+        if min(map(len, answers)) <= _piece.size:
+            raise NotLeader("it offers none")
+        return b"".join(memoryview(answer)[_piece.size :] for answer in answers)
 
     async def _restore(self, group: IGroup, snapshot: CatalogSnapshot) -> None:
         if group is not self.group or snapshot.membership != self.membership:

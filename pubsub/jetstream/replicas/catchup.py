@@ -58,6 +58,8 @@ _GRACE = 10.0
 _RECENT, _REST = 600.0, 5.0
 #: Seconds between two looks at the other replicas while the store cannot write.
 _STALLED = 5.0
+#: Seconds that a commit may take while a quorum seems current: a large entry on a narrow link.
+_SLOW_COMMIT = 15.0
 #: The most ranges of sequences in a line of the log.
 _MOST_RANGES = 10
 
@@ -293,9 +295,13 @@ class Recovery:
 
     # the loop
 
-    def _resign(self) -> None:
+    def _resign(self, seconds: float) -> None:
         """Be busy for a moment: the replica drops its uncommitted changes, and can answer."""
-        if self._replica.group.leads and not self.busy:
+        group = self._replica.group
+        if group is None or not group.leads or self.busy:
+            return
+        current = [group.replica, *(each.replica for each in group.followers() if each.is_current)]
+        if seconds >= _SLOW_COMMIT or not group.members.can_elect(group.replica, current):
             self._log.warn(
                 "Stream {account} > {stream} has no quorum until a replica has caught up",
                 account=self._account,

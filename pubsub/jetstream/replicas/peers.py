@@ -69,15 +69,24 @@ class Peers:
         """List servers for the operator."""
         return ", ".join(sorted(map(self.name, servers)))
 
-    def send(
-        self, server: int, kind: PieceKind, start: int = 0, end: int = 0
-    ) -> Deferred[Piece | None]:
-        """Send a request; the result is ``None`` if no valid answer comes."""
-        return self._send(
-            server, PieceRequest(kind, self._created, start, end, pieces.LARGEST), _ATTEMPTS
-        )
+    def window(self, server: int, size: int) -> int:
+        """The number of pieces of this size to ask a server for at a time."""
+        count: int = self._replica.group.request_window(server, size)
+        return count
 
-    def _send(self, server: int, request: PieceRequest, attempts: int) -> Deferred[Piece | None]:
+    def send(
+        self, server: int, kind: PieceKind, start: int = 0, end: int = 0, size: int = 0
+    ) -> Deferred[Piece | None]:
+        """Send a request; the result is ``None`` if no valid answer comes.
+
+        :param size: the bytes that the answer is expected to have, if they may be many.
+        """
+        request = PieceRequest(kind, self._created, start, end, pieces.LARGEST)
+        return self._send(server, request, size, _ATTEMPTS)
+
+    def _send(
+        self, server: int, request: PieceRequest, size: int, attempts: int
+    ) -> Deferred[Piece | None]:
         def failed(failure: Failure) -> Deferred[Piece | None]:
             if failure.check(NoReplica) and request.kind == PieceKind.STANDING:
                 return succeed(Piece(Supply.FOUND, body=pieces.Standing(0, 0, 0, 0, b"").encode()))
@@ -85,7 +94,9 @@ class Peers:
                 self._log.warn("{name}: {error}", name=self.name(server), error=failure.value)
             elif not failure.check(NoAnswer):
                 self._log.failure("A request to another replica has failed", failure)
-            return self._send(server, request, attempts - 1) if attempts > 1 else succeed(None)
+            if attempts > 1:
+                return self._send(server, request, size, attempts - 1)
+            return succeed(None)
 
         group, data = self._replica.group, request.encode()
         if group is None:
@@ -93,7 +104,7 @@ class Peers:
         if server == self.here:
             answer = self._own.answer(group.replica, data)
         else:
-            answer = maybeDeferred(group.request, server, data)
+            answer = maybeDeferred(group.request, server, data, size)
         return answer.addCallback(Piece.decode).addErrback(failed)
 
     def fetch(self, server: int, kind: PieceKind, start: int = 0, end: int = 0) -> Steps[Piece]:

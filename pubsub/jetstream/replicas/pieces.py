@@ -136,7 +136,8 @@ class Piece(NamedTuple):
     :ivar until: the index of an entry that is at least as new as the answer.
     :ivar first_seq: the first sequence of the stream.
     :ivar erased_at: the index of the last entry that has erased a message.
-    :ivar end: the sequence up to which the body is complete; for consumers, whether more follow.
+    :ivar end: the sequence up to which the body is complete. For consumers, the number of further
+        pieces that may be requested at a time; 0 after the last one.
     :ivar last_index: the end of the source's Raft log.
     """
 

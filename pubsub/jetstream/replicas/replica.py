@@ -366,7 +366,7 @@ class Replica:
 
     def committed(self) -> Deferred[None]:
         """Fires when all that the store shows now is committed; fails if that stays unknown."""
-        if self._leadership is not None:
+        if self._leadership is not None and not (self.store and self.store.is_committed):
             return self._leadership.hosted.stream.context.commits.outcome()
         return succeed(None) if self.store is not None else fail(OutcomeUnknown())
 

@@ -48,11 +48,18 @@ _NEAR = 8 * 1024 * 1024
 #: The number of reads after which a piece ends, so that it is answered in time.
 _MOST_READS = 64
 #: The number of requests that are answered at the same time: enough for four other replicas.
-_MOST_REQUESTS = 48
+_MOST_REQUESTS = 288
+#: The bytes of the answers that wait for a commit, above which no messages are read. Four replicas
+#: ask for more only if messages are far larger than they have expected.
+_MOST_HELD = 64 * 1024 * 1024
 #: The number of pending messages that are encoded, or applied, in one step.
 _PART = 1024
+#: The pieces of consumers that may be requested at a time.
+_AHEAD = 32
 #: Seconds after which the unfinished copy of consumers is given up.
 _SESSION = 30.0
+#: far more than a group has replicas
+_MOST_SESSIONS = 48
 #: Seconds without a commit after which a leader stops waiting for one.
 _STUCK = 3.0
 
@@ -63,9 +70,10 @@ class _Session:
     def __init__(self, token: int, store: IReplicatedStream, timer: IDelayedCall) -> None:
         self.token, self.store, self.timer = token, store, timer
         self.rest = _each_record(store)
-        #: the number of the piece in ``body``, which stays for a repeated request
+        #: the last pieces by their numbers, which stay for a repeated request
+        self.bodies = {0: bytearray()}
+        #: the number of the one that is being filled
         self.number = 0
-        self.body = bytearray()
         self.has_more = True
 
 
@@ -108,8 +116,9 @@ def _standing(group: IGroup, store: IReplicatedStream | None) -> pieces.Standing
 class PieceSource:
     """The side of one replica that others copy from.
 
-    :param stuck: called when a leader cannot answer because its group commits nothing. The group
-        may need the requester for that, so the leader has to give up its uncommitted changes.
+    :param stuck: called with the seconds for which a leader could not answer because its group
+        commits nothing. The group may need the requester for that, so the leader has to give up
+        its uncommitted changes.
     :ivar has_diverged: whether the store is known to differ from that of a leader.
     :ivar is_absent: whether the replica has files with messages, but no store at present.
     """
@@ -120,7 +129,7 @@ class PieceSource:
         created: int,
         clock: IReactorTime,
         slices: Slices,
-        stuck: Callable[[], object],
+        stuck: Callable[[float], object],
     ) -> None:
         self._replica = replica
         self._created = created
@@ -129,7 +138,9 @@ class PieceSource:
         self._stuck = stuck
         self.has_diverged = self.is_absent = False
         self._sessions: dict[int, _Session] = {}
-        self._requests = self._waiting = 0
+        self._requests = 0
+        #: the answers that wait for a commit, their bytes, and those that have got one so far
+        self._waiting = self._held = self._released = 0
         self._watchdog: IDelayedCall | None = None
         self._stopped = False
 
@@ -172,7 +183,7 @@ class PieceSource:
         else:
             piece = yield from self._consumers(store, server_of(requester), request)
         first_seq = min(_next_seq(store, 0), store.last_seq + 1)
-        yield from self._committed(store)
+        yield from self._committed(store, len(piece.body))
         is_doubtful = bool(store.damage) or self.has_diverged
         # damage may have cost a store its later positions, but not all that came with them
         index = store.applied.index if store.applied else 0
@@ -189,26 +200,30 @@ class PieceSource:
         if self._stopped or self._replica.store is not store:
             raise NoAnswer("the store was closed")
 
-    def _committed(self, store: IReplicatedStream) -> Steps[None]:
+    def _committed(self, store: IReplicatedStream, size: int) -> Steps[None]:
         self._waiting += 1
+        self._held += size
         try:
             committed = maybeDeferred(self._replica.committed)
             if not committed.called and self._watchdog is None:
-                self._watch(None)
+                self._watch(None, 0)
             yield from awaited(committed)
         except Exception as error:  # noqa: BLE001  any reason means that the piece does not count
             raise NoAnswer(f"the answer may not be committed: {error}") from None
         finally:
             self._waiting -= 1
+            self._held -= size
+        self._released += 1
         self._check(store)
 
-    def _watch(self, before: int | None) -> None:
+    def _watch(self, before: tuple[int, int] | None, seconds: float) -> None:
         self._watchdog, store = None, self._replica.store
-        index = store.applied.index if store is not None and store.applied else 0
-        if self._waiting and index == before:
-            self._stuck()
-        elif self._waiting:
-            self._watchdog = self._clock.callLater(_STUCK, self._watch, index)
+        progress = self._released, store.applied.index if store and store.applied else 0
+        seconds = seconds + _STUCK if progress == before else 0
+        if self._waiting:
+            self._watchdog = self._clock.callLater(_STUCK, self._watch, progress, seconds)
+            if seconds:
+                self._stuck(seconds)
 
     def _state(self, store: IReplicatedStream, requester: int, request: PieceRequest) -> State:
         group, consumers = self._replica.group, store.consumers()
@@ -234,6 +249,8 @@ class PieceSource:
         seq, parts, room = request.start, [], request.size
         if seq > store.last_seq:
             return Piece(Supply.LACKING, end=NO_END)
+        if self._held > _MOST_HELD:
+            raise NoAnswer("the replica is busy")
         for _ in range(_MOST_READS):
             try:
                 part, end = store.read_messages(seq, room, request.end)
@@ -284,25 +301,29 @@ class PieceSource:
         token, number = request.start, request.end
         session = self._sessions.get(server)
         if session is None or session.token != token:
-            if number or len(self._sessions) >= _MOST_REQUESTS:
+            if number or len(self._sessions) >= _MOST_SESSIONS:
                 return Piece(Supply.UNAVAILABLE)
             self._forget(server)
             timer = self._clock.callLater(_SESSION, self._forget, server)
             session = self._sessions[server] = _Session(token, store, timer)
-        if session.store is not store or number - session.number not in (0, 1):
+        if session.store is not store or number >= session.number + _AHEAD:
             return Piece(Supply.UNAVAILABLE)
         session.timer.reset(_SESSION)
-        if number > session.number:
-            session.number, session.body = number, bytearray()
-        while session.has_more and len(session.body) < max(request.size, 1):
-            part = next(session.rest, b"")
-            session.body += part
+        # requests that are under way together share this work
+        while session.has_more and session.number <= number:
+            part, body = next(session.rest, b""), session.bodies[session.number]
+            body += part
             session.has_more = bool(part)
+            if len(body) >= max(request.size, 1):
+                session.number += 1
+                session.bodies[session.number] = bytearray()
+                session.bodies.pop(session.number - _AHEAD - 1, None)
             yield
             self._check(store)
-            if session.number != number:
-                raise NoAnswer("the request was repeated")
-        return Piece(Supply.FOUND, end=session.has_more, body=bytes(session.body))
+        if number < session.number - _AHEAD:
+            return Piece(Supply.UNAVAILABLE)
+        ahead = _AHEAD if number < session.number else 0
+        return Piece(Supply.FOUND, end=ahead, body=bytes(session.bodies.get(number, b"")))
 
     def _forget(self, server: int) -> None:
         session = self._sessions.pop(server, None)

@@ -19,6 +19,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import TYPE_CHECKING
 
 from twisted.python.failure import Failure
@@ -26,6 +27,7 @@ from twisted.python.failure import Failure
 from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.peers import Interrupted
 from pubsub.jetstream.replicas.pieces import BadPiece, Keep, Piece, PieceKind, State, Supply, record
+from pubsub.jetstream.replicas.read_ahead import ReadAhead
 from pubsub.jetstream.replicas.source import DOUBTED
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
@@ -45,10 +47,6 @@ __all__ = ["MustRebuild", "Transfer"]
 
 #: The most ranges in the record of lost messages: a record has up to 128 kB.
 _MOST_LOST = 8000
-#: The most pieces that are requested at the same time.
-_IN_FLIGHT = 8
-#: The messages that a piece should have at most: with new subjects, each takes a microsecond.
-_MOST_MESSAGES = 2048
 #: The bytes that are written between two syncs. One sync may be under way meanwhile.
 _BETWEEN_SYNCS = 16 * 1024 * 1024
 #: The number of rounds after which the log is kept, however much is left.
@@ -100,8 +98,6 @@ class Transfer:
         #: no message in the store was erased by an entry up to this index
         self._erased_at: int = store.erased_at
         self._syncing: Deferred[object] | None = None
-        #: the number of sequences in the next request
-        self._span = 1024
 
     def run(self, donor: int, answer: Piece, others: Collection[int] = ()) -> Steps[State]:
         """Copy the state of a donor; the caller gives the store the position of the result.
@@ -117,11 +113,11 @@ class Transfer:
             state = State.decode(answer.body)
             is_exact = state.position.index >= store.ahead_until
             self._describe(state, answer, 0)
-            yield from self._trim(donor, state, is_exact=is_exact)
+            yield from self._trim(donor, answer, is_exact=is_exact)
             before, left = left, state.last_seq - store.last_seq
             if (yield from self._messages(donor, state)):
                 # another source may not have removed all that the donor has
-                yield from self._trim(donor, state, is_exact=False)
+                yield from self._trim(donor, answer, is_exact=False)
             if state.is_kept:
                 break
             # a stream that grows as fast as it is copied has no end to come near to
@@ -161,15 +157,17 @@ class Transfer:
 
     # removals
 
-    def _trim(self, server: int, state: State, *, is_exact: bool) -> Steps[None]:
+    def _trim(self, server: int, answer: Piece, *, is_exact: bool) -> Steps[None]:
         """Remove the messages that a source does not have.
 
+        :param answer: that to a request for its state.
         :param is_exact: whether the source has seen all removals that the store has.
         """
-        store = self.store
+        store, state = self.store, State.decode(answer.body)
         end = min(store.last_seq, state.last_seq) + 1
         seq = min(store.first_seq, state.first_seq) if is_exact else store.first_seq
-        if state.erased_at <= self._erased_at:
+        # the first sequence may show an erasure that was committed only after the state was read
+        if answer.erased_at <= self._erased_at:
             yield from self._raise_floor(state.first_seq, 0)
             seq = max(seq, state.first_seq)
         while seq < end:
@@ -205,7 +203,8 @@ class Transfer:
         if erases and bitmap:
             self.has_erased = True
             self._erased += bitmap.bit_count()
-            if self._erased > _MOST_ERASED:
+            # under a steady load, each new copy would meet as many removals as this one
+            if self._erased > _MOST_ERASED and not self.size:
                 raise MustRebuild("one of many removed messages was erased", keep=False)
         start = number * blocks.BLOCK
         while bitmap:
@@ -253,30 +252,14 @@ class Transfer:
     def _copy(self, source: int, state: State) -> Steps[Piece | None]:
         """Copy messages as far as one source has them; return its last answer."""
         store, end = self.store, state.last_seq + 1
-        window: deque[tuple[int, int, Deferred[Piece | None]]] = deque()
-        requested, most, piece = 0, 1, None
+        ahead, piece = ReadAhead(self._peers, source, state), None
         while (seq := store.last_seq + 1) < end:
-            while window and window[0][0] < seq:
-                window.popleft()
-            if window and window[0][0] > seq:
-                stop = min(seq + self._span, window[0][0])
-                window.appendleft(
-                    (seq, stop, self._peers.send(source, PieceKind.MESSAGES, seq, stop))
-                )
-            requested = window[-1][1] if window else seq
-            while len(window) < most and requested < end:
-                start, requested = requested, min(requested + self._span, end)
-                answer = self._peers.send(source, PieceKind.MESSAGES, start, requested)
-                window.append((start, requested, answer))
-            _, stop, answer = window.popleft()
-            # Pieces must not pile up here when thousands of streams are copied at the same time.
-            most = max(most - 1, 1) if answer.called else min(2 * most, _IN_FLIGHT)
-            piece = yield from awaited(answer)
+            piece = yield from awaited(ahead.take(seq))
             if piece is None or piece.outcome != Supply.FOUND:
                 break
             before = store.messages
-            self._store(piece, seq, min(end, _next_start(window, piece.end)))
-            self._adapt(piece, seq, stop, store.messages - before)
+            self._store(piece, seq, min(end, ahead.next_start(piece.end)))
+            ahead.adapt(piece, store.messages - before)
             self._progress(source, state)
             yield from self._pace(len(piece.body))
             if piece.erased_at <= self._erased_at:
@@ -294,16 +277,6 @@ class Transfer:
     def _skip(self, end: int, until: int) -> None:
         if end > self.store.last_seq + 1:
             self.store.apply_piece(record(records.SKIPPED, end - 1), until)
-
-    def _adapt(self, piece: Piece, seq: int, stop: int, messages: int) -> None:
-        """Choose ranges that fill a piece almost: the rest of one needs another round trip."""
-        span = self._span
-        if piece.end < stop:
-            span = max(span // 4, (piece.end - seq) * 3 // 4)
-        elif stop - seq == span:
-            by_size = span * pieces.LARGEST * 3 // 4 // max(len(piece.body), 1)
-            span = min(by_size, span * _MOST_MESSAGES // max(messages, 1), 2 * span, 2**48)
-        self._span = max(span, 1)
 
     def _give_up(self, failed: dict[int, Piece | None], end: int) -> None:
         """Skip messages if all replicas say that they lack them."""
@@ -332,16 +305,17 @@ class Transfer:
         """Copy the consumers of a source: in place of all others, or only the missing ones."""
         store, token = self.store, next(self._peers.tokens)
         old = set(store.consumers())
-        number, has_more = 0, state.has_consumers
-        answer = self._peers.send(server, PieceKind.CONSUMERS, token, 0) if has_more else None
-        while answer is not None:
-            piece = yield from awaited(answer)
+        send, number = partial(self._peers.send, server, PieceKind.CONSUMERS, token), 0
+        answers = deque([send(0)] if state.has_consumers else ())
+        while answers:
+            piece = yield from awaited(answers.popleft())
             if piece is None or piece.outcome != Supply.FOUND:
                 raise Interrupted(f"{self._peers.name(server)} has not sent all consumers")
-            number += 1
-            answer = (
-                self._peers.send(server, PieceKind.CONSUMERS, token, number) if piece.end else None
-            )
+            if not piece.end:
+                answers.clear()
+            while len(answers) < min(piece.end, self._peers.window(server, pieces.LARGEST)):
+                number += 1
+                answers.append(send(number, pieces.LARGEST))
             for _, name, data in pieces.consumer_records(piece.body):
                 if name in old and replace:
                     old.remove(name)
@@ -358,16 +332,10 @@ class Transfer:
         answer = yield from self._peers.fetch(server, PieceKind.STATE, 0, Keep.NEVER)
         state = State.decode(answer.body)
         self.store.apply_piece(record(records.SKIPPED, self.store.last_seq), answer.until)
-        yield from self._trim(server, state, is_exact=False)
+        yield from self._trim(server, answer, is_exact=False)
         if state.position.index >= donor.position.index:
             yield from self._consumers(server, state, replace=False)
 
 
 def _wrapped(failure: Failure) -> list[Failure]:
     return [failure]
-
-
-def _next_start(window: Collection[tuple[int, int, object]], end: int) -> int:
-    """Where to continue after a piece that has passed over holes up to ``end``: a request under way
-    is only of use from its start."""
-    return next((start for start, stop, _ in window if start <= end < stop), end)

@@ -82,6 +82,7 @@ class IReplicatedStream(IStreamStore):
     )
     erased_at = Attribute("int: the index of the last entry that has erased a message; 0 if none")
     uncommitted = Attribute("int: the bytes of the commits that wait for their entries")
+    is_committed = Attribute("bool: whether it shows nothing but the applied entries")
     damage = Attribute(
         "str: what is lost or cannot be trusted; ``''`` if nothing. A damaged message stays in a "
         "replica until it is reopened, and ``load`` raises ``StoreFailed`` for it."

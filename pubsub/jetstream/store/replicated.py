@@ -105,6 +105,11 @@ class ReplicatedStream(IndexedStream):
         return 0 if self._proposals is None else self._proposals.size
 
     @property
+    def is_committed(self) -> bool:
+        """Whether it shows nothing but the applied entries."""
+        return not (self.uncommitted or self._has_own_changes)
+
+    @property
     def _totals(self) -> Totals:
         index = self._index
         return Totals(index.first_seq, index.last_seq, index.messages, index.size)

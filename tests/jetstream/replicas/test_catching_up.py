@@ -170,7 +170,7 @@ def test_leader_whose_changes_need_the_replica_that_catches_up_lets_it(
 ) -> None:
     """Its pieces wait for a commit, and that waits for the pieces."""
     if not resigns:
-        monkeypatch.setattr(Recovery, "_resign", lambda self: None)
+        monkeypatch.setattr(Recovery, "_resign", lambda *_: None)
     leader, other, behind = leave_behind(cluster)
     client = cluster.client(leader)
     start_copying(cluster, behind)

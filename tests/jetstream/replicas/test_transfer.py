@@ -114,7 +114,10 @@ class Site:
     def erased(self) -> None:
         self.world.seen["erased"] += 1
 
-    def request(self, server: int, data: bytes) -> Deferred[bytes]:
+    def request_window(self, server: int, size: int) -> int:
+        return self.world.window
+
+    def request(self, server: int, data: bytes, size: int) -> Deferred[bytes]:
         world, answer = self.world, Deferred[bytes]()
         world.requests.append(PieceRequest.decode(data))
         if world.chance.random() < world.loss:
@@ -135,6 +138,7 @@ class Copying(History):
     """The random history of three replicas, and a fourth one that falls behind again and again."""
 
     loss = 0.0
+    window = 4
     shows_uncommitted = False
 
     def __init__(self, kind: type, seed: int = 0) -> None:
