@@ -159,7 +159,7 @@ class StoppedServer:
 
         :raises StoreFailed: the server does not know its cluster any more.
         """
-        _, membership, name, snapshot = self._files.recall()
+        _, membership, name, snapshot, _ = self._files.recall()
         if membership is None:
             raise StoreFailed("the catalog and the membership are damaged: use another server")
         catalog, position = Catalog(), None

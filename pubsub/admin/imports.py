@@ -16,10 +16,10 @@ from pubsub.gojson import InvalidJson
 from pubsub.jetstream.api.streams import with_level
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
-from pubsub.jetstream.catalog.snapshot import has_been_member
+from pubsub.jetstream.catalog.snapshot import MetaFiles, has_been_member
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
-from pubsub.jetstream.natsfiles.directory import find_streams, nats_directory, user_of
+from pubsub.jetstream.natsfiles.directory import cluster_size, find_streams, nats_directory, user_of
 from pubsub.jetstream.natsfiles.stream import StreamFiles
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.streams.config import StreamConfig
@@ -102,6 +102,7 @@ class _Import:
         self._source = source
         self._store = store
         self._clock = clock
+        self._meta_files = MetaFiles(Disk(), str(place.directory))
         self._limits = NO_LIMITS, server_limits(place.options)
         self._files = StreamFiles(self._damaged)
         self._faults: list[str] = []
@@ -156,6 +157,8 @@ class _Import:
         config = StreamConfig.from_json(self._files.config, unknown=lambda name: None)
         if config.num_replicas > 1:
             self._notes.append(f"num_replicas is 1, not {config.num_replicas}")
+            servers = cluster_size(self._source.path.parents[2])
+            self._meta_files.write_imported(max(servers, config.num_replicas))
             config = replace(config, num_replicas=1)
         return complete(check_stream(with_level(config), *self._limits, create=False))
 

@@ -82,10 +82,10 @@ class Replication:
         self._has_joined = self._is_leaving = self._is_isolated = False
         files = MetaFiles(self._disk, service.directory, self._framing)
         try:
-            remembered = files.recall()
+            found = files.recall()
+            self.founding = Founding(access, self, files, found, service.domain, time.time_ns)
         except (OSError, StoreFailed) as error:
             raise ConfigError(f"jetstream: {service.directory} cannot be used: {error}") from None
-        self.founding = Founding(access, self, files, remembered, service.domain, time.time_ns)
         self.meta = self.founding.meta
         self._upkeep = CatalogUpkeep(self.meta, access.clock, time.time_ns)
         self._operations: MetaOperations | None = None
@@ -119,7 +119,11 @@ class Replication:
             texts += [self.meta.log.problem, "" if is_voter else self.meta.log.lost]
         cluster = self._service.cluster
         crowded = cluster.room.problems() if cluster is not None else []
-        return [StoreProblem(text) for text in texts if text] + crowded
+        return (
+            [StoreProblem(text) for text in texts if text]
+            + crowded
+            + self.meta.set_aside.problems()
+        )
 
     # IFoundingServer
 

@@ -13,6 +13,7 @@ import pytest
 from pubsub.admin.main import main
 from pubsub.jetstream.store.files.stream import FileStream
 from tests.consensus.kit import needs_engine
+from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.recovering import (
     converge,
     damage,
@@ -119,6 +120,7 @@ def test_servers_that_return_join_the_new_groups_and_keep_their_copies(
         machine.start()
     assert payloads(converge(cluster)) == published(24)
     assert [len(lost_and_found(machine)) for machine in cluster] == [0, 1, 1]
+    assert ["21 messages from" in health(machine) for machine in cluster] == [False, True, True]
     assert len({machine.server.jetstream.cluster.meta.membership for machine in cluster}) == 1
     last.crash()
     publish(cluster, 25, 28)

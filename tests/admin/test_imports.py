@@ -40,8 +40,10 @@ def _import(directory: Path) -> list[Transferred]:
 def test_streams_are_imported_once(tmp_path: Path) -> None:
     write_stream(tmp_path, "S")
     assert _import(tmp_path) == [Transferred("A", "S", 5, 0)]
+    assert not (tmp_path / "pubsub/imported").exists()
     write_stream(tmp_path, "T", num_replicas=3)
     first, second = _import(tmp_path)
+    assert (tmp_path / "pubsub/imported").read_text() == "3\n"
     assert first == Transferred("A", "S", error="a stream with this name already exists")
     assert second == Transferred("A", "T", 5, 0, notes=("num_replicas is 1, not 3",))
     found = survey(find_place("", str(tmp_path)), thorough=True)

@@ -13,8 +13,9 @@ routes and gateways, and all name the same founder         founds a group of one
 ========================================================== ====================================
 
 So a server that has lost its disk founds nothing while a server that may know better is away. Nor
-does it serve alone before it has reached any other: its new streams could not be kept. The meta
-leader adds the record of each server that announces its group.
+does it serve alone before it has reached any other: its new streams could not be kept. One with
+imported replicas waits for as many servers as their cluster had, since its own may be behind. The
+meta leader adds the record of each server that announces its group.
 """
 
 from __future__ import annotations
@@ -86,6 +87,11 @@ _ISOLATED = (
     "JetStream waits for one of {names}: this server has no streams yet, and the others may have "
     "the streams of a cluster. Start them, or remove them from routes and gateways"
 )
+_IMPORTED = (
+    "JetStream waits for {count} more of {size} servers: this one has imported replicas, and the "
+    "others may have later messages. Import their stores, too, and start them. To go on without "
+    "them, remove {path} and restart this server"
+)
 _UNKNOWN = (
     "JetStream waits for the catalog of its cluster. If no server has that any more, or no "
     "majority can return, request $JS.API.META.RESCUE in the system account"
@@ -101,6 +107,7 @@ class Founding:
 
     :param remembered: what its files have.
     :ivar is_clustered: whether it is a member, or has heard another server with which it can be.
+    :raises OSError: its notices cannot be listed.
     """
 
     _log = Logger()
@@ -120,6 +127,7 @@ class Founding:
         self._now = now
         name = remembered.name or server.server_name
         self.meta = meta = MetaGroup(files, server.clock, server.defer_to_thread, now, name)
+        meta.set_aside.load()
         client = server.internal_client(server.system_account)
         self.presence = Presence(
             client,
@@ -131,7 +139,7 @@ class Founding:
             self._announced_by,
         )
         self.is_clustered = self._was_member = remembered.was_member
-        self._membership = remembered.membership
+        self._membership, self._imported = remembered.membership, remembered.imported
         self._identity, self._level = 0, LEVEL
         self._upgrade = ClusterUpgrade(meta)
         #: why it cannot take part
@@ -174,6 +182,7 @@ class Founding:
         """Announce this server; called every second."""
         self.presence.expire()
         self.meta.store_if_due()
+        self.meta.set_aside.refresh()
         self._announced = None
         self.consider()
 
@@ -230,7 +239,9 @@ class Founding:
             self._membership,
             self._was_member,
             self._inability,
-            "" if self._was_member or self._site.unreached() else self._founder(),
+            ""
+            if self._was_member or self._site.unreached() or self._lacking()
+            else self._founder(),
             meta.is_known and bool(catalog.accounts or catalog.tombstones),
             (position.term, position.index) if position is not None else (0, 0),
             meta.leader,
@@ -240,6 +251,10 @@ class Founding:
             outdated=self._upgrade.outdated,
             domain=self._domain,
         )
+
+    def _lacking(self) -> int:
+        """The number of servers that imported replicas still wait for."""
+        return 0 if self._was_member else max(self._imported - 1 - len(self._able()), 0)
 
     def _founder(self) -> str:
         names = [(hello.record.name, hello.id) for hello in self._able()]
@@ -296,6 +311,8 @@ class Founding:
         able = self._able()
         best = self._best([own, *able])
         if self._is_duplicate() or self._is_removed() or self._missed_level() or self._rivals(own):
+            return
+        if self._lacking():
             return
         if best is not None:
             if best != self._membership:
@@ -436,6 +453,9 @@ class Founding:
             return _OUTDATED.format(needs=level, has=self._level)
         if rivals := self._rivals(self._announced or self._hello()):
             return _TWO_CLUSTERS.format(names=", ".join(rivals))
+        if count := self._lacking():
+            path = self._files.imported_path
+            return _IMPORTED.format(count=count, size=self._imported, path=path)
         if not self.is_clustered and self._site.is_isolated():
             return _ISOLATED.format(names=", ".join(self._site.unreached()))
         if not self.is_clustered and self.presence.peers:

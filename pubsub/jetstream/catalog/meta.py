@@ -45,6 +45,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.placement import Candidate, choose_servers
 from pubsub.jetstream.catalog.quota import NO_QUOTA, Quota
 from pubsub.jetstream.catalog.records import StreamRecord
+from pubsub.jetstream.catalog.set_aside import SetAsideNotices
 from pubsub.jetstream.catalog.snapshot import CatalogSnapshot
 from pubsub.jetstream.catalog.state import Catalog, Conflict, Load, count_load
 from pubsub.jetstream.catalog.writes import PATIENCE, CatalogEntry, Unavailable, Writes
@@ -116,6 +117,7 @@ class MetaGroup:
     :ivar group: ``None`` while this server is no member.
     :ivar reports: of the online servers, this one included.
     :ivar domains: those of the same servers, which differ during a change of the domain.
+    :ivar set_aside: reports this server's copies that the catalog had no use for.
     :ivar problem: why the catalog cannot be stored or applied; ``""`` if it can.
     """
 
@@ -149,6 +151,7 @@ class MetaGroup:
         self.stored = Stored()
         #: of all entries since the start
         self.applied_bytes = 0
+        self.set_aside = SetAsideNotices(files.disk, files.directory, in_thread)
         self._files = files
         self._now = now
         self._clock = clock

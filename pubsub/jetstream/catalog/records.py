@@ -64,10 +64,13 @@ class StreamRecord(NamedTuple):
     offline: str = ""
     #: set by the catalog at each change; 0 for a stream that it does not have yet
     version: int = 0
-    #: server, incarnation and digest of each copy from the time before the servers were a cluster
+    #: Server, incarnation and summary of each copy from the time before the servers were a cluster;
+    #: see :mod:`~pubsub.jetstream.replicas.comparison`.
     copies: tuple[tuple[int, int, str], ...] = ()
     #: those of a stream in memory; see :mod:`~pubsub.jetstream.replicas.durables`
     consumers: str = ""
+    #: by server, the consumers of ``copies`` until one of them is the stream; from level 2 on
+    offered: tuple[tuple[int, str], ...] = ()
 
     @property
     def servers(self) -> tuple[int, ...]:

@@ -6,6 +6,9 @@ lines of JSON: a head with the membership, the position and the number of record
 
 ``membership`` has format 2, with only the membership in its head. So a server still knows
 its cluster when either file is damaged. Both are written as ``*.new``, synced and renamed.
+
+``imported`` has the number of servers of the cluster from which ``pubsub-admin import`` has taken
+replicas, as text. It has no effect once the server is a member.
 """
 
 from __future__ import annotations
@@ -29,7 +32,15 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.frames import Framing
 
-__all__ = ["CatalogSnapshot", "MetaFiles", "MetaMembership", "Remembered", "has_been_member"]
+__all__ = [
+    "CatalogSnapshot",
+    "MetaFiles",
+    "MetaMembership",
+    "Remembered",
+    "has_been_member",
+    "read_file",
+    "write_file",
+]
 
 _T = TypeVar("_T")
 
@@ -38,7 +49,7 @@ _T = TypeVar("_T")
 #: ``consumers`` of a stream.
 _VERSION = LEVEL + 1
 _FORMAT = re.compile(rb"pubsub catalog ([0-9]{1,9})\n")
-_CATALOG, _MEMBERSHIP = "catalog", "membership"
+_CATALOG, _MEMBERSHIP, _IMPORTED = "catalog", "membership", "imported"
 
 
 class MetaMembership(NamedTuple):
@@ -119,12 +130,35 @@ class Remembered(NamedTuple):
     name: str
     #: possibly that of an earlier group
     snapshot: CatalogSnapshot | None
+    #: the number of servers that may have copies of its imported streams, itself included
+    imported: int = 0
 
 
 def has_been_member(disk: Disk, directory: str) -> bool:
     """Whether the store in a directory belongs to a cluster, even if both files are damaged."""
     names = disk.list(directory) if disk.is_directory(directory) else ()
     return _CATALOG in names or _MEMBERSHIP in names
+
+
+def read_file(disk: Disk, path: str) -> bytes:
+    """Read a whole file."""
+    descriptor = disk.open(path)
+    try:
+        return disk.read(descriptor, disk.size(descriptor), 0)
+    finally:
+        disk.close(descriptor)
+
+
+def write_file(disk: Disk, path: str, data: bytes) -> None:
+    """Replace a file durably, and at once."""
+    disk.replace(f"{path}.new", data)
+    descriptor = disk.open(f"{path}.new")
+    try:
+        sync_file(disk, descriptor, path)
+    finally:
+        disk.close(descriptor)
+    disk.rename(f"{path}.new", path)
+    disk.sync_directory(path.rpartition("/")[0])
 
 
 class MetaFiles:
@@ -138,8 +172,9 @@ class MetaFiles:
     def __init__(
         self, disk: Disk, directory: str, framing: Callable[[str], Framing] = plain_framing
     ) -> None:
-        self._disk = disk
+        self.disk = disk
         self.directory = directory
+        self.imported_path = f"{directory}/{_IMPORTED}"
         self._framing = framing
         self._sound: set[str] = set()
 
@@ -156,10 +191,10 @@ class MetaFiles:
     def recall(self) -> Remembered:
         """Read both files; log those that are damaged.
 
-        :raises StoreFailed: a later release has written one.
+        :raises StoreFailed: a later release has written one, or ``imported`` is damaged.
         """
-        if not has_been_member(self._disk, self.directory):
-            return Remembered(False, None, "", None)
+        if not has_been_member(self.disk, self.directory):
+            return Remembered(False, None, "", None, self._read_imported())
         snapshot = self._unless_damaged(_CATALOG, self.read_catalog)
         membership, name = self._unless_damaged(_MEMBERSHIP, self.read_membership) or (None, "")
         if snapshot is not None:
@@ -204,15 +239,24 @@ class MetaFiles:
         """Replace the membership durably."""
         self._write(_MEMBERSHIP, _encode(membership, name, {}, ()), LEVEL_1 + 1)
 
+    def write_imported(self, servers: int) -> None:
+        """Note that the store has replicas from a cluster with at least so many servers."""
+        if servers > self._read_imported():
+            write_file(self.disk, self.imported_path, b"%d\n" % servers)
+
+    def _read_imported(self) -> int:
+        try:
+            return int(read_file(self.disk, self.imported_path))
+        except FileNotFoundError:
+            return 0
+        except ValueError:
+            raise StoreFailed(f"{self.imported_path} has no number of servers") from None
+
     def _read(self, name: str) -> bytes | None:
-        disk, path = self._disk, f"{self.directory}/{name}"
+        disk, path = self.disk, f"{self.directory}/{name}"
         if name not in disk.list(self.directory):
             return None
-        descriptor = disk.open(path)
-        try:
-            data = disk.read(descriptor, disk.size(descriptor), 0)
-        finally:
-            disk.close(descriptor)
+        data = read_file(disk, path)
         found = _FORMAT.match(data)
         if found is None:
             raise ValueError("its first line is damaged")
@@ -237,15 +281,8 @@ class MetaFiles:
         return b"".join(parts)
 
     def _write(self, name: str, data: bytes, version: int) -> None:
-        disk, path = self._disk, f"{self.directory}/{name}"
+        disk, path = self.disk, f"{self.directory}/{name}"
         frames = self._framing(f"{name} {version}").encode_all(data, 0, COMPLETE, compress=True)
         magic = b"pubsub catalog %d\n" % version
-        disk.replace(f"{path}.new", b"".join([magic, *(frame for _, frame in frames)]))
-        descriptor = disk.open(f"{path}.new")
-        try:
-            sync_file(disk, descriptor, path)
-        finally:
-            disk.close(descriptor)
-        disk.rename(f"{path}.new", path)
-        disk.sync_directory(self.directory)
+        write_file(disk, path, b"".join([magic, *(frame for _, frame in frames)]))
         self._sound.add(name)

@@ -26,7 +26,7 @@ from pubsub.wire.highwayhash import highway_hash
 if TYPE_CHECKING:
     from pubsub.store_interfaces import EncryptionKeys
 
-__all__ = ["StreamDirectory", "find_streams", "nats_directory", "user_of"]
+__all__ = ["StreamDirectory", "cluster_size", "find_streams", "nats_directory", "user_of"]
 
 #: the subdirectory of ``store_dir``
 _DIRECTORY = "jetstream"
@@ -199,6 +199,14 @@ def find_streams(base: Path, keys: EncryptionKeys | None = None) -> list[StreamD
         for path in sorted(base.glob("*/streams/*/"))
         if not path.name.startswith(".") and (path / _config_of(path, path.name)).exists()
     ]
+
+
+def cluster_size(base: Path) -> int:
+    """The number of servers in the meta group of a directory; 0 if that is unknown."""
+    for path in base.glob("*/_js_/_meta_/peers.idx"):
+        with contextlib.suppress(OSError, InvalidArchive):
+            return int.from_bytes(_read(path)[:4], "little")
+    return 0
 
 
 def user_of(directory: Path) -> int:

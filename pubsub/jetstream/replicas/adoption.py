@@ -1,13 +1,17 @@
 """Brings the streams into the catalog that a server had before it joined the cluster.
 
 Theory of operation. Until its record says ``adopted``, a server *offers* each store that the
-catalog does not have. A free name is taken in place, with one replica. Servers of an earlier
-release may each have a copy of one name. Such copies are never merged or deleted:
+catalog does not have. A free name is taken in place, with one replica. Several servers may
+have a copy of one name, such as the imported replicas of nats-server. Their messages are never
+merged or deleted:
 
 1. The record lists them in ``copies``, and is ``offline``. So they all stop.
-2. Each server adds a digest of its copy.
-3. If all digests are equal, the first copy is the stream, and the others go to ``lost+found``.
-   Otherwise it stays offline until ``pubsub-admin choose`` has marked one.
+2. Each server adds a summary of its copy, and its consumers.
+3. The first of equal copies is the stream, or else one that continues all others
+   (:mod:`~pubsub.jetstream.replicas.comparison`). Otherwise the stream stays offline until
+   ``pubsub-admin choose`` has marked one. That copy gets the consumers that only others have.
+4. The others go to ``lost+found``. One with messages that were neither compared nor given up by the
+   operator leaves a notice (:mod:`~pubsub.jetstream.catalog.set_aside`).
 
 No stream runs until all servers have made their offers, or have had some time for that. Otherwise a
 client could write to one of two equal copies, or create a stream that another server has.
@@ -15,11 +19,10 @@ client could write to one of two equal copies, or create a stream that another s
 
 from __future__ import annotations
 
-import hashlib
 import shlex
-import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import DeferredList, ensureDeferred
@@ -31,10 +34,18 @@ from pubsub.jetstream.catalog.records import Adopted, StreamRecord
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.names import is_record
+from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.jetstream.replicas.comparison import (
+    CopySummary,
+    continues,
+    pack_consumers,
+    summarize,
+    take_consumers,
+)
 from pubsub.jetstream.replicas.home import stored_fields
-from pubsub.jetstream.streams.fetching import fetched
+from pubsub.jetstream.streams.config import MEMORY
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -48,19 +59,27 @@ __all__ = ["CHOSEN", "Adoption"]
 
 #: The record in a store by which the operator has chosen it; the dot shows that it is no consumer.
 CHOSEN = "stream.chosen"
-#: Seconds that a new member waits for the offers of the others.
-_PATIENCE = 5.0
-#: in place of a digest, for a copy that equals no other one
+#: Seconds that a new member waits for the offers of servers that are offline, and of those that are
+#: online: these may have thousands of streams.
+_PATIENCE, _LONG_PATIENCE = 5.0, 60.0
+#: in place of a summary, for a copy that equals no other one
 _UNIQUE = "-"
-#: The bytes to digest in one step; a message counts as at least a 64th of them.
-_STEP = 256 * 1024
 
 _COMPARING = "several servers have a copy of it, and are comparing them"
 _DIFFERENT = (
-    "the servers {servers} have different copies of it. Stop the one whose copy you want to keep, "
-    "run `pubsub-admin choose -c CONFIGURATION {stream}` there, and start it again; the "
-    "other copies go to lost+found"
+    "the servers {servers} have different copies of it, whose last sequences are {seqs}. Stop the "
+    "one whose copy you want to keep, run `pubsub-admin choose -c CONFIGURATION {stream}` there, "
+    "and start it again; the other copies go to lost+found"
 )
+_SET_ASIDE = (
+    "the cluster does not use this server's copy, and may lack acknowledged messages of it. The "
+    "copy is in lost+found, with {count} messages from sequence {first} to {last}"
+)
+_DROPPED = (
+    "the cluster does not use this server's copy in memory, and may lack acknowledged messages of "
+    "it. The copy is gone, with {count} messages from sequence {first} to {last}"
+)
+_UNOPENED = "the cluster does not know this stream, whose unreadable files are in lost+found"
 _OVERLAP = (
     "its subjects overlap with those of another stream, which another server had before they "
     "formed a cluster. Change the subjects of that stream, or delete one of the two"
@@ -91,8 +110,8 @@ class Adoption:
         self._slices = slices
         self._homes = homes
         self._ended = ended
-        #: until when the offers of the others are waited for
-        self._deadline = 0.0
+        #: since when the offers of the others are waited for
+        self._since = -inf
 
     @property
     def has_offered(self) -> bool:
@@ -104,23 +123,24 @@ class Adoption:
         """Make the offers if that is due, and notice when all servers have made theirs."""
         servers, now = self._meta.catalog.servers, self._clock.seconds()
         if not self.has_offered:
-            self.is_over, self._deadline = False, now + _PATIENCE
+            self.is_over, self._since = False, now
             is_member = self._meta.is_current and self._meta.server in servers
             if is_member and not self._is_offering and not self._is_closed:
                 self._is_offering = True
                 ensureDeferred(self._offer())
-        elif not self.is_over and (now >= self._deadline or self._have_all_offered()):
+        elif not self.is_over and now >= self._since + self._patience():
             self.is_over = True
             self._ended()
 
-    def _have_all_offered(self) -> bool:
-        meta = self._meta
+    def _patience(self) -> float:
+        """The seconds to wait for the servers that have not made their offers."""
+        meta, servers = self._meta, self._meta.catalog.servers
+        awaited = {*servers, *meta.reports} - {key for key, each in servers.items() if each.adopted}
+        if any(map(meta.is_online, awaited)):
+            return _LONG_PATIENCE
         # a rescued catalog still has the servers whose loss has made that necessary
         is_rescued = meta.membership is not None and bool(meta.membership.generation)
-        return all(
-            server.adopted or (is_rescued and not meta.is_online(key))
-            for key, server in meta.catalog.servers.items()
-        )
+        return _PATIENCE if awaited and not is_rescued else 0.0
 
     async def _offer(self) -> None:
         homes = [*self._homes]
@@ -188,7 +208,9 @@ class Adoption:
             lacks = len(record.wanted) < stored_fields(record.config)[1]
             if lacks and me not in record.servers and copy.group == record.group != 0:
                 return record._replace(wanted=(*record.wanted, me), present=(*record.present, me))
-            return None
+            # Of one incarnation, only single streams can be compared: imported, or copied by hand.
+            if me in record.servers or copy.group or record.group:
+                return None
         is_comparable = not record.group and not record.founding and record.created
         first = (record.present[0], record.created, "" if is_comparable else _UNIQUE)
         listed = record.copies if record.offline and record.copies else (first,)
@@ -226,33 +248,82 @@ class Adoption:
         return True
 
     async def _compare(self, home: Home, copy: Copy, record: StreamRecord) -> bool:
-        own = self._meta.server, copy.created, ""
-        if own in record.copies:
+        if (self._meta.server, copy.created, "") in record.copies:
             await home.withdraw()
-            digest = _UNIQUE
-            if copy.store is not None:
-                with suppress(StoreFailed):
-                    digest = await self._slices.run(_digest(copy.store))
-
-            def add(latest: StreamRecord | None) -> StreamRecord | None:
-                if latest is None or own not in latest.copies:
-                    return None
-                copies = ((*own[:2], digest) if each == own else each for each in latest.copies)
-                return latest._replace(copies=tuple(copies))
-
-            await self._meta.update(record.account, record.name, add)
+            await self._summarize(copy, record)
             return True
-        digests = {digest for _, _, digest in record.copies}
-        if record.offline != _COMPARING or "" in digests or not self.is_over:
+        is_complete = all(text for _, _, text in record.copies)
+        if record.offline != _COMPARING or not is_complete or not self.is_over:
             return False
-        if len(digests) == 1 and _UNIQUE not in digests:
-            await self._put(record._replace(offline=""))
+        found = {server: CopySummary.decode(text) for server, _, text in record.copies}
+        contents = {each.contents for each in found.values()}
+        if len(contents) == 1 and all(contents):
+            await self._put(record._replace(offline="", offered=()))
             return True
-        names = ", ".join(sorted(self._meta.name_of(server) for server, _, _ in record.copies))
-        reason = _DIFFERENT.format(servers=names, stream=shlex.join(record[:2]))
+        if all(each.history for each in found.values()):
+            ranked = sorted(found, key=lambda server: -found[server].last_seq)
+            if ranked[0] != self._meta.server:
+                return False
+            if await self._prevail(home, copy, record, {key: found[key] for key in ranked[1:]}):
+                return True
+        named = sorted((self._meta.name_of(key), each.last_seq) for key, each in found.items())
+        reason = _DIFFERENT.format(
+            servers=", ".join(name for name, _ in named),
+            seqs=", ".join(str(seq) if seq >= 0 else "unknown" for _, seq in named),
+            stream=shlex.join(record[:2]),
+        )
         await self._meta.write(record._replace(offline=reason))
         self._report(record, reason)
         return True
+
+    async def _summarize(self, copy: Copy, record: StreamRecord) -> None:
+        me, text, packed = self._meta.server, _UNIQUE, None
+        if copy.store is not None:
+            with suppress(StoreFailed):
+                summary = await self._slices.run(summarize(copy.store))
+                text = summary.contents
+                if self._meta.level >= LEVEL_2:
+                    packed = await self._slices.run(pack_consumers(copy.store))
+                    # only an operator may give up consumers
+                    text = (summary if packed else summary._replace(history="")).encode()
+
+        def add(latest: StreamRecord | None) -> StreamRecord | None:
+            own = me, copy.created, ""
+            if latest is None or own not in latest.copies:
+                return None
+            copies = ((*own[:2], text) if each == own else each for each in latest.copies)
+            offered = (*latest.offered, (me, packed)) if packed else latest.offered
+            return latest._replace(copies=tuple(copies), offered=offered)
+
+        await self._meta.update(record.account, record.name, add)
+
+    async def _prevail(
+        self, home: Home, copy: Copy, record: StreamRecord, others: Mapping[int, CopySummary]
+    ) -> bool:
+        """Make this copy the stream if it continues the others, which come with the best first."""
+        store = copy.store
+        if store is None or not await self._slices.run(continues(store, others.values())):
+            return False
+        await self._take_consumers(home, store, record, others, is_continued=True)
+        copies = tuple(each for each in record.copies if each[0] in others)
+        await self._put(self._taken(home, copy, record)._replace(copies=copies))
+        home.warn("this server's copy has all messages of the others, and is the stream")
+        return True
+
+    async def _take_consumers(
+        self,
+        home: Home,
+        store: IStreamStore,
+        record: StreamRecord,
+        servers: Iterable[int],
+        *,
+        is_continued: bool,
+    ) -> None:
+        packed = filter(None, map(dict(record.offered).get, servers))
+        if names := await self._slices.run(
+            take_consumers(store, packed, is_continued=is_continued)
+        ):
+            home.warn(f"it gets these consumers from other copies: {', '.join(names)}")
 
     async def _choose(self, home: Home, store: IStreamStore, record: StreamRecord | None) -> None:
         """Make a marked copy the stream. The other ones are listed, so that they are kept."""
@@ -262,14 +333,42 @@ class Adoption:
         if record is not None:
             others = dict.fromkeys(record.servers, record.created)
             others.update((server, created) for server, created, _ in record.copies)
-            copies = tuple((key, created, _UNIQUE) for key, created in others.items() if key != me)
-            taken = taken._replace(copies=copies)
+            others.pop(me, None)
+            related = [key for key, created in others.items() if created == copy.created]
+            await self._take_consumers(home, store, record, related, is_continued=False)
+
+            def decided(key: int) -> str:
+                # After the loss of a quorum, the operator has not seen what the others have.
+                seq = MAX_SEQ if record.offline else store.last_seq if key in related else -1
+                return CopySummary(seq).encode() if self._meta.level >= LEVEL_2 else _UNIQUE
+
+            taken = taken._replace(copies=tuple((key, others[key], decided(key)) for key in others))
             if record.created == copy.created and me in record.wanted:
                 taken = taken._replace(wanted=record.wanted)
         await self._put(taken)
         store.consumers()[CHOSEN][1].destroy()
         await store.commit()
         home.warn("this server's copy was chosen, and is the stream from now on")
+
+    # copies that the catalog has no use for
+
+    async def give_notice(self, home: Home, copy: Copy) -> None:
+        """Tell the operator if a stopped copy, which is about to be set aside, may have more than
+        the stream.
+
+        :raises OSError: the notice cannot be written, so the copy has to stay.
+        """
+        store, record, own = copy.store, home.record, (self._meta.server, copy.created)
+        listed = [each[2] for each in (record.copies if record else ()) if each[:2] == own]
+        summary, text = CopySummary.decode(listed[0]) if listed else CopySummary(), _UNOPENED
+        if store is not None:
+            # at level 1, a digest stays in the record only if the copies are equal
+            is_equal = summary.contents and summary.last_seq < 0
+            if not store.messages or store.last_seq <= summary.last_seq or is_equal:
+                return
+            text = _DROPPED if copy.storage == MEMORY else _SET_ASIDE
+            text = text.format(count=store.messages, first=store.first_seq, last=store.last_seq)
+        await self._meta.set_aside.add(home.account, home.name, copy.created, text)
 
 
 def _align(homes: Iterable[Home]) -> Steps[None]:
@@ -278,30 +377,3 @@ def _align(homes: Iterable[Home]) -> Steps[None]:
         aligned.append(home.align())
         yield
     yield DeferredList(aligned, consumeErrors=True)
-
-
-def _digest(store: IStreamStore) -> Steps[str]:
-    """Digest what clients can see of a stream that does not run, but for times.
-
-    :raises StoreFailed: a message cannot be read.
-    """
-    digest = hashlib.sha256(b"%d %d %b" % (store.first_seq, store.last_seq, store.config))
-    for name, (_, kept) in sorted(store.consumers().items()):
-        if not is_record(name):
-            progress = kept.progress()
-            state = name, progress.delivered[1], progress.ack_floor[1], len(progress.pending)
-            digest.update(repr(state).encode())
-            yield
-    seq = work = 0
-    while seq := store.next_seq(None, seq + 1):
-        yield from fetched(store, seq)
-        message = store.load(seq)
-        if message is None:
-            raise StoreFailed(f"message {seq} is lost")
-        parts = message.subject, message.headers, message.payload
-        digest.update(struct.pack("<4Q", seq, *map(len, parts)) + b"".join(parts))
-        work += max(len(message.payload), _STEP // 64)
-        if work >= _STEP:
-            work = 0
-            yield
-    return digest.hexdigest()

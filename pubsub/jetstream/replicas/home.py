@@ -129,7 +129,7 @@ class Home:
         self._me = homes.meta.server
         #: held for each step, and for a creation
         self._lock = DeferredLock()
-        self._is_due = self._is_correcting = self._is_in_doubt = False
+        self._is_due = self._is_correcting = self._is_in_doubt = self._was_deleted = False
         #: the creation that waits for a change
         self._waiting: Deferred[None] | None = None
 
@@ -241,6 +241,7 @@ class Home:
             return False
         for tombstone in catalog.tombstones.get((self.account, self.name), {}).values():
             if self._me in tombstone.servers:
+                self._was_deleted = True
                 await self._meta.write(Confirm(*tombstone[:3], self._me))
                 return True
         if copy is not None and await self._homes.adoption.step(self, copy):
@@ -315,24 +316,44 @@ class Home:
             return True
         if self._meta.catalog.is_deleted(self.account, self.name, copy.created):
             return True
-        if record is not None and copy.group and record.group in (0, copy.group):
-            was_rival = any(server == self._me for server, _, _ in record.copies)
-            if record.created == copy.created and not was_rival and not self._is_in_doubt:
-                await self._destroy(deleted=False)
-                return True
+        # a group drops a replica only when the others have all that was acknowledged
+        was_rival = record is not None and any(each[0] == self._me for each in record.copies)
+        may_have_more = not copy.group or was_rival or self._is_in_doubt
+        is_same = record and record.created == copy.created and record.group in (0, copy.group)
+        if is_same and not may_have_more:
+            await self._destroy(deleted=False)
+            return True
         stores = self._homes.stores[copy.storage]
         if copy.store is not None and not IReplicatingStore.providedBy(stores):
             await self.withdraw()
             self.leftover = _LEFTOVER
             self.warn(_LEFTOVER)
             return False
-        store = await self.take()
+        if copy.store is None:
+            may_have_more = not (copy.group or record or self._was_deleted)
+        store = await (self._take_with_notice(copy) if may_have_more else self.take())
         place = (
             await cast("IReplicatingStore", stores).put_aside(store) if store is not None else ""
         )
         if place:
             self.warn(f"the cluster does not use this server's copy, which is kept in {place}")
         return True
+
+    async def _take_with_notice(self, copy: Copy) -> IReplicatedStream | None:
+        if copy.store is None:
+            await self._homes.adoption.give_notice(self, copy)
+            return await self.take()
+        if self.replica is not None and self.replica.leader != self._me:
+            # the last acknowledged messages may be only in its Raft log
+            with suppress(StoreFailed):
+                self.replica.recovery.apply_log()
+        store = await self.take()
+        try:
+            await self._homes.adoption.give_notice(self, copy._replace(store=store))
+        except OSError:
+            self._keep_single(copy.storage, store)
+            raise
+        return store
 
     async def take(self) -> IReplicatedStream | None:
         """Stop the copy, whose store belongs to the caller then."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import re
 from collections.abc import Callable, Iterator
 
 import pytest
 
 from pubsub.jetstream.replicas.adoption import CHOSEN
+from tests.jetstream.catalog.kit import health, route
 from tests.jetstream.clustered.looking import (
     clustered,
     config,
@@ -16,6 +18,7 @@ from tests.jetstream.clustered.looking import (
     messages,
     problems,
 )
+from tests.jetstream.store.disk import TestDisk
 from tests.simulation.client import NO_RESPONDERS, Client
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
@@ -89,7 +92,7 @@ def test_one_of_equal_copies_is_adopted(cluster: Cluster) -> None:
     assert client.publish("S.a")["seq"] == 3
     (home,) = holders(cluster)
     assert [len(kept_aside(each)) for each in cluster.others(home)] == [1, 1]
-    assert [problems(each) for each in cluster] == [[], [], []]
+    assert [health(each) for each in cluster] == ["", "", ""]
 
 
 def test_different_copies_are_offline(cluster: Cluster) -> None:
@@ -112,7 +115,7 @@ def test_different_copies_are_offline(cluster: Cluster) -> None:
     _choose(cluster, cluster["n3"])
     assert client.request("STREAM.MSG.GET.S", {"seq": 1})["message"]["data"] == "dW5v"
     assert [len(kept_aside(each)) for each in cluster] == [1, 1, 0]
-    assert [problems(each) for each in cluster] == [[], [], []]
+    assert [health(each) for each in cluster] == ["", "", ""]
 
 
 def _choose(cluster: Cluster, machine: Machine) -> None:
@@ -199,3 +202,161 @@ def test_only_a_catalog_that_knows_a_replica_lets_it_be_deleted(
         home.wake()
     cluster.advance(0.3)
     assert (leaving in holders(cluster), len(kept_aside(leaving))) == (False, int(not has_offered))
+
+
+# copies of one incarnation, as the imported replicas of nats-server are
+
+
+def _clone(source: Machine, target: Machine) -> None:
+    disk = target.disk = TestDisk()
+    for path, file in sorted(source.disk.tree.items()):
+        if file is not None:
+            disk.replace(path, bytes(file.data))
+        elif not disk.is_directory(path):
+            disk.make_directory(path)
+    disk.sync_all()
+
+
+def _replicas(cluster: Cluster, best: Machine) -> Machine:
+    """Give all servers one message, and one of them two. Another one, which is the result, has the
+    only consumer ``own``, and the furthest progress of ``c``."""
+
+    def consume(client: Client) -> None:
+        client.consumer("own")
+        client.pull(name="own")
+        client.send(client.pull()[0].reply)
+
+    _alone(cluster, best, _filled(b"one"))
+    for each in cluster.others(best):
+        _clone(best, each)
+    _alone(cluster, best, lambda client: client.publish("S.a", b"two"))
+    _alone(cluster, cluster.others(best)[0], consume)
+    return cluster.others(best)[0]
+
+
+@pytest.mark.parametrize(
+    "best", ["n3", *(pytest.param(n, marks=pytest.mark.slow) for n in ("n1", "n2"))]
+)
+@pytest.mark.parametrize("is_imported", [True, False])
+def test_the_copy_that_continues_the_others_gets_their_consumers(
+    cluster: Cluster, best: str, is_imported: bool
+) -> None:
+    """The servers start one by one. Only those with imported replicas know that more will come."""
+    _replicas(cluster, cluster[best])
+    for each in cluster:
+        assert bool(cluster.serving()) == (each.name != "n1" and not is_imported)
+        if is_imported:
+            assert all("more of 3 servers" in health(one) for one in cluster if one.is_up)
+            each.disk.replace("/store/pubsub/imported", b"3\n")
+        route(each, 1)
+        each.start()
+        cluster.advance(6)
+    client = cluster.client()
+    assert (holders(cluster), client.publish("S.a")["seq"]) == ([cluster[best]], 3)
+    assert client.request("CONSUMER.INFO.S.c")["ack_floor"]["stream_seq"] == 1
+    assert client.request("CONSUMER.INFO.S.own")["num_ack_pending"] == 1
+    assert "error" not in client.request("STREAM.UPDATE.S", config())
+    cluster.advance(2)
+    assert (holders(cluster), [*map(health, cluster)]) == ([*cluster], ["", "", ""])
+
+
+@pytest.mark.parametrize("change", ["another message", "a gap"])
+def test_a_longer_copy_that_lacks_a_message_has_to_be_chosen(cluster: Cluster, change: str) -> None:
+    best = cluster["n3"]
+    other = _replicas(cluster, best)
+    _alone(cluster, best, lambda client: client.publish("S.a"))
+    if change == "a gap":
+        _alone(cluster, best, lambda client: client.request("STREAM.MSG.DELETE.S", {"seq": 1}))
+    else:
+        _alone(cluster, other, lambda client: client.publish("S.a", b"dos"))
+    client = _start(cluster)
+    assert ", 1, 3. Stop" in client.request("STREAM.INFO.S")["error"]["description"]
+    _choose(cluster, best)
+    assert client.request("CONSUMER.NAMES.S")["consumers"] == ["c", "own"]
+    assert [*map(health, cluster)] == ["", "", ""]
+
+
+# notices
+
+NOTICES = "/store/pubsub/set-aside"
+
+
+def _noticed(machine: Machine) -> list[str]:
+    return [each.stream for each in machine.server.jetstream_problems() if NOTICES in each.text]
+
+
+@pytest.mark.slow
+def test_a_late_copy_of_a_stream_that_has_replicas_by_now_is_reported(cluster: Cluster) -> None:
+    late = cluster.add()
+    _replicas(cluster, late)
+    for each in cluster.others(late):
+        each.start()
+    cluster.advance(3)
+    assert "error" not in cluster.client().request("STREAM.UPDATE.S", config())
+    late.start()
+    cluster.advance(3)
+    assert (messages(cluster.client()), _noticed(late)) == (1, ["S"])
+
+
+def _wipe_the_seed(cluster: Cluster) -> Machine:
+    """Let the only server of all ``routes`` return first, empty, and acknowledge a message."""
+    seed = cluster["n1"]
+    for each in cluster:
+        route(each, 1)
+    _start(cluster).stream()
+    for each in cluster:
+        each.crash()
+    seed.wipe()
+    seed.start()
+    cluster.advance(2)
+    _filled(b"one", name="T", subject="T.a")(cluster.client())
+    return seed
+
+
+def _return(cluster: Cluster) -> None:
+    for each in cluster.others("n1"):
+        each.start()
+    cluster.advance(8)
+
+
+def test_messages_that_are_set_aside_are_reported_until_the_operator_ends_that(
+    cluster: Cluster,
+) -> None:
+    seed, client = _wipe_the_seed(cluster), cluster.client()
+    _filled(b"one")(client)
+    client.stream("EMPTY", num_replicas=1)
+    client.stream("M", num_replicas=1, storage="memory")
+    client.publish("M.a")
+    _return(cluster)
+    assert sorted(_noticed(seed)) == ["M", "S", "T"]
+    seed.power_cut()
+    paths = [f"{NOTICES}/{name}" for name in seed.disk.list(NOTICES)]
+    seed.disk.replace(paths[0], b"damaged")
+    seed.start()
+    cluster.settle()
+    assert (_noticed(seed), client.publish("S.a")["seq"]) == (["", "S", "T"], 1)
+    for path in paths:
+        assert f"remove {path}" in health(seed)
+        seed.disk.remove(path)
+        cluster.advance(1.5)
+    assert (health(seed), len(kept_aside(seed))) == ("", 3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("place", ["/set-aside", "/streams/A/T."])
+def test_a_failing_disk_hides_no_copy(cluster: Cluster, place: str) -> None:
+    def refuse(name: str, path: str) -> None:
+        if name in ("read", "make_directory") and place in path:
+            raise OSError(errno.EIO, "Input/output error")
+
+    seed = _wipe_the_seed(cluster)
+    seed.crash()
+    seed.disk.on_call = refuse
+    seed.start()
+    _return(cluster)
+    assert [each.stream for each in seed.server.jetstream_problems()] == ["T"]
+    assert bool(kept_aside(seed)) == bool(_noticed(seed)) == (place != "/set-aside")
+    seed.disk.on_call = lambda name, path: None
+    cluster.advance(2)
+    assert (_noticed(seed), len(kept_aside(seed))) == (["T"], 1)
+    assert ("unreadable files" in health(seed)) == (place != "/set-aside")

@@ -1,0 +1,61 @@
+"""The stores of a cluster of nats-server are imported, although its replicas differ."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from pubsub.admin.main import main
+from pubsub.testing.child import OWN_COMMAND
+from pubsub.testing.cluster import ChildCluster
+from tests.consensus.kit import needs_engine
+from tests.jetstream.processes.clients import NO_RESPONDERS, Client, code
+from tests.patience import wait_for
+
+pytestmark = [needs_engine, pytest.mark.slow]
+
+#: nats-server spreads these consumers over its servers
+SINGLE = [f"single{number}" for number in range(9)]
+
+
+def _consume(client: Client, name: str) -> None:
+    """nats-server drops pulls until the other servers know of a consumer's new leader."""
+    count, pull = len(client.replies), f"PUB $JS.API.CONSUMER.MSG.NEXT.S.{name} pulled 16"
+    wait_for(lambda: client.send(pull, '{"no_wait":true}') or len(client.replies) > count)
+    client.request(client.replies[-1])
+
+
+def test_no_message_and_no_consumer_is_lost(tmp_path: Path, followed_server: str) -> None:
+    with ChildCluster(tmp_path, command=[followed_server]) as cluster:
+        stale, *others = cluster.servers
+        with closing(Client(others[0].port)) as client:
+            client.send("SUB pulled 1")
+            client.insist("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
+            cluster.wait_until_ready()
+            client.request("S")
+            for name in ("all", *SINGLE):
+                assert client.consumer(name, num_replicas=int(name in SINGLE)) == 0
+            cluster.wait_until_ready()
+            for name in ("all", *SINGLE):
+                _consume(client, name)
+            cluster.wait_until_ready()
+            stale.stop()
+            cluster.leader("S")
+            wait_for(lambda: not code(client.request("S")))
+            _consume(client, "all")
+        for server in cluster.servers:
+            server.stop()
+            assert main(["import", *[str(server.directory / "jetstream")] * 2]) == 0
+            server._command = OWN_COMMAND
+        stale.start()
+        with closing(Client(stale.port)) as client:
+            assert code(client.request("S")) == NO_RESPONDERS
+            for server in others:
+                server.start()
+            cluster.wait_until_ready()
+            assert client.stored() == 2
+            found = client.api("CONSUMER.LIST.S")["consumers"]
+        floors = {each["name"]: each["ack_floor"]["stream_seq"] for each in found}
+        assert floors == {"all": 2, **dict.fromkeys(SINGLE, 1)}
