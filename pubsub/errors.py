@@ -7,6 +7,7 @@
     │   ├── ConfigSyntaxError           it cannot be read
     │   ├── UnknownOption               there is no option of this name
     │   ├── InvalidOption               an option has an invalid value
+    │   │   └── UnfitPlugin             an object or a value of a plugin would not work as meant
     │   ├── UnsupportedOption           an option of nats-server whose feature is missing
     │   ├── UsageError                  the command line cannot be read
     │   ├── ImportCycle                 imports form a cycle
@@ -134,6 +135,7 @@ __all__ = [
     "SubscriptionPermissionViolation",
     "TlsRequired",
     "TooManyTokens",
+    "UnfitPlugin",
     "UnknownIssuer",
     "UnknownOption",
     "UnknownProtocolOperation",
@@ -313,6 +315,10 @@ class ReloadRefused(PubSubError):
 
 class BackendUnavailable(PubSubError):
     """The configuration names a plugin that cannot run here; the text has the reason."""
+
+
+class UnfitPlugin(InvalidOption, BackendUnavailable, TypeError):
+    """An object or a value from a plugin or an application would not work as it is meant."""
 
 
 class NotConfigured(PubSubError):

@@ -10,18 +10,24 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import count
 
+from twisted.logger import Logger
+
 from pubsub.errors import (
     AccountAuthenticationExpired,
+    AuthorizationViolation,
     ClientFault,
     ClosedState,
     FailedAccountRegistration,
     MaximumAccountConnectionsExceeded,
 )
 from pubsub.interfaces import IAccountMember
+from pubsub.plugin_values import checked_refusal
 from pubsub.values.accounts import AccountOptions
 from pubsub.values.identity import Identity
 
 __all__ = ["AccountMembers"]
+
+_log = Logger()
 
 #: numbers the clients and leaf nodes of accounts in the order of their arrival
 _ARRIVALS = count()
@@ -126,8 +132,7 @@ class AccountMembers:
                 client.fault(MaximumAccountConnectionsExceeded())
                 continue
             client.account_changed(account)
-            still_valid = client.identity.still_valid
-            fault = still_valid(account) if still_valid is not None else None
+            fault = _objection(client.identity, account)
             if fault is not None:
                 client.fault(fault)
 
@@ -143,3 +148,14 @@ class AccountMembers:
 
     def _is_over(self, account: AccountOptions) -> bool:
         return 0.0 < account.expires <= self._wall()
+
+
+def _objection(identity: Identity, account: AccountOptions) -> ClientFault | None:
+    """Call ``still_valid``. If it fails, this client is closed, and the others are checked."""
+    if identity.still_valid is None:
+        return None
+    try:
+        return checked_refusal(identity.still_valid(account), "the result of still_valid")
+    except Exception:  # noqa: BLE001  third-party code
+        _log.failure("still_valid failed for the user {user!r}", user=identity.user)
+        return AuthorizationViolation("still_valid failed")

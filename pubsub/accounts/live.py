@@ -13,6 +13,7 @@ from pubsub.accounts.registry import Accounts
 from pubsub.accounts.users import Users, user_key
 from pubsub.errors import ConfigError
 from pubsub.interfaces import GLOBAL_ACCOUNT
+from pubsub.plugin_values import checked
 from pubsub.values.accounts import AccountOptions, UserOptions
 
 __all__ = ["LiveAccounts"]
@@ -53,6 +54,7 @@ class LiveAccounts:
         :raises pubsub.errors.ConfigError: the account does not exist, or the user has neither
             a name nor a key.
         """
+        user = checked(user, UserOptions)
         if self._accounts.find(user.account) is None:
             raise ConfigError(f'user "{user_key(user)}": account "{user.account}" does not exist')
         self._users.add(user)
@@ -90,6 +92,7 @@ class LiveAccounts:
 
         :raises pubsub.errors.ConfigError: its exports or imports are invalid; nothing was changed.
         """
+        account = checked(account, AccountOptions)
         self._accounts.update(account)
         self._own_accounts[account.name] = account
         self._flush()

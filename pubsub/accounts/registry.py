@@ -49,6 +49,7 @@ from pubsub.interfaces import (
     ILink,
     IRouter,
 )
+from pubsub.plugin_values import checked
 from pubsub.router.mappings import AccountMapper
 from pubsub.values.accounts import AccountOptions, MappingEntry
 from pubsub.values.identity import SYSTEM_ACCOUNT, Identity
@@ -361,6 +362,8 @@ class Accounts:
         :raises pubsub.errors.ConfigError: an export or import is invalid (in an account from a JWT,
             such imports are skipped); nothing was changed.
         """
+        if options.claims is None:
+            options = checked(options, AccountOptions)
         options = self._with_domain(options)
         name, strict = options.name, options.claims is None
         mapper = self._mapper_of(options, strict)

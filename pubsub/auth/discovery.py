@@ -63,17 +63,26 @@ def make_authenticators(
     named = set()
     for name, path, of_its_own, instance in _named(options):
         if instance is not None:
-            made.append(Made(name, instance, False))
+            made.append(Made(name, _adapted(name, instance), False))
             continue
         named.add(name)
         with concerning("authorization", *path):
             authenticator = _create(_find(name, found, search_installed), name, of_its_own)
+            if name not in BUILT_IN:
+                authenticator = _adapted(name, authenticator)
         made.append(Made(name, authenticator, name in BUILT_IN))
     rest = [plugin for name, plugin in found.items() if name in BUILT_IN - named]
     for plugin in sorted(rest, key=lambda plugin: (plugin.order, plugin.name)):
         with suppress(NotConfigured), concerning(*_ABOUT.get(plugin.name, ())):
             made.append(Made(plugin.name, _make(plugin, plugin.name, options), True))
     return made
+
+
+def _adapted(name: str, given: object) -> IAuthenticator:
+    # imported here, since only plugins need it
+    from pubsub.auth.foreign import ForeignAuthenticator
+
+    return given if isinstance(given, ForeignAuthenticator) else ForeignAuthenticator(name, given)
 
 
 def _by_name(plugins: Iterable[IAuthenticatorPlugin] | None) -> dict[str, IAuthenticatorPlugin]:

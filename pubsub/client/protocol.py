@@ -215,6 +215,9 @@ class ClientProtocol(RegisteredClient):
             # The client may never send CONNECT, so it needs its identity now.
             if context.accounts.register(self, ANONYMOUS) is None:
                 self.identity = ANONYMOUS
+            if context.admission is not None and self.link is not None:
+                # or a client could avoid the hooks by omitting CONNECT
+                self.link.awaiting_connect = True
         keepalive.plan_first_ping(self)
 
     def ping_postponed(self) -> float:
@@ -257,7 +260,9 @@ class ClientProtocol(RegisteredClient):
 
     def operation_before_connect(self) -> bool:
         """Handle an operation before CONNECT; return whether the client became the
-        ``no_auth_user``."""
+        ``no_auth_user``, or may stay anonymous."""
+        if self.identity is ANONYMOUS and not self.context.required:
+            return self._register(ANONYMOUS)
         if not self.context.options.no_auth_user or self.connect_seen:
             return False
         self.step_completed()

@@ -1,20 +1,23 @@
 """Combines several hooks into one.
 
-If a hook raises an exception, the message or the client is refused, so that a client cannot bypass
-a check by making it fail. The log has at most one line per second, since every message can cause
-this.
+If a hook raises an exception or returns an invalid result, the message or the client is refused, so
+that a client cannot bypass a check by making it fail. The log has at most one line per second,
+since every message can cause this.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.errors import AuthorizationViolation, MessageNotStored
+from pubsub.errors import AuthorizationViolation, MessageNotStored, UnfitPlugin
 from pubsub.interfaces import IConnectionHook, IMessageHook, IStreamHook
+from pubsub.plugin_objects import is_accepted, methods_of, parameters
+from pubsub.plugin_values import checked, checked_refusal
+from pubsub.wire.headers import END, PREAMBLE
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -22,10 +25,25 @@ if TYPE_CHECKING:
     from pubsub.errors import ClientFault
     from pubsub.interfaces import Identity, ILink
 
-__all__ = ["HookChain", "NamedHook"]
+__all__ = ["HookChain", "NamedHook", "hook_methods"]
 
 #: Seconds between two lines about the failures of one hook.
 _QUIET = 1.0
+_INTERFACES = (IMessageHook, IConnectionHook, IStreamHook)
+_CHECKS = parameters(*_INTERFACES)
+
+
+def hook_methods(name: str, hook: object) -> dict[str, Callable[..., Any]]:
+    """Return the methods of a hook by their names. A function stands for ``publishing``.
+
+    :raises UnfitPlugin: the hook would not work as it is meant.
+    """
+    methods = methods_of(hook, f"hook {name}", {**_CHECKS, "stop": ()}, [*_CHECKS])
+    for interface in _INTERFACES:
+        (method,) = interface.names()
+        if interface.providedBy(hook) and method not in methods:
+            raise UnfitPlugin(f"hook {name} declares {interface.__name__}, but lacks {method}")
+    return methods
 
 
 class NamedHook(NamedTuple):
@@ -57,26 +75,31 @@ class HookChain:
     _log = Logger()
 
     def __init__(self, hooks: Iterable[NamedHook], clock: IReactorTime) -> None:
-        self._hooks = tuple(hooks)
+        self._hooks = [(name, hook_methods(name, hook)) for name, hook in hooks]
         self._clock = clock
         self._failures = {name: _Failures() for name, _ in self._hooks}
-        self._connection_hooks: list[tuple[str, IConnectionHook]] = []
-        for name, hook in self._hooks:
-            if IConnectionHook.providedBy(hook):
-                self._connection_hooks.append((name, IConnectionHook(hook)))
+        #: the hooks that have dropped a message by returning nothing
+        self._undecided: set[str] = set()
+        self._message_hooks = self._with("publishing")
+        self._connection_hooks = self._with("connecting")
+        self._stream_hooks = self._with("storing")
         self.checks_connections = bool(self._connection_hooks)
-        self._stream_hooks = [
-            (name, IStreamHook(hook)) for name, hook in self._hooks if IStreamHook.providedBy(hook)
-        ]
         self.checks_streams = bool(self._stream_hooks)
+
+    def _with(self, method: str) -> list[tuple[str, Callable[..., Any]]]:
+        return [(name, methods[method]) for name, methods in self._hooks if method in methods]
 
     def publishing(
         self, link: ILink, subject: bytes, reply: bytes, headers: bytes, payload: bytes
     ) -> bool:
         """Whether all hooks accept the message."""
-        for name, hook in self._hooks:
+        for name, publishing in self._message_hooks:
             try:
-                if not hook.publishing(link, subject, reply, headers, payload):
+                result = publishing(link, subject, reply, headers, payload)
+                if result is not True and not is_accepted(result):
+                    if result is None and name not in self._undecided:
+                        self._undecided.add(name)
+                        self._log.warn("Hook {name} returns None, which drops messages", name=name)
                     return False
             except Exception:  # noqa: BLE001 (third-party code)
                 self._failed(name)
@@ -85,9 +108,9 @@ class HookChain:
 
     def connecting(self, link: ILink, identity: Identity) -> ClientFault | None:
         """Return the error of the first hook that refuses the client, or ``None``."""
-        for name, hook in self._connection_hooks:
+        for name, connecting in self._connection_hooks:
             try:
-                fault = hook.connecting(link, identity)
+                fault = checked_refusal(connecting(link, identity), "the result of connecting")
             except Exception:  # noqa: BLE001 (third-party code)
                 self._failed(name)
                 return AuthorizationViolation(f"hook {name} failed")
@@ -100,24 +123,21 @@ class HookChain:
     ) -> tuple[bytes, bytes] | None:
         """Pass a message through all hooks; each gets the result of the one before it."""
         stored = None
-        for name, hook in self._stream_hooks:
+        for name, storing in self._stream_hooks:
             try:
-                changed = hook.storing(account, stream, subject, headers, payload)
+                changed = storing(account, stream, subject, headers, payload)
+                if changed is not None:
+                    headers, payload = stored = _checked_message(changed, headers)
             except MessageNotStored:
                 raise
             except Exception:  # noqa: BLE001 (third-party code)
                 self._failed(name)
                 raise MessageNotStored(f"hook {name} failed") from None
-            if changed is not None:
-                headers, payload = stored = changed
         return stored
 
     def stop(self) -> None:
         """Stop the hooks that have a ``stop`` method."""
-        for name, hook in self._hooks:
-            stop = getattr(hook, "stop", None)
-            if stop is None:
-                continue
+        for name, stop in self._with("stop"):
             try:
                 stop()
             except Exception:  # noqa: BLE001 (the others are stopped all the same)
@@ -131,3 +151,13 @@ class HookChain:
         self._log.failure("Hook {name} failed ({count} times)", name=name, count=failures.count)
         failures.last_logged = now
         failures.count = 0
+
+
+def _checked_message(changed: object, before: bytes) -> tuple[bytes, bytes]:
+    headers, payload = checked(changed, tuple[bytes, bytes], "the result of storing")
+    if headers not in (b"", before) and not (
+        headers.startswith(PREAMBLE) and headers.endswith(END)
+    ):
+        # no client could read the message
+        raise UnfitPlugin("the result of storing must begin with a whole header block, or b''")
+    return headers, payload

@@ -11,9 +11,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pubsub.config.options import PluginOptions
-from pubsub.hooks.chain import HookChain, NamedHook
+from pubsub.hooks.chain import HookChain, NamedHook, hook_methods
 from pubsub.interfaces import IMessageHookPlugin, IServerAccess
 from pubsub.plugins import NamedPlugins
+from pubsub.values.places import concerning
 
 __all__ = ["ENTRY_POINTS", "make_hooks"]
 
@@ -35,6 +36,8 @@ def make_hooks(
     hooks: list[NamedHook] = []
     try:
         for entry, hook in found.make(entries, server):
+            with concerning("hooks", len(hooks)):
+                hook_methods(entry.name, hook)
             hooks.append(NamedHook(entry.name, hook))
     except Exception:
         HookChain(hooks, server.clock).stop()

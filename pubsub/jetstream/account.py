@@ -36,8 +36,9 @@ from pubsub.jetstream.usage import (
     count_reserved,
     release,
 )
+from pubsub.plugin_objects import check_stored
 from pubsub.router.internal import MessageSink
-from pubsub.store_interfaces import ICompressingStore, IReservingStore, StoreFailed
+from pubsub.store_interfaces import ICompressingStore, IReservingStore, IStreamStore, StoreFailed
 from pubsub.values.levels import LEVEL
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ if TYPE_CHECKING:
     )
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
-    from pubsub.store_interfaces import IStore, IStreamStore
+    from pubsub.store_interfaces import IStore
     from pubsub.values.jetstream import JetStreamLimits
 
     #: returns the service of a stream, if it has one
@@ -252,6 +253,7 @@ class JetStreamAccount:
             store: IStreamStore = self.stores[config.storage].create(
                 self.name, config.name, record, self.now(), first_seq
             )
+            check_stored(store, IStreamStore)
         except StoreFailed as error:
             raise ApiError(errors.STREAM_CREATE, error) from None
         return store

@@ -24,6 +24,8 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, is_record, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.jetstream.streams.config import MEMORY, WORK_QUEUE
+from pubsub.plugin_objects import check_stored
+from pubsub.store_interfaces import IConsumerStore
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -32,7 +34,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.host import HostedStream
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IConsumerStore, StoreFailed
+    from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["AccountConsumers"]
 
@@ -207,6 +209,7 @@ class AccountConsumers:
         if config.is_stored or stream.replication is not None:
             encoded = b"".join((yield from go_json_pieces(record.to_json())))
             kept = stream.store.add_consumer(name, encoded)
+            check_stored(kept, IConsumerStore)
             stream.commits.changed()
         else:
             kept = self._in_memory()

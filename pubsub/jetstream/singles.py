@@ -17,8 +17,9 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.streams.config import INCOMPLETE
 from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
+from pubsub.plugin_objects import check_stored
 from pubsub.steps import complete
-from pubsub.store_interfaces import IReportingStore, StoreFailed, StoreProblem
+from pubsub.store_interfaces import IReportingStore, IStreamStore, StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.usage import Usage
-    from pubsub.store_interfaces import IStore, IStreamStore
+    from pubsub.store_interfaces import IStore
 
 __all__ = ["SingleStreams", "group_of", "problems_of"]
 
@@ -89,6 +90,7 @@ class SingleStreams:
         """
         found: dict[tuple[str, str], UnservedStream] = {}
         for name, stream in store.recover():
+            check_stored(stream, IStreamStore)
             if stream.config == INCOMPLETE:
                 self._log.warn(
                     "Stream {account} > {stream} is removed: its restore was interrupted",

@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING
 from zope.interface import Invalid
 from zope.interface.verify import verifyObject
 
-from pubsub.errors import BackendUnavailable
+from pubsub.errors import UnfitPlugin
 from pubsub.part_interfaces import IServerPart, IServerPartPlugin
+from pubsub.parts.part import ServerPart
+from pubsub.plugin_objects import check_object, check_spelling, parameters
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -43,15 +45,25 @@ def make_parts(
     parts: list[IServerPart] = []
     try:
         for entry, part in found.make(entries, server):
+            _check(part, f"part {entry.name!r}")
             parts.append(part)
-            try:
-                verifyObject(IServerPart, part)
-            except Invalid as error:
-                parts.pop()
-                raise BackendUnavailable(f"part {entry.name!r}: {error}") from error
     except Exception:
         for part in reversed(parts):
             part.stop()
             part.close()
         raise
     return parts
+
+
+def _check(part: object, label: str) -> None:
+    try:
+        verifyObject(IServerPart, part)
+    except Invalid as error:
+        raise UnfitPlugin(f"{label}: {error}") from error
+    check_object(part, label, IServerPart, awaited=("open", "start", "stop", "close"))
+    inherited = {
+        name: names
+        for name, names in parameters(IServerPart).items()
+        if getattr(type(part), name, None) is getattr(ServerPart, name)
+    }
+    check_spelling(part, label, inherited)

@@ -20,14 +20,22 @@ from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.usage import Usage, most_in_memory, most_on_disk
+from pubsub.plugin_objects import check_object
+from pubsub.plugin_values import checked
 from pubsub.plugins import installed
 from pubsub.process.files import check_directory
 from pubsub.store_interfaces import (
     EncryptionKeys,
+    ICompressingStore,
     IEncryptionKeyPlugin,
     IExtendedStoreBackend,
+    IReportingStore,
+    IReservingStore,
+    ISegmentArchive,
     ISegmentArchivePlugin,
+    ISharedStore,
     ISharedStoreBackend,
+    IStore,
     IStoreBackend,
     StoreExtras,
     StoreFailed,
@@ -45,7 +53,6 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IStreamHook
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.parts.access import ServerAccess
-    from pubsub.store_interfaces import ISharedStore, IStore
 
 __all__ = [
     "check_alone",
@@ -161,6 +168,11 @@ def open_shared_stores(
             options.backend_options,
             store_extras(options),
         )
+        awaited = ("acquire", "lost", "release", "close")
+        for store in stores:
+            check_object(
+                store, f"jetstream: the store {backend.name!r}", ISharedStore, awaited=awaited
+            )
         return stores
 
 
@@ -239,10 +251,18 @@ def open_store(
     try:
         _make_directory(directory)
         if options.encryption_key or options.key_source or options.archive:
-            return _extended(backend).open_extended(*place, store_extras(options))
-        return backend.open(*place)
+            store = _extended(backend).open_extended(*place, store_extras(options))
+        else:
+            store = backend.open(*place)
     except (OSError, StoreFailed) as error:
         raise _unusable(directory, error) from None
+    label = f"jetstream: the store {backend.name!r}"
+    check_object(store, label, IStore, iterated=["recover"])
+    for optional in (ICompressingStore, IReportingStore, IReservingStore):
+        if optional(store, None) is None and all(hasattr(store, name) for name in optional.names()):
+            text = "{label} has the methods of {name}, which are unused until it declares that"
+            _log.warn(text, label=label, name=optional.__name__)
+    return store
 
 
 def _make_directory(directory: Path) -> None:
@@ -276,7 +296,9 @@ def encryption_keys(options: JetStreamOptions) -> EncryptionKeys | None:
         source = options.key_source
         with concerning("jetstream", "key_source"):
             plugin = _find_plugin(IEncryptionKeyPlugin, "key source", source.plugin)
-            current, previous = plugin.keys(source.options)
+            label = f"jetstream: the result of {source.plugin!r}"
+            keys = checked(plugin.keys(source.options), tuple[str | None, str | None], label)
+            current, previous = keys[0] or "", keys[1] or ""
             if not current:
                 raise ConfigError(f"jetstream: {source.plugin!r} returned no key")
     return EncryptionKeys(current, previous, options.cipher) if current else None
@@ -301,6 +323,7 @@ def store_extras(options: JetStreamOptions) -> StoreExtras:
     with concerning("jetstream", "archive"):
         plugin = _find_plugin(ISegmentArchivePlugin, "archive", options.archive.plugin)
         archive = plugin.open(options.archive.options)
+        check_object(archive, f"jetstream: the archive {plugin.name!r}", ISegmentArchive)
     return StoreExtras(keys, archive, options.archive.keep)
 
 

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 
 from pubsub.errors import BackendUnavailable
-from pubsub.interfaces import IRouterBackend, RouterSettings
+from pubsub.interfaces import IRouter, IRouterBackend, RouterSettings
+from pubsub.plugin_objects import check_object
 from pubsub.plugins import installed
 from pubsub.router.adapters import complete_router, missing_members
 from pubsub.values.places import concerning
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
-    from pubsub.interfaces import IRouter
 
 __all__ = ["AUTO", "better_backends", "choose_backend", "create_router", "router_settings"]
 
@@ -42,6 +42,7 @@ def create_router(options: Options, reactor: Any) -> tuple[IRouter, str]:
     with concerning("router"):
         backend = choose_backend(options.router)
         router = backend.create(router_settings(options))
+        check_object(router, f"router {backend.name}", IRouter, iterated=IRouter.names())
     if missing := missing_members(router):
         _log.warn(
             "The router {name} lacks {missing} of IRouterExtras; their features are off",

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pubsub.values.connection_type import ConnectionType
-from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions
+from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions, as_tuple
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
@@ -67,6 +67,10 @@ class UserOptions:
     #: the user may connect only through a trusted proxy
     proxy_required: bool = False
 
+    def __post_init__(self) -> None:
+        if not isinstance(given := self.connection_types, frozenset):
+            object.__setattr__(self, "connection_types", frozenset(as_tuple(given or ())))
+
 
 @dataclass(frozen=True)
 class AccountLimits:
@@ -121,6 +125,9 @@ class Export:
     account_token_position: int = 0
     #: importing account (or ``"*"``) and the time before which its activations are invalid
     revocations: Mapping[str, int] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "accounts", as_tuple(self.accounts))
 
 
 @dataclass(frozen=True)

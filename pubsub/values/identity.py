@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -23,12 +23,25 @@ __all__ = [
     "ResponsePermission",
     "SYSTEM_ACCOUNT",
     "ClientPolicy",
+    "as_tuple",
 ]
 
 #: The global account, for clients without another account.
 GLOBAL_ACCOUNT = "$G"
 #: The default system account. It need not be declared.
 SYSTEM_ACCOUNT = "$SYS"
+
+
+def as_tuple(given: Any) -> Any:
+    """Return one name or several as a tuple, and anything else as it is.
+
+    A string would be read as its characters, of which ``>`` allows all subjects; a generator would
+    be empty at its second use.
+    """
+    if isinstance(given, str):
+        return (given,) if given else ()
+    is_several = isinstance(given, Iterable) and not isinstance(given, bytes | Mapping)
+    return tuple(given) if is_several else given
 
 
 @dataclass(frozen=True, repr=False)
@@ -95,7 +108,8 @@ class ResponsePermission:
 class Permissions:
     """The subjects that a user may use. ``None`` in an allow list means all.
 
-    Subjects can have wildcards. Entries of the subscribe lists can be ``"subject queue"``.
+    Subjects can have wildcards. Entries of the subscribe lists can be ``"subject queue"``. A string
+    stands for one entry, and any other iterable becomes a tuple.
     """
 
     publish_allow: tuple[str, ...] | None = None
@@ -103,6 +117,11 @@ class Permissions:
     subscribe_allow: tuple[str, ...] | None = None
     subscribe_deny: tuple[str, ...] = ()
     responses: ResponsePermission | None = None
+
+    def __post_init__(self) -> None:
+        for name in ("publish_allow", "publish_deny", "subscribe_allow", "subscribe_deny"):
+            if not isinstance(given := getattr(self, name), tuple) and given is not None:
+                object.__setattr__(self, name, as_tuple(given))
 
 
 @dataclass(frozen=True)

@@ -34,7 +34,7 @@ class Plugin:
         if self.error is not None:
             raise self.error
         self.given.append((options.authorization.plugin, options.authorization.options))
-        return SimpleNamespace(required=True)
+        return SimpleNamespace(required=True, authenticate=lambda attempt: None)
 
 
 def made(installed, **authorization):

@@ -18,8 +18,10 @@ from zope.interface.verify import verifyObject
 
 from pubsub.config.options import Options
 from pubsub.embed import serve
+from pubsub.embedding.coroutines import CoroutineRunner
 from pubsub.embedding.objects import ApplicationObjects
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation, InvalidOption
+from pubsub.hooks.chain import HookChain
 from pubsub.interfaces import (
     IConnectionHook,
     Identity,
@@ -142,10 +144,11 @@ def test_object_works_across_a_reload_and_is_stopped_once(tmp_path):
 
 
 def test_adapters_provide_the_interfaces():
-    options = ApplicationObjects([Everything()], [Everything()], None).added_to(Options())
+    runner = CoroutineRunner(None, None)
+    options = ApplicationObjects([Everything()], [Everything()], runner).added_to(Options())
     assert verifyObject(IServerAuthenticator, options.authorization.plugins[0].instance)
     for interface in (IMessageHook, IConnectionHook, IStreamHook):
-        assert verifyObject(interface, options.hooks[0].instance)
+        assert verifyObject(interface, HookChain([("x", options.hooks[0].instance)], None))
 
 
 async def later(*arguments):
