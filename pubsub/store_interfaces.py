@@ -33,6 +33,7 @@ __all__ = [
     "CatalogRecord",
     "ConsumerProgress",
     "EncryptionKeys",
+    "IBinaryRecordStore",
     "ICompressingStore",
     "IConsumerStore",
     "IEncryptionKeyPlugin",
@@ -230,7 +231,9 @@ class IStreamStore(Interface):
         """Make all earlier changes durable. Called once per turn of the reactor.
 
         The Deferred may fail with :class:`StoreFailed`. In this case, all changes since the last
-        successful commit are undone.
+        successful commit are undone. After any other exception, the server cannot know what the
+        store has: it refuses the clients of the stream until a restart, and neither commits nor
+        closes it.
         """
 
     # reading
@@ -301,8 +304,9 @@ class IStreamStore(Interface):
     def add_consumer(name: str, config: bytes) -> IConsumerStore:
         """Add a consumer, with a name that no other consumer of the stream has.
 
-        The server also keeps records of its own in this way. Their names contain a dot, and their
-        ``config`` is any bytes, up to about 128 kB.
+        The server also keeps records of its own in this way. Their names contain a dot. Each
+        ``config`` is a JSON object in UTF-8, that of a record up to about 128 kB; but see
+        :class:`IBinaryRecordStore`.
         """
 
     def consumers() -> Mapping[str, tuple[bytes, IConsumerStore]]:
@@ -315,6 +319,11 @@ class IStreamStore(Interface):
 
     def destroy() -> Deferred[None]:
         """Remove the stream. The Deferred fires when the removal is durable."""
+
+
+class IBinaryRecordStore(IStreamStore):
+    """A store that takes any bytes as the ``config`` of a record of the server. This is optional:
+    without it, binary records come as Base64 in JSON, which is a third larger."""
 
 
 class IFetchingStreamStore(IStreamStore):

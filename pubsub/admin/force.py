@@ -26,12 +26,11 @@ from pubsub.jetstream.catalog.snapshot import (
 )
 from pubsub.jetstream.catalog.state import Catalog
 from pubsub.jetstream.catalog.writes import CatalogEntry
-from pubsub.jetstream.names import is_record
-from pubsub.jetstream.replicas.adoption import CHOSEN
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.files.unchanged import UnchangedArchive, UnchangedDisk
 from pubsub.jetstream.store.progress import from_ack_floor
+from pubsub.jetstream.store.server_records import RecordKind, client_consumers
 from pubsub.parts.stores import store_extras
 from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
@@ -142,11 +141,10 @@ class StoppedServer:
                 kept.replace(from_ack_floor(kept.progress()))
         if stream.damage:
             notes.append(f"it is damaged: {stream.damage}")
-        if CHOSEN not in consumers:
-            stream.add_consumer(CHOSEN, b"{}")
+        RecordKind.CHOSEN.put(stream)
         self._clock.finish(stream.drop_position() if group else stream.commit())
         self._log.forget(group)
-        count = sum(not is_record(each) for each in consumers)
+        count = len(client_consumers(stream))
         contents = f"last sequence {stream.last_seq}, {stream.messages} messages, {count} consumers"
         return self._result(f"{account} > {name}", position, contents)
 

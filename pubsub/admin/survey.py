@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 from pubsub.admin.offline import OfflineClock
 from pubsub.admin.replicas import StoppedLog, cluster_faults
 from pubsub.jetstream.backups.filling import INCOMPLETE
-from pubsub.jetstream.names import is_record
 from pubsub.jetstream.store.files.damage import Decision
 from pubsub.jetstream.store.files.store import ACKNOWLEDGEABLE, FileStore
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.files.unchanged import UnchangedArchive, UnchangedDisk
 from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.jetstream.store.server_records import client_consumers
 from pubsub.jetstream.store.sqlite.offline import has_database, unchanged_database
 from pubsub.parts.stores import store_extras
 
@@ -193,7 +193,7 @@ def _describe(account: str, stream: IStreamStore, damaged: bool) -> StreamReport
         stream.size,
         stream.first_seq,
         stream.last_seq,
-        sum(not is_record(name) for name in stream.consumers()),
+        len(client_consumers(stream)),
         (stream.losses.lost if isinstance(stream, FileStream) else stream.lost) or (),
         damaged,
         _position_of(stream),

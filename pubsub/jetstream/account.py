@@ -139,6 +139,7 @@ class JetStreamAccount:
         self.create_service: CreateService = lambda account, hosted: None
         #: the streams that have had a service
         self.serviced: set[str] = set()
+        self.failed: set[str] = set()
         self.stores = stores
         #: A full disk has to refuse messages before they are stored: they would fail the commit of
         #: the purge or the acknowledgements that make room.
@@ -282,6 +283,7 @@ class JetStreamAccount:
 
     def _remove(self, name: str) -> HostedStream:
         hosted = self.streams.pop(name)
+        self.failed.discard(name)
         del self.names[bisect_left(self.names, name)]
         listed = len(hosted.listed_consumers)
         hosted.counts = Counter({True: listed, False: len(hosted.consumers) - listed})

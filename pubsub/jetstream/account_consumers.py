@@ -21,8 +21,9 @@ from pubsub.jetstream.consumers.rules import (
     wanted_replicas,
 )
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.names import MAX_NAME, is_record, random_name
+from pubsub.jetstream.names import MAX_NAME, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
+from pubsub.jetstream.store.server_records import client_consumers
 from pubsub.jetstream.streams.config import MEMORY, WORK_QUEUE
 from pubsub.plugin_objects import check_stored
 from pubsub.store_interfaces import IConsumerStore
@@ -58,9 +59,8 @@ class AccountConsumers:
 
         :raises ApiError: the configuration of a consumer cannot be read.
         """
-        for name, (record, kept) in hosted.stream.store.consumers().items():
-            if not is_record(name):
-                yield from self._resume(hosted, name, ConsumerRecord.decode(record), kept)
+        for name, (record, kept) in client_consumers(hosted.stream.store).items():
+            yield from self._resume(hosted, name, ConsumerRecord.decode(record), kept)
 
     def _resume(
         self, hosted: HostedStream, name: str, record: ConsumerRecord, kept: IConsumerStore

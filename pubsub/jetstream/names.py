@@ -30,12 +30,6 @@ def is_valid_name(name: str) -> bool:
     return bool(name) and _FORBIDDEN.isdisjoint(name)
 
 
-def is_record(name: str) -> bool:
-    """Whether a consumer in a store is a record of the server itself. Clients cannot create a
-    consumer with a dot in its name."""
-    return "." in name
-
-
 def random_name() -> str:
     """Generate a name of 8 letters and digits for a consumer."""
     return short_hash(secrets.token_hex(16), _NAME_LENGTH).decode()

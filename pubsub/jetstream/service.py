@@ -28,7 +28,7 @@ from pubsub.jetstream.unserved import UnservedStream
 from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices
-from pubsub.store_interfaces import StoreFailed, StoreProblem
+from pubsub.store_interfaces import StoreProblem
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -232,9 +232,9 @@ class JetStream:
         problems = [problem for store in self._open_stores() for problem in problems_of(store)]
         problems += self.singles.problems()
         for account in self.accounts.values():
-            for hosted in filter(None, map(account.streams.get, account.serviced)):
+            for hosted in filter(None, map(account.streams.get, account.serviced | account.failed)):
                 text = hosted.service.problem if hosted.service is not None else ""
-                if text := text or mqtt_conflict(hosted.stream.config):
+                if text := text or hosted.stream.problem or mqtt_conflict(hosted.stream.config):
                     problems.append(StoreProblem(text, account.name, hosted.stream.name))
         problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():
@@ -522,7 +522,6 @@ class JetStream:
         failures = [result for succeeded, result in results if not succeeded]
         for failure in failures[:1]:
             assert isinstance(failure, Failure)
-            failure.trap(StoreFailed)
             self._log.error(
                 "{count} streams could not write their last changes: {error}",
                 count=len(failures),

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pubsub.jetstream.store.server_records import client_consumers
+
 if TYPE_CHECKING:
     from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
@@ -59,7 +61,7 @@ class StreamCopy(NamedTuple):
         """The arguments for which :meth:`consumer_info` may have a result."""
         if self.hosted is not None:
             return [*self.hosted.consumers]
-        return [*self.store.consumers()] if self.store is not None else []
+        return [*client_consumers(self.store)] if self.store is not None else []
 
     def consumer_info(self, name: str) -> dict[str, Any] | None:
         """``ConsumerInfo``; ``None`` if there is no such consumer."""

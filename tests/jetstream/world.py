@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import itertools
 import json
+import runpy
 from collections.abc import Callable, Sequence
+from functools import cache
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -26,7 +29,7 @@ from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 
-__all__ = ["START", "SlowClock", "Received", "World", "file_store"]
+__all__ = ["START", "SlowClock", "Received", "World", "example_store", "file_store"]
 
 #: the time at which each world begins, in nanoseconds since 1970: 2026-01-02T03:04:05Z
 START = 1_767_323_045_000_000_000
@@ -43,6 +46,17 @@ def file_store(clock: Clock, disk: TestDisk | None = None) -> IStore:
         disk=disk or TestDisk(),
         new_id=lambda: next(ids).to_bytes(8, "big"),
     )
+
+
+@cache
+def _example() -> Any:
+    return runpy.run_path(str(Path(__file__).parents[2] / "examples/store/json_lines.py"))
+
+
+def example_store(clock: Clock, directory: Path) -> IStore:
+    """Streams in the store of the manual, which stands for the plugins of users."""
+    store: IStore = _example()["JsonLinesBackend"]().open(str(directory), clock, Threads(clock))
+    return store
 
 
 class Received(NamedTuple):

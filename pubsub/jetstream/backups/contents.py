@@ -66,7 +66,7 @@ class Creation(NamedTuple):
 
 
 class SavedRecord(NamedTuple):
-    """A record of the server, see :func:`pubsub.jetstream.names.is_record`.
+    """A record of the server, see ``store/server_records.py``.
 
     :ivar position: what its store keeps as the last delivery.
     :ivar pending: three numbers for each pending message, as in ``progress.ProgressCopy``.

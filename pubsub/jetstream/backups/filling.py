@@ -46,9 +46,9 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.fields import parse_moment
 from pubsub.jetstream.limits import MAX_SEQ
-from pubsub.jetstream.names import MAX_NAME, is_record, is_valid_name
+from pubsub.jetstream.names import MAX_NAME, is_valid_name
 from pubsub.jetstream.origins.identity import add_ancestor
-from pubsub.jetstream.origins.positions import is_origin_record
+from pubsub.jetstream.store.server_records import InBackup, RecordKind, is_record
 from pubsub.jetstream.streams.config import INCOMPLETE
 from pubsub.router.subjects import is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
@@ -273,11 +273,15 @@ class StreamFiller:
         if not is_record(name) or len(name.encode()) > MAX_NAME or not name.isprintable():
             raise InvalidArchive(f"invalid name of a record: {name[:MAX_NAME]!r}")
         check_size(f"record {name}", len(data), LARGEST_JSON)
-        if is_origin_record(name):
+        kind = RecordKind.of(name)
+        if kind.in_backup is InBackup.NO:
+            # earlier releases saved all kinds
+            return
+        if kind.is_json:
             decode_bounded(f"record {name}", data)
-        elif number > MAX_SEQ:
+        if kind is not RecordKind.SOURCE and number > MAX_SEQ:
             raise InvalidArchive(f"record {name} has an invalid progress")
-        kept = store.add_consumer(name, data)
+        kept = kind.add(store, data, name.removeprefix(kind.prefix))
         for count, at in enumerate(range(0, len(pending), 3), 1):
             seq, delivery, time = pending[at : at + 3]
             kept.delivered(min(delivery, MAX_SEQ), min(seq, MAX_SEQ), _in_range(time), 1)

@@ -33,9 +33,8 @@ from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_recor
 from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.names import is_record
-from pubsub.jetstream.origins.positions import is_origin_record
 from pubsub.jetstream.store.memory import MemoryConsumer
+from pubsub.jetstream.store.server_records import InBackup, RecordKind, all_records
 from pubsub.jetstream.streams.search import each_message
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
@@ -84,13 +83,11 @@ class _Records:
 
         :raises pubsub.store_interfaces.StoreFailed: the last messages could not be written.
         """
-        found = self._store.consumers()
         positions = [
             SavedRecord(name, data, kept.progress().delivered)
-            for name, (data, kept) in found.items()
-            if is_origin_record(name)
+            for name, data, kept in self._find(InBackup.AT_LAST_MESSAGE)
         ]
-        others = [(name, *found[name]) for name in found if is_record(name)]
+        others = self._find(InBackup.YES)
         if not self._commits.idle:
             try:
                 yield from awaited(self._commits.outcome())
@@ -100,18 +97,21 @@ class _Records:
         for record in positions:
             yield from self._pack(record)
         for name, data, kept in others:
-            if name not in self._packed and any(kept.progress().delivered):
+            if any(kept.progress().delivered):
                 progress = yield from copy_progress(kept, self._last)
                 yield from self._pack(SavedRecord(name, data, progress.delivered, progress.pending))
 
     def pack_rest(self) -> Parts:
         """Encode the others, after the messages: they have the ids of those removed meanwhile."""
         self._commits.flush()
-        for name, (data, kept) in [*self._store.consumers().items()]:
-            is_new = name not in self._packed and not is_origin_record(name)
-            if is_record(name) and is_new and not any(kept.progress().delivered):
+        for name, data, kept in self._find(InBackup.YES):
+            if name not in self._packed and not any(kept.progress().delivered):
                 yield from self._pack(SavedRecord(name, data))
         yield EncodedChunk(pack_end())
+
+    def _find(self, wanted: InBackup) -> list[tuple[str, bytes, IConsumerStore]]:
+        found = all_records(self._store).items()
+        return [(name, *each) for name, each in found if RecordKind.of(name).in_backup is wanted]
 
     def _pack(self, record: SavedRecord) -> Parts:
         self._packed.add(record.name)

@@ -5,7 +5,7 @@ archive, with its own S2 stream, in chunks of a type that other readers of the b
 without it is restored, too: the positions in sources are then read from the messages.
 
 The entry ``created`` has the time at which the stream was created. An entry ``records/NAME`` has a
-record of the store (see :func:`pubsub.jetstream.names.is_record`): its data as the payload, and its
+record of the store (see ``store/server_records.py``): its data as the payload, and its
 progress as the headers. These are little-endian numbers of 64 bits: two for the position, and three
 for each pending message. An entry ``consumers/NAME`` is a consumer that an older nats-server would
 refuse.

@@ -2,7 +2,7 @@
 
 Requests wait only in the memory of the leader. If that crashes, a client would wait until its
 request expires, which usually takes half a minute. So a record
-(:func:`pubsub.jetstream.names.is_record`) has the reply subjects of the requests that have waited
+(``store/server_records.py``) has the reply subjects of the requests that have waited
 for a while, and of the clients that repeat theirs. It is written seldom, and no client waits for
 it; one that gets the status without a waiting request only asks again.
 
@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.status import status
+from pubsub.jetstream.store.server_records import RecordKind
 from pubsub.steps import complete, for_each
 
 if TYPE_CHECKING:
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Pullers"]
 
-_NAME = "server.pulls"
 #: Seconds from a request with a new reply subject until the record is written.
 _DELAY = 0.25
 #: Seconds for which a reply subject that was used twice stays, after its last request.
@@ -81,19 +81,17 @@ class Pullers:
     def _store(self) -> None:
         stream = self._stream
         self._stored, subjects = {*self._latest}, b" ".join(self._latest)
-        if self._record is None and (known := stream.store.consumers().get(_NAME)):
-            self._record = known[1]
         if self._record is None:
-            self._record = stream.store.add_consumer(_NAME, subjects)
+            self._record = RecordKind.PULLS.put(stream.store, subjects)
         else:
-            self._record.update(subjects)
+            RecordKind.PULLS.update(stream.store, self._record, subjects)
         stream.commits.touched()
 
     def hand_over(self) -> None:
         """Drop the waiting requests that the next leader will end."""
         stream = self._stream
         self._forget_ended()
-        if not self._latest and _NAME not in stream.store.consumers():
+        if not self._latest and not RecordKind.PULLS.get(stream.store):
             return
         self._store()
         pulls = (latest.pull for latest in self._latest.values())
@@ -103,7 +101,7 @@ class Pullers:
     def notify(self) -> Steps[None]:
         """Tell the clients of the last leader, in steps. The consumers are subscribed by now."""
         stream = self._stream
-        known = stream.store.consumers().get(_NAME) if stream.replication is not None else None
+        known = RecordKind.PULLS.get(stream.store) if stream.replication is not None else None
         replies = [each for each in known[0].split() if each not in self._latest] if known else ()
         yield from self._end(replies)
 

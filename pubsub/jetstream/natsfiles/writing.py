@@ -17,8 +17,8 @@ from pubsub.gojson import decode_object
 from pubsub.jetstream.backups.progress import at_floor, copy_progress, has_marks
 from pubsub.jetstream.consumers.record import MARKS
 from pubsub.jetstream.fields import render_moment
-from pubsub.jetstream.names import is_record
 from pubsub.jetstream.natsfiles.blocks import ERASED, LARGEST
+from pubsub.jetstream.store.server_records import client_consumers
 from pubsub.steps import for_each
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.highwayhash import PART, HighwayHash
@@ -258,8 +258,8 @@ def _encode_state(kept: IConsumerStore, last: int, now: int) -> Steps[bytearray]
 def exported_consumers(stream: IStreamStore) -> Iterator[WrittenConsumer]:
     """The consumers of a store, without records of the server and hidden consumers. nats-server
     finds the positions in sources in the messages."""
-    for name, (text, kept) in stream.consumers().items():
-        if not is_record(name) and not (record := decode_object(text))["config"].get("direct"):
+    for name, (text, kept) in client_consumers(stream).items():
+        if not (record := decode_object(text))["config"].get("direct"):
             yield WrittenConsumer(name, record, kept)
 
 

@@ -13,20 +13,19 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream.fields import render_moment
+from pubsub.jetstream.store.server_records import RecordKind
 from pubsub.values.digests import short_hash
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["ANCESTORS", "IDENTITY", "SHARED", "add_ancestor", "identity_at", "shared_with"]
+__all__ = ["IDENTITY", "SHARED", "add_ancestor", "identity_at", "shared_with"]
 
 #: the header with the identity of a stream
 IDENTITY = b"Nats-Stream-Identity"
 #: the header of an answer with the last sequence that the stream shares with the expected one
 SHARED = b"Pubsub-Restored-Sequence"
 _LENGTH = 8
-#: The dot shows that it is no consumer: see :func:`pubsub.jetstream.names.is_record`.
-ANCESTORS = "stream.ancestors"
 #: Stands for the identity of an ancestor whose backup does not name it, as those of nats-server.
 _ANY = "*"
 #: The number of ancestors to keep. A copy learns the new identity as soon as it is connected.
@@ -40,7 +39,7 @@ def identity_at(created: int) -> bytes:
 
 def _ancestors(store: IStreamStore) -> dict[str, int]:
     """The last shared sequence by identity, the oldest ancestor first."""
-    known = store.consumers().get(ANCESTORS)
+    known = RecordKind.ANCESTORS.get(store)
     try:
         fields: Mapping[str, Any] = decode_object(known[0]) if known is not None else {}
     except InvalidJson:
@@ -57,12 +56,7 @@ def add_ancestor(store: IStreamStore, created: int | None) -> None:
     last = store.last_seq
     ancestors = {name: min(seq, last) for name, seq in _ancestors(store).items()}
     ancestors[_ANY if created is None else identity_at(created).decode()] = last
-    record = go_json(dict([*ancestors.items()][-_MOST:]))
-    known = store.consumers().get(ANCESTORS)
-    if known is None:
-        store.add_consumer(ANCESTORS, record)
-    else:
-        known[1].update(record)
+    RecordKind.ANCESTORS.put(store, go_json(dict([*ancestors.items()][-_MOST:])))
 
 
 def shared_with(store: IStreamStore, identity: bytes) -> int | None:

@@ -17,8 +17,8 @@ from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import decode_object, go_json
-from pubsub.jetstream.origins.identity import ANCESTORS
 from pubsub.jetstream.origins.names import read_source, source_keys
+from pubsub.jetstream.store.server_records import KeptRecord, RecordKind
 from pubsub.jetstream.streams.headers import SOURCE
 from pubsub.jetstream.streams.stored_headers import each_part
 from pubsub.values.digests import short_hash
@@ -28,19 +28,12 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
-__all__ = ["StoredPosition", "is_origin_record", "recall_positions"]
+__all__ = ["StoredPosition", "recall_positions"]
 
-#: The dot shows that it is no consumer: see :func:`pubsub.jetstream.names.is_record`.
-_PREFIX = "source."
 _LENGTH = 16
 #: The number of sequences at the end of a stream that are searched for a new source, and how many
 #: of them together.
 _MOST, _TOGETHER = 1_000_000, 4096
-
-
-def is_origin_record(name: str) -> bool:
-    """Whether a record of a store is a position, or has the ancestors of the stream."""
-    return name.startswith(_PREFIX) or name == ANCESTORS
 
 
 class CopiedMessage(NamedTuple):
@@ -55,7 +48,7 @@ class StoredPosition:
     """The position in one source.
 
     :param index: the name of the source, see :func:`~pubsub.jetstream.origins.names.index_name`.
-    :param records: the result of ``store.consumers()``, if the caller has it.
+    :param records: the result of ``RecordKind.SOURCE.each(store)``, if the caller has it.
     :ivar seq: the last sequence of the origin; 0 if nothing was copied yet.
     :ivar identity: the identity of the origin, ``""`` if it is unknown.
     :ivar since: the time before which messages of the origin are not copied, as they may have been
@@ -68,12 +61,12 @@ class StoredPosition:
         self,
         index: str,
         store: IStreamStore,
-        records: Mapping[str, tuple[bytes, IConsumerStore]] | None = None,
+        records: Mapping[str, KeptRecord] | None = None,
     ) -> None:
         self.index = index
         self._store = store
-        self._name = _PREFIX + short_hash(index, _LENGTH).decode()
-        known = (store.consumers() if records is None else records).get(self._name)
+        self._key = short_hash(index, _LENGTH).decode()
+        known = (RecordKind.SOURCE.each(store) if records is None else records).get(self._key)
         self.is_known = known is not None
         self._record: IConsumerStore | None = None
         self.seq, self.last, self.identity, self.since = 0, 0, "", 0
@@ -101,9 +94,9 @@ class StoredPosition:
                 {"source": self.index, "identity": self.identity, "since": self.since}
             )
             if self._record is None:
-                self._record = self._store.add_consumer(self._name, description)
+                self._record = RecordKind.SOURCE.add(self._store, description, self._key)
             else:
-                self._record.update(description)
+                RecordKind.SOURCE.update(self._store, self._record, description)
         self._record.passed(self.seq, last)
         self.last = last
         return True
@@ -144,7 +137,7 @@ class StoredPosition:
         """
         self.seq, self.identity = self._durable
         self._under_way.clear()
-        if self._name not in self._store.consumers():
+        if not RecordKind.SOURCE.get(self._store, self._key):
             self._record = None
         elif self._stored != self._durable:
             self.store(self._store.last_seq)

@@ -43,6 +43,7 @@ from pubsub.jetstream.replicas.comparison import (
     take_consumers,
 )
 from pubsub.jetstream.replicas.home import stored_fields
+from pubsub.jetstream.store.server_records import RecordKind
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.levels import LEVEL_2
@@ -55,10 +56,8 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["CHOSEN", "Adoption"]
+__all__ = ["Adoption"]
 
-#: The record in a store by which the operator has chosen it; the dot shows that it is no consumer.
-CHOSEN = "stream.chosen"
 #: Seconds that a new member waits for the offers of servers that are offline, and of those that are
 #: online: these may have thousands of streams.
 _PATIENCE, _LONG_PATIENCE = 5.0, 60.0
@@ -166,7 +165,7 @@ class Adoption:
     async def step(self, home: Home, copy: Copy) -> bool:
         """Take a step for a copy; return whether there was one."""
         record, me = home.record, self._meta.server
-        if home.replica is None and copy.store is not None and CHOSEN in copy.store.consumers():
+        if home.replica is None and copy.store is not None and RecordKind.CHOSEN.get(copy.store):
             await self._choose(home, copy.store, record)
         elif record is not None and not record.created and copy.created and me in record.present:
             # its files could not be opened when it was offered
@@ -346,7 +345,7 @@ class Adoption:
             if record.created == copy.created and me in record.wanted:
                 taken = taken._replace(wanted=record.wanted)
         await self._put(taken)
-        store.consumers()[CHOSEN][1].destroy()
+        RecordKind.CHOSEN.delete(store)
         await store.commit()
         home.warn("this server's copy was chosen, and is the stream from now on")
 

@@ -16,8 +16,8 @@ import zlib
 from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.jetstream.names import is_record
 from pubsub.jetstream.store.progress import from_ack_floor
+from pubsub.jetstream.store.server_records import is_record
 from pubsub.jetstream.streams.fetching import fetched
 from pubsub.steps import awaited
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed

@@ -12,7 +12,8 @@ from pubsub.consensus.interfaces import server_of
 from pubsub.gojson import InvalidJson, omit_empty
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.fields import InvalidField, render_moment, render_progress
-from pubsub.jetstream.names import HASH_LENGTH, is_record
+from pubsub.jetstream.names import HASH_LENGTH
+from pubsub.jetstream.store.server_records import client_consumers
 from pubsub.jetstream.streams.stream import describe_state
 from pubsub.values.digests import short_hash
 
@@ -136,8 +137,8 @@ def _listed(store: IStreamStore) -> list[str]:
     # decoding thousands of consumers would take too long
     return [
         name
-        for name, (stored, _) in store.consumers().items()
-        if not is_record(name) and b'"direct":true' not in stored
+        for name, (stored, _) in client_consumers(store).items()
+        if b'"direct":true' not in stored
     ]
 
 
@@ -164,7 +165,7 @@ def stream_info(replica: Replica, domain: str = "") -> dict[str, Any] | None:
 def consumer_info(replica: Replica, name: str) -> dict[str, Any] | None:
     """``ConsumerInfo`` in the same way. Only the leader counts what is left to deliver."""
     store = replica.store
-    known = None if store is None or is_record(name) else store.consumers().get(name)
+    known = None if store is None else client_consumers(store).get(name)
     if known is None:
         return None
     try:

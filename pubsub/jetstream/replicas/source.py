@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import fail, maybeDeferred
 
 from pubsub.consensus.interfaces import NoAnswer, server_of
-from pubsub.jetstream.names import is_record
 from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.pieces import (
     NO_END,
@@ -27,6 +26,7 @@ from pubsub.jetstream.replicas.pieces import (
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.stream import FileStream
+from pubsub.jetstream.store.server_records import RecordKind, is_record
 from pubsub.steps import awaited
 from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 __all__ = ["DOUBTED", "PieceSource"]
 
 #: The beginning of the name of a record which says that a consumer's progress is damaged.
-DOUBTED = "server.doubted."
+DOUBTED = RecordKind.DOUBTED.prefix
 #: The bytes of messages that are left when the log is kept: they take a fraction of a second.
 _NEAR = 8 * 1024 * 1024
 #: The number of reads after which a piece ends, so that it is answered in time.

@@ -115,6 +115,8 @@ class Checks:
         """Check a message as it will be stored; return whether a consumer needs it. These are the
         only conditions for copies, and for the messages of schedules."""
         stream = self._stream
+        if stream.commits.broken:
+            raise errors.not_stored(stream.commits.broken)
         check_sealed(stream.config)
         check_max_msg_size(headers, payload, stream.config)
         _check_size(subject, headers, payload)
@@ -232,6 +234,8 @@ class Staging(Checks):
         :raises Duplicate: a message with this id is already stored or checked.
         """
         stream, config = self._stream, self._stream.config
+        if stream.commits.broken:
+            raise errors.not_stored(stream.commits.broken)
         hook = stream.account.hook()
         if hook is not None and (changed := self._hook(hook, subject, headers, payload)):
             headers, payload = changed

@@ -23,6 +23,8 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from twisted.internet.defer import Deferred, fail
+from twisted.logger import Logger
+from twisted.python.failure import Failure
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.errors import OutcomeUnknown
@@ -31,7 +33,6 @@ from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
-    from twisted.python.failure import Failure
 
     from pubsub.steps import Slices
     from pubsub.store_interfaces import IStreamStore
@@ -76,7 +77,11 @@ class Commits:
     :ivar begun: the number of commits so far.
     :ivar durable: the number of the last commit that succeeded after all earlier ones had ended.
     :ivar failed_last: the number of the last commit that failed. Earlier ones may be under way.
+    :ivar broken: set for good when a commit has failed with another exception than StoreFailed. The
+        store has not undone its changes then, so nothing may be committed or answered from it.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -95,6 +100,7 @@ class Commits:
         self._failed = failed
         self.begun = self.durable = self.failed_last = 0
         self._failure = StoreFailed("")
+        self.broken: StoreFailed | None = None
         self._confirmed_until = 0.0
         #: runs while the previous leader may still act; and the callbacks that wait for its end
         self._takeover: IDelayedCall | None = None
@@ -214,7 +220,7 @@ class Commits:
             self._due.add([partial(failed, failure)])
         elif self._changed:
             self._collecting.append((callback, failed))
-        elif self._commit is not None and confirmed:
+        elif (self._commit is not None and confirmed) or self.broken:
             # a commit that is under way shows only who led before the request arrived
             self.changed()
             self._collecting.append((callback, failed))
@@ -292,19 +298,27 @@ class Commits:
         self._under_way.append(group)
         self.begun += 1
         given = (group, self.begun)
-        if self._commit is None:
-            ended = self._store.commit()
-        else:
-            began = self._clock.seconds()
-            ended = self._commit().addCallback(self._confirmed, began)
+        try:
+            if self.broken:
+                when_ended = fail(self.broken).addCallbacks
+            elif self._commit is None:
+                when_ended = self._store.commit().addCallbacks
+            else:
+                began = self._clock.seconds()
+                when_ended = self._commit().addCallback(self._confirmed, began).addCallbacks
+        except Exception:  # noqa: BLE001  it is passed on
+            when_ended = fail().addCallbacks
         if waiting is not None:
             group += waiting
-        ended.addCallbacks(self._committed, self._lost, callbackArgs=given, errbackArgs=given)
+        when_ended(self._committed, self._lost, callbackArgs=given, errbackArgs=given)
 
     def _confirmed(self, _: object, began: float) -> None:
         self._confirmed_until = began + CONFIRMED
 
     def _committed(self, _: object, group: list[Waiting], number: int) -> None:
+        if self.broken:
+            self._lost(Failure(self.broken), group, number)
+            return
         under_way = self._under_way
         if under_way and under_way[0] is group:
             under_way.popleft()
@@ -332,8 +346,13 @@ class Commits:
     def _lost(self, failure: Failure, group: list[Waiting], number: int) -> None:
         if self._outcomes is None:
             return
-        failure.trap(StoreFailed)
-        error = self._failure = cast("StoreFailed", failure.value)
+        if not failure.check(StoreFailed) and not self.broken:
+            self._log.failure("Cannot commit stream {stream}", failure, stream=self._store.name)
+            self.broken = StoreFailed(
+                f"its store has raised {type(failure.value).__name__}; "
+                "the stream is stopped until the server restarts"
+            )
+        error = self._failure = self.broken or cast("StoreFailed", failure.value)
         self.failed_last = number
         for callback, revert in self._end(group):
             if not callback:

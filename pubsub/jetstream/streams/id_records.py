@@ -1,6 +1,6 @@
 """Keeps the ids of removed messages in the store of their stream, until they leave the window.
 
-The ids are the configurations of records (:func:`pubsub.jetstream.names.is_record`), so each store
+The ids are the configurations of records (``store/server_records.py``), so each store
 can keep them, and commits them together with the removals. A record consists of *pages*::
 
     version (1 byte), number of ids (4), length of their text (4), the newest time (8), the highest
@@ -23,6 +23,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.jetstream.store.server_records import RecordKind
 from pubsub.jetstream.streams.duplicates import IdColumns
 
 if TYPE_CHECKING:
@@ -33,8 +34,8 @@ if TYPE_CHECKING:
 
 __all__ = ["IdRecords", "has_had_ids", "ids_after"]
 
-_NAME = "server.ids"
-_VERSION = 1
+_IDS = RecordKind.IDS
+_VERSION = _IDS.version
 _HEAD = struct.Struct("<BIIQQ")
 #: The bytes from which on a record is not joined with others. One is at most four times as large,
 #: and is encoded, copied or decoded in a fraction of a millisecond.
@@ -101,7 +102,7 @@ def _decode(pages: bytes, after: int = -1) -> Iterator[IdColumns]:
 
 def has_had_ids(store: IStreamStore) -> bool:
     """Whether messages with ids were published to a stream."""
-    return _NAME in store.consumers()
+    return RecordKind.HAS_IDS.get(store) is not None
 
 
 def ids_after(records: Iterable[tuple[str, bytes]], seq: int) -> Iterator[IdColumns]:
@@ -109,7 +110,7 @@ def ids_after(records: Iterable[tuple[str, bytes]], seq: int) -> Iterator[IdColu
     for name, pages in records:
         # the start of the stream reports a record that cannot be read
         with suppress(ValueError):
-            for page in _decode(pages, seq) if name.startswith(f"{_NAME}.") else ():
+            for page in _decode(pages, seq) if name.startswith(_IDS.prefix) else ():
                 start = bisect_right(page.seqs, seq)
                 yield IdColumns(page.seqs[start:], page.times[start:], page.ids[start:])
 
@@ -146,12 +147,10 @@ class IdRecords:
         store = self._stream.store
         # the store has lost the removals of these, too
         self._waiting, self._count = [], 0
-        found = store.consumers()
-        self.exist = _NAME in found
+        self.exist = has_had_ids(store)
         self._records, self._small, self._small_size = {}, [], 0
-        for name, (pages, kept) in found.items():
-            prefix, _, digits = name.rpartition(".")
-            if prefix == _NAME and digits.isdecimal():
+        for digits, (pages, kept) in _IDS.each(store).items():
+            if digits.isdecimal():
                 self._number = max(self._number, int(digits))
                 self._adopt(int(digits), pages, kept)
         # A backup or a damaged store can end before these messages. Their sequences will be used
@@ -180,7 +179,7 @@ class IdRecords:
 
     def begin(self) -> None:
         """Record that messages of the stream have ids."""
-        self._stream.store.add_consumer(_NAME, b"{}")
+        RecordKind.HAS_IDS.add(self._stream.store)
         self._stream.commits.touched()
         self.exist = True
 
@@ -217,7 +216,7 @@ class IdRecords:
 
     def _write(self, pages: bytes, time: int, seq: int) -> None:
         self._number += 1
-        kept = self._stream.store.add_consumer(f"{_NAME}.{self._number}", pages)
+        kept = _IDS.add(self._stream.store, pages, str(self._number))
         self._keep(self._number, _Record(kept, pages, time, seq))
 
     def _keep(self, number: int, record: _Record) -> None:

@@ -14,6 +14,7 @@ from itertools import chain, compress, pairwise
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeVar
 
+from pubsub.jetstream.store.server_records import all_records
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
 from pubsub.jetstream.streams.id_records import has_had_ids, ids_after
@@ -135,7 +136,7 @@ class MessageNotes:
         never need them."""
 
         def pages() -> Iterator[IdColumns]:
-            return ids_after([(name, each[0]) for name, each in store.consumers().items()], 0)
+            return ids_after([(name, each.data) for name, each in all_records(store).items()], 0)
 
         if self.unread and self.config.mirror is None and has_had_ids(store):
             seqs = range(store.seq_at(now() - self.ids.window), self.unread + 1)

@@ -19,6 +19,7 @@ from pubsub.jetstream.store.changes import existing
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.jetstream.store.server_records import RecordKind
 from pubsub.jetstream.streams.config import INTEREST, LIMITS, NEW
 from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
 from pubsub.jetstream.streams.removal import remove_selected
@@ -54,9 +55,6 @@ _SPARSE = 8
 _RELEASED = 64
 #: The number of consumers, and of their filters, that are compared with one that has ended.
 _COMPARED = 8
-#: The record of a replicated stream that may have messages which no consumer needs. A new leader
-#: would otherwise have to examine all messages.
-_RELEASING = "server.releasing"
 
 
 class Retention:
@@ -403,12 +401,12 @@ class Retention:
     def _begin_release(self) -> None:
         stream = self._stream
         if self._record is None and stream.replication is not None:
-            self._record = stream.store.add_consumer(_RELEASING, b"")
+            self._record = RecordKind.RELEASING.add(stream.store, b"")
             stream.commits.touched()
 
     def recall(self) -> None:
         """Go on with a removal of unneeded messages that an earlier leader has begun."""
-        if known := self._stream.store.consumers().get(_RELEASING):
+        if known := RecordKind.RELEASING.get(self._stream.store):
             self._record = known[1]
             self._stream.work.run(self.remove_unneeded)
 

@@ -1,7 +1,7 @@
 """Completes rollups that replace too many messages for one turn of the reactor.
 
 The new message is acknowledged before the old ones are gone. So a record
-(:func:`pubsub.jetstream.names.is_record`) is committed with it, and deleted after the last removal:
+(``store/server_records.py``) is committed with it, and deleted after the last removal:
 a start continues each rollup that has a record, and a rollup whose message was lost has none.
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.store.server_records import RecordKind
 from pubsub.jetstream.streams.removal import remove_selected
 
 if TYPE_CHECKING:
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Rollups"]
 
-#: The name of a record ends with the sequence of the message; its configuration is the subject.
-_PREFIX = "server.rollup."
 #: Seconds after a failed commit until the rollups continue.
 _RETRY = 1.0
 
@@ -37,7 +36,7 @@ class Rollups:
 
     def begin(self, subject: bytes, seq: int) -> None:
         """Remove the messages before a sequence whose subjects match, in steps."""
-        self._stream.store.add_consumer(f"{_PREFIX}{seq}", subject)
+        RecordKind.ROLLUP.add(self._stream.store, subject, str(seq))
         self._stream.commits.changed()
         self._used = True
         self._plan()
@@ -60,9 +59,8 @@ class Rollups:
         stream = self._stream
         # the commit of a message may be under way
         failed = stream.commits.failed_last
-        for name, (subject, record) in list(stream.store.consumers().items()):
-            number = name.removeprefix(_PREFIX)
-            if number == name or not number.isdecimal():
+        for number, (subject, record) in RecordKind.ROLLUP.each(stream.store).items():
+            if not number.isdecimal():
                 continue
             self._used = True
             # a backup can end before the message

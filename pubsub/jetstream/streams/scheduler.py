@@ -23,6 +23,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamObserver
+from pubsub.jetstream.store.server_records import RecordKind
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
@@ -41,8 +42,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Scheduler"]
 
-#: Clients cannot create a consumer with a dot in its name.
-_NAME = "server.schedules"
 _SECOND = 1_000_000_000
 #: The shortest interval between two checks in seconds, as many schedules have the same time.
 _SHORTEST = 0.25
@@ -196,8 +195,7 @@ class Scheduler:
     def _kept(self) -> IConsumerStore:
         """The record in the store."""
         if self._record is None:
-            known = self._stream.store.consumers().get(_NAME)
-            self._record = known[1] if known else self._stream.store.add_consumer(_NAME, b"{}")
+            self._record = RecordKind.SCHEDULES.put(self._stream.store)
         return self._record
 
     def _mark(self) -> None:
@@ -223,7 +221,7 @@ class Scheduler:
         self._record = None
         if not stream.config.allow_msg_schedules:
             return
-        known, start = store.consumers().get(_NAME), store.first_seq
+        known, start = RecordKind.SCHEDULES.get(store), store.first_seq
         if known is not None:
             self._record = known[1]
             progress = known[1].progress()

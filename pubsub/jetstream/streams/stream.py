@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
 
 from pubsub.jetstream import errors
@@ -22,6 +23,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.jetstream.store.server_records import is_built_in
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.streams.context import BY_REQUEST, StreamContext
 from pubsub.jetstream.streams.copies import Copies
@@ -32,7 +34,6 @@ from pubsub.jetstream.streams.removal import first_kept, remove_selected
 from pubsub.jetstream.streams.retention import Retention
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IReactorTime
     from twisted.python.failure import Failure
 
@@ -94,6 +95,15 @@ class Stream:
     def store(self) -> IStreamStore:
         """The store of the stream's messages."""
         return self.context.store
+
+    @property
+    def problem(self) -> str:
+        """Why the last commit has failed, unless the store reports that itself; else ``""``."""
+        commits = self.context.commits
+        failure = commits.failure_since(commits.durable)
+        if failure is None or (is_built_in(self.store) and not commits.broken):
+            return ""
+        return f"stream '{self.context.account.name} > {self.name}' cannot commit: {failure}"
 
     # messages
 
@@ -275,7 +285,9 @@ class Stream:
                 stream=self.name,
                 error=str(failure),
             )
-        self.context.visible = self.store.last_seq
+        self.context.account.failed.add(self.name)
+        if not self.context.commits.broken:
+            self.context.visible = self.store.last_seq
         self._intake.revert(failure)
         self.retention.rollups.revert()
         # expired messages exist again; removing them at once would fail again, in each turn
@@ -292,7 +304,9 @@ class Stream:
         """
         self._stop()
         self.context.commits.flush()
-        return self.store.close().addBoth(self._end)
+        # closing would commit the changes that clients were refused
+        closed = succeed(None) if self.context.commits.broken else maybeDeferred(self.store.close)
+        return closed.addBoth(self._end)
 
     def suspend(self) -> Deferred[None]:
         """Stop the stream like :meth:`close`, but leave its store open for another ``Stream``."""

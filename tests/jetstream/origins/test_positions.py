@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from pubsub.jetstream.names import is_record
 from pubsub.jetstream.origins.names import write_source
 from pubsub.jetstream.origins.positions import StoredPosition, recall_positions
 from pubsub.jetstream.store.memory import MemoryStore
+from pubsub.jetstream.store.server_records import is_record
 from pubsub.steps import complete
 from pubsub.store_interfaces import IStreamStore
 
