@@ -64,6 +64,9 @@ def call_of(value: object) -> str:
         parts = [name + ("" if name in info["required"] else "=") for name in info["positional"]]
         parts += [f"*{info['varargs']}"] if info["varargs"] else []
         return f"({', '.join(parts)})"
+    if not callable(value):
+        # a cached_property counts as a routine
+        return ""
     if inspect.isclass(value) and dataclasses.is_dataclass(value):
         return _fields(value)
     if inspect.isroutine(value) or (inspect.isclass(value) and not issubclass(value, enum.Enum)):

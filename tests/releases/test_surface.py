@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import runpy
 from functools import cache
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from pubsub import interfaces, part_interfaces, store_interfaces
 from tests.releases import surface
 
 #: the oldest first
-RELEASES = ["480bba1f", "09fdc4bc"]
+RELEASES = ["480bba1f", "09fdc4bc", "7773f4eb"]
 #: The server implements these, and plugins call them: they may get members.
 PROVIDED = {"IAccounts", "IServerAccess", "IServerIdentity", "IUsers", "IInternalClient"}
 #: The second release had put new fields between the old ones. Only one order can hold.
@@ -73,12 +74,18 @@ def test_every_name_and_parameter_still_exists(release) -> None:
         except (AttributeError, KeyError):
             broken.append(name)
             continue
-        in_order = release == RELEASES[0] or name.partition(":")[2] not in REORDERED
+        in_order = release != RELEASES[1] or name.partition(":")[2] not in REORDERED
         if old is not None and not accepts(
             (new or []) + OPTIONAL.get(name, []), old, in_order=in_order
         ):
             broken.append(f"{name}: {old} became {new}")
     assert broken == []
+
+
+def test_this_version_can_be_recorded(capsys) -> None:
+    runpy.run_path(surface.__file__, run_name="__main__")
+    names = {line.partition("(")[0] for line in capsys.readouterr().out.splitlines()}
+    assert {"embed:serve", "interfaces:Identity.user", "option port", "page /varz"} <= names
 
 
 def test_interfaces_of_plugins_require_no_new_member() -> None:
