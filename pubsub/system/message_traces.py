@@ -17,6 +17,7 @@ from zope.interface import implementer
 
 from pubsub.gojson import go_json
 from pubsub.interfaces import ILink, IMessageTrace, IMessageTracer, PeerKind
+from pubsub.router.reserved import is_for_mqtt
 from pubsub.router.subjects import is_publishable
 from pubsub.steps import complete, gzipped
 from pubsub.system.report_forwarding import ReportForwarder
@@ -46,7 +47,7 @@ __all__ = ["MessageTrace", "MessageTracer"]
 #: nats-server's numbers of the kinds of connections
 _KINDS = {PeerKind.CLIENT: 0, PeerKind.ROUTE: 1, PeerKind.GATEWAY: 2, PeerKind.LEAF: 4}
 #: Subjects that only servers may use.
-_RESERVED = (b"_GR_.", b"$GR.", b"$NRG.", b"$MQTT.")
+_RESERVED = (b"_GR_.", b"$GR.", b"$NRG.")
 #: The maximum number of deliveries in a report: a message can have a million.
 MOST_DELIVERIES = 1000
 
@@ -92,7 +93,9 @@ class MessageTracer:
             if first and self._chance() * 100 >= options.trace.sampling:
                 return disable_trace(headers)
             destination = options.trace.destination.encode("utf-8", "surrogateescape")
-        valid = is_publishable(destination) and not destination.startswith(_RESERVED)
+        valid = is_publishable(destination) and not (
+            destination.startswith(_RESERVED) or is_for_mqtt(destination)
+        )
         if not valid or ORIGIN_ACCOUNT in fields:
             # A message that should only be traced must not be delivered.
             return MessageTrace(self._bus, account, b"", True, {}, "") if only else None

@@ -67,6 +67,7 @@ def test_nats_clients_neither_read_nor_forge_what_servers_send(start: Start, rou
     nats, other = site.nats(), site.nats()
     nats.subscribe(">")
     nats.subscribe("*.msgs.*")
+    nats.subscribe("$MQTT.>")
     device = site.session("a", will=LastWill("will"))
     device.subscribe("t")
     device.publish("t", retain=True)

@@ -22,6 +22,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from pubsub import errors
+from pubsub.plugin_objects import is_accepted
 from pubsub.values.links import LONGEST_CACHED
 
 from pubsub.router.native.batches cimport MessageBatch
@@ -44,6 +45,7 @@ from pubsub.router.native.prefixes cimport (
     PREFIX_LENGTH, ack_end, find_mapped_reply, has_prefix, prefix_length, remember_reply,
 )
 from pubsub.router.native.random_choice cimport random32
+from pubsub.router.native.reserved cimport is_for_mqtt
 from pubsub.router.native.text cimport starts_with, write_field, write_number
 from pubsub.router.native.turns cimport UNLIMITED, end_slice, slice_over, spend, spend_all
 from pubsub.router.native.types cimport (
@@ -456,7 +458,7 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     cdef int hdr = m.hdr if m.hdr > 0 else 0
     cdef bint client = conn.capabilities & LIMITED
     if (client and is_gateway_reply(m.subject, m.slen)) or (
-        client and starts_with(m.subject, m.slen, b"$MQTT.", 6)
+        client and is_for_mqtt(m.subject, m.slen)
         and not starts_with(m.subject, m.slen, b"$MQTT.pub.", 10)
     ) or (
         conn.publish_check != NULL
@@ -467,15 +469,16 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     if client and m.rlen and (
         starts_with(m.reply, m.rlen, b"_R_.", 4) or starts_with(m.reply, m.rlen, b"$JS.", 4)
         or is_gateway_reply(m.reply, m.rlen) or starts_with(m.reply, m.rlen, b"$NRG.", 5)
-        or starts_with(m.reply, m.rlen, b"$MQTT.", 6)
+        or is_for_mqtt(m.reply, m.rlen)
     ):
         report_fault(conn, errors.ReplyPermissionViolation(m.reply[:m.rlen]))
         return 1
     if client and conn.core.hook != NULL:
-        return not (<object>conn.core.hook).publishing(
+        result = (<object>conn.core.hook).publishing(
             <object>conn.link, m.subject[:m.slen], m.reply[:m.rlen],
             <bytes>m.payload[:hdr], <bytes>m.payload[hdr:m.size],
         )
+        return result is not True and not is_accepted(result)
     return 0
 
 

@@ -36,6 +36,7 @@ from pubsub.router.native.index cimport by_serial, is_remote
 from pubsub.router.native.literal_index cimport (
     NO_BUCKET, add_node, choose_generations, drop_result, find_node, sweep_cached,
 )
+from pubsub.router.native.reserved cimport is_for_mqtt
 from pubsub.router.native.text cimport has_empty_token, starts_with
 from pubsub.router.native.trie cimport child_for
 from pubsub.router.native.turns cimport spend
@@ -138,7 +139,7 @@ cdef Result* make_grouped_result(Core* core) except NULL:
 cdef int gather_for_servers(
     Account* account, Node* node, const char* subject, int length, bint is_mqtt
 ) except -1:
-    """Gather for a subject below ``$NRG.`` or ``$MQTT.``: only what servers have subscribed below
+    """Gather for a subject below ``$NRG.`` or of MQTT: only what servers have subscribed below
     that token. Those of MQTT also reach leaf nodes and other accounts."""
     cdef int first = 5 if is_mqtt else 4
     cdef Core* core = account.core
@@ -175,7 +176,7 @@ cdef Result* compute_result(
     core.after_compared = length
     if account.is_system and starts_with(subject, length, b"$NRG.", 5):
         gather_for_servers(account, node, subject, length, False)
-    elif starts_with(subject, length, b"$MQTT.", 6):
+    elif is_for_mqtt(subject, length):
         gather_for_servers(account, node, subject, length, True)
     else:
         if units < 0:
@@ -354,7 +355,10 @@ cdef Result* share_result(
     cdef int size = shared_name(name, subject, length)
     cdef int rest = length - (size - 2)
     cdef uint64_t h
-    if size == 0 or core.after_compared < rest:
+    # $MQTT.state is only for servers, unlike the subjects beside it
+    if size == 0 or core.after_compared < rest or (
+        starts_with(subject, length, b"$MQTT.", 6) and memchr(subject + 6, c'.', length - 6) == NULL
+    ):
         free_later(core, result)
         core.result_kept = False
         return result

@@ -17,6 +17,7 @@ from pubsub.router.native.index cimport (
 from pubsub.router.native.interest cimport end_subscription, notify_added, notify_change
 from pubsub.router.native.literal_index cimport expect_node
 from pubsub.router.native.output cimport queue_bytes
+from pubsub.router.native.reserved cimport is_for_mqtt
 from pubsub.router.native.shadows cimport add_shadows
 from pubsub.router.native.text cimport classify_pattern, count_tokens
 from pubsub.router.native.types cimport GATEWAY_KIND, LIMITED, REMOTE, Conn, Core, Node, Sub
@@ -72,7 +73,7 @@ cdef int subscribe(
         and not (<object>conn.subscribe_check)(<bytes>subject[:slen], <bytes>queue[:qlen])
     ) or (conn.capabilities & LIMITED and (
         (qlen == 5 and memcmp(queue, b"_sys_", 5) == 0)
-        or (slen >= 6 and memcmp(subject, b"$MQTT.", 6) == 0)
+        or is_for_mqtt(subject, slen)
     )):
         report_fault(conn, errors.SubscriptionPermissionViolation(subject[:slen], queue[:qlen]))
         return 0

@@ -17,13 +17,13 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 from operator import attrgetter
 
+from pubsub.router.reserved import is_for_mqtt
 from pubsub.router.subjects import has_empty_token, has_wildcard
 from pubsub.steps import Steps, collect, for_each, sort
 
 __all__ = [
     "BRIEF",
     "CONSENSUS",
-    "FOR_MQTT",
     "NOTHING",
     "UNLIMITED",
     "Entry",
@@ -34,8 +34,6 @@ __all__ = [
 
 #: In the system account, subjects that begin so are only for the servers of a cluster.
 CONSENSUS = b"$NRG."
-#: Servers exchange the sessions and messages of MQTT below this; clients receive none of that.
-FOR_MQTT = b"$MQTT."
 #: A limit for matching that is never reached.
 UNLIMITED = sys.maxsize
 #: A limit for matching that cannot be interrupted.
@@ -248,7 +246,7 @@ class SubscriptionIndex:
         """
         if has_empty_token(subject):
             return NOTHING
-        if subject.startswith((CONSENSUS, FOR_MQTT) if self.is_system else FOR_MQTT):
+        if is_for_mqtt(subject) or (self.is_system and subject.startswith(CONSENSUS)):
             return self._match_for_servers(subject)
         found: list[Node] = []
         node = self._literals.get(subject)
@@ -280,7 +278,7 @@ class SubscriptionIndex:
             _follow([(self._root.tokens[row[0]], 1)], row, found, UNLIMITED)
         allowed = Node()
         for entry in sorted(chain.from_iterable(found), key=_serial):
-            if not entry.is_of_client if subject.startswith(FOR_MQTT) else entry.is_of_server:
+            if not entry.is_of_client if is_for_mqtt(subject) else entry.is_of_server:
                 allowed.add(entry)
         return _merge([allowed])
 
@@ -288,7 +286,7 @@ class SubscriptionIndex:
         """The same as :meth:`match`, in steps."""
         if has_empty_token(subject):
             return NOTHING
-        if subject.startswith((CONSENSUS, FOR_MQTT) if self.is_system else FOR_MQTT):
+        if is_for_mqtt(subject) or (self.is_system and subject.startswith(CONSENSUS)):
             return self._match_for_servers(subject)
         found = [self._literals[subject]] if subject in self._literals else []
         paths, row, newest = [(self._root, 0)], subject.split(b"."), self._newest

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.errors import ClientFault, PublishPermissionViolation, ReplyPermissionViolation
 from pubsub.interfaces import ILink, PeerKind
+from pubsub.plugin_objects import is_accepted
 from pubsub.router.python.backlog import deliver_long, match_and_deliver
 from pubsub.router.python.delivery import deliver_at_once, traced_payload
 from pubsub.router.python.gateway_replies import (
@@ -15,7 +16,7 @@ from pubsub.router.python.gateway_replies import (
     lacks_interest,
     send_gateway_reply,
 )
-from pubsub.router.python.index import CONSENSUS, FOR_MQTT, UNLIMITED, LongMatching
+from pubsub.router.python.index import CONSENSUS, UNLIMITED, LongMatching
 from pubsub.router.python.latency_tracking import is_tracked, track_answer
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
@@ -23,6 +24,7 @@ from pubsub.router.python.message_traces import names_trace, publish_traced, unt
 from pubsub.router.python.no_responders import notify_no_responders
 from pubsub.router.python.prefixes import without_prefix
 from pubsub.router.python.verbs import write_ok
+from pubsub.router.reserved import is_for_mqtt
 from pubsub.values.links import COUNTED, LIMITED, SERVER
 
 if TYPE_CHECKING:
@@ -43,7 +45,7 @@ _GATEWAY_REPLIES = (b"_GR_.", b"$GR.")
 
 #: Reply subjects that only servers may use: those of service imports, of JetStream (the answer to a
 #: request must not be another request), of consensus groups, of MQTT and of gateways.
-RESERVED_REPLIES = (b"_R_.", b"$JS.", CONSENSUS, FOR_MQTT, *_GATEWAY_REPLIES)
+RESERVED_REPLIES = (b"_R_.", b"$JS.", CONSENSUS, b"$MQTT.", *_GATEWAY_REPLIES)
 
 #: Answers of services: other servers may always publish them, since these subjects cannot be
 #: guessed.
@@ -161,9 +163,10 @@ def admit(link: Link, message: Message, payload: bytes) -> bool:
     hook = link.router.hook
     if hook is not None and link.capabilities & LIMITED:
         cut = message.header_size
-        return hook.publishing(
+        result = hook.publishing(
             cast(ILink, link), message.subject, message.reply, payload[:cut], payload[cut:]
         )
+        return result is True or is_accepted(result)
     return True
 
 
@@ -232,12 +235,14 @@ def is_reserved(link: Link, subject: bytes) -> bool:
     """Whether only servers may publish on ``subject``."""
     if not link.capabilities & LIMITED:
         return False
-    if subject.startswith(FOR_MQTT):
+    if is_for_mqtt(subject):
         return not subject.startswith(b"$MQTT.pub.")
     return _is_gateway_reply(subject) or subject.startswith(CONSENSUS)
 
 
 def _is_reserved_reply(reply: bytes) -> bool:
+    if reply.startswith(b"$MQTT."):
+        return is_for_mqtt(reply)
     return reply.startswith(RESERVED_REPLIES) and reply not in _GATEWAY_REPLIES
 
 

@@ -15,9 +15,9 @@ from pubsub.errors import (
     TooManyTokens,
     go_quote,
 )
-from pubsub.router.python.index import FOR_MQTT
 from pubsub.router.python.message import Message, parse_hpub, parse_pub, parse_size, split_fields
 from pubsub.router.python.server_lines import parse_routed
+from pubsub.router.reserved import is_for_mqtt
 from pubsub.router.subjects import is_valid_literal, token_count
 from pubsub.values.links import LIMITED
 
@@ -76,7 +76,7 @@ def process_sub(link: Link, argument: bytes) -> None:
 def _subscribe(link: Link, subject: bytes, queue: bytes, sid: bytes) -> None:
     allowed = link.subscribe_check is None or link.subscribe_check(subject, queue)
     client = link.capabilities & LIMITED
-    if not allowed or (client and (queue == _SYSTEM_GROUP or subject.startswith(FOR_MQTT))):
+    if not allowed or (client and (queue == _SYSTEM_GROUP or is_for_mqtt(subject))):
         link.handler.fault(SubscriptionPermissionViolation(subject, queue))
         return
     most = link.router.settings.max_sub_tokens
