@@ -43,7 +43,7 @@ COMMON_PATTERNS = st.sampled_from(
 )
 PATTERNS = weighted((3, COMMON_PATTERNS), (1, SUBJECTS))
 SIDS = st.sampled_from([b"1", b"2", b"3", b"44"])
-QUEUES = st.sampled_from([b"", b"", b"", b"q", b"q", b"r", b"_sys_"])
+QUEUES = st.sampled_from([b"", b"", b"", b"q", b"q", b"r", b"_sys_", b"_sys_.d"])
 REPLIES = st.sampled_from([b"", b"", b"", b"_INBOX.x.1", b"_INBOX.x.1", b"_R_.x", b"$JS.ACK.y"])
 #: draws that equal 30 select a rare case
 RARELY = st.integers(0, 30)

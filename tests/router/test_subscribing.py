@@ -299,3 +299,9 @@ def test_internal_subscriptions_are_interest(world: World) -> None:
     link.subscribe(b"foo", b"", b"1")
     link.clear_subscriptions()
     assert listener.changes == [("$G", b"foo", b"", 1), ("$G", b"foo", b"", 0)]
+
+
+@pytest.mark.parametrize(("group", "is_refused"), [(b"_sys_.hub", True), (b"_sys_hub", False)])
+def test_clients_cannot_join_the_group_of_a_domain(backend, group, is_refused):
+    world = play(backend, b"SUB foo %b 1\r\n" % group)
+    assert (world.router.subscription_count("$G") == 0) is is_refused

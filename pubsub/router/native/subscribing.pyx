@@ -72,7 +72,7 @@ cdef int subscribe(
         conn.subscribe_check != NULL
         and not (<object>conn.subscribe_check)(<bytes>subject[:slen], <bytes>queue[:qlen])
     ) or (conn.capabilities & LIMITED and (
-        (qlen == 5 and memcmp(queue, b"_sys_", 5) == 0)
+        (qlen >= 5 and memcmp(queue, b"_sys_", 5) == 0 and (qlen == 5 or queue[5] == c'.'))
         or is_for_mqtt(subject, slen)
     )):
         report_fault(conn, errors.SubscriptionPermissionViolation(subject[:slen], queue[:qlen]))

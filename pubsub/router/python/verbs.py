@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ARGUMENT_VERBS", "LINE_VERBS", "write_ok"]
 
-#: The queue group of servers, which clients must not join.
+#: The queue group of servers, which clients must not join. A dot and a domain may follow.
 _SYSTEM_GROUP = b"_sys_"
 
 
@@ -76,7 +76,8 @@ def process_sub(link: Link, argument: bytes) -> None:
 def _subscribe(link: Link, subject: bytes, queue: bytes, sid: bytes) -> None:
     allowed = link.subscribe_check is None or link.subscribe_check(subject, queue)
     client = link.capabilities & LIMITED
-    if not allowed or (client and (queue == _SYSTEM_GROUP or is_for_mqtt(subject))):
+    is_of_servers = queue.partition(b".")[0] == _SYSTEM_GROUP
+    if not allowed or (client and (is_of_servers or is_for_mqtt(subject))):
         link.handler.fault(SubscriptionPermissionViolation(subject, queue))
         return
     most = link.router.settings.max_sub_tokens
