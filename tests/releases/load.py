@@ -1,0 +1,153 @@
+"""Clients that keep a cluster busy through restarts, and check each answer as it arrives."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from itertools import count, cycle
+from typing import Any
+
+from tests.mqtt.device import Nats
+from tests.patience import PATIENCE, wait_for
+
+KEYS = 5
+#: seconds after which a client repeats a request on the next server
+_TIMEOUT = 2.0
+_INBOXES = count()
+_STREAMS = {
+    "JOBS": {"subjects": ["jobs.*"], "retention": "workqueue"},
+    "LOG": {"subjects": ["log"]},
+    "MEMORY": {"subjects": ["memory"], "storage": "memory", "max_msgs": 50},
+    "KV_b": {"subjects": ["$KV.b.>"], "max_msgs_per_subject": 2, "allow_direct": True},
+}
+
+
+class Caller:
+    """Repeats each request until a server answers it."""
+
+    def __init__(self, ports: Sequence[int]) -> None:
+        self._ports = cycle(ports)
+        self._client: Nats | None = None
+        self._inbox = ""
+
+    def close(self) -> None:
+        if self._client is not None:
+            self._client.close()
+        self._client = None
+
+    def attempt(
+        self, subject: str, body: object = None, headers: str = ""
+    ) -> tuple[str, Any] | None:
+        """Return the reply subject and the JSON of the answer; ``None`` for a status or silence."""
+        with suppress(OSError, ValueError, AssertionError):
+            if self._client is None:
+                self._client, self._inbox = Nats(next(self._ports)), f"_INBOX.c.{next(_INBOXES)}"
+                self._client.socket.settimeout(_TIMEOUT)
+                self._client.subscribe(self._inbox)
+            payload = b"" if body is None else json.dumps(body).encode()
+            self._client.publish(subject, payload, self._inbox, headers)
+            _, reply, head, payload = self._client.receive()
+            if not head.startswith(b"NATS/1.0 "):
+                return reply, json.loads(payload or b"{}")
+        self.close()
+        time.sleep(0.05)
+        return None
+
+    def ask(self, subject: str, body: object = None, headers: str = "") -> Any:
+        deadline = time.monotonic() + PATIENCE
+        while (answer := self.attempt(subject, body, headers)) is None:
+            assert time.monotonic() < deadline, f"{subject} has no answer"
+        return answer[1]
+
+    def api(self, subject: str, **fields: object) -> Any:
+        answer = self.ask(f"$JS.API.{subject}", fields or None)
+        assert "error" not in answer, (subject, answer)
+        return answer
+
+
+class Load:
+    """Each message has its own sequence as payload and id, so any loss or repetition shows.
+
+    :ivar done: by stream, the last acknowledged sequence; by consumer, the number of messages.
+    """
+
+    def __init__(self, ports: Sequence[int]) -> None:
+        self.done = dict.fromkeys([*_STREAMS, "JOBS.c", "LOG.c"], 0)
+        self._ports, self._publishes, self._consumes = ports, True, True
+        #: by key, the last job
+        self._jobs = {seq % KEYS: seq - KEYS for seq in range(1, KEYS + 1)}
+        self._seen: dict[str, set[int]] = {"JOBS.c": set(), "LOG.c": set()}
+        with closing(Caller(ports)) as caller:
+            for name, config in _STREAMS.items():
+                caller.api(f"STREAM.CREATE.{name}", name=name, num_replicas=3, **config)
+            plain = {"durable_name": "c", "ack_policy": "explicit", "ack_wait": 10**9}
+            in_order = {**plain, "metadata": {"pubsub.max_ack_pending_per_key": "1"}}
+            for name, consumer in ("LOG", plain), ("JOBS", in_order):
+                caller.api(f"CONSUMER.CREATE.{name}.c", stream_name=name, config=consumer)
+        self._pool = ThreadPoolExecutor(len(self.done))
+        self._work = {name: self._pool.submit(self._run, name) for name in self.done}
+
+    def _run(self, name: str) -> None:
+        with closing(Caller(self._ports)) as caller:
+            while self._publishes if name in _STREAMS else self._consumes:
+                (self._publish if name in _STREAMS else self._consume)(caller, name)
+
+    def _publish(self, caller: Caller, name: str) -> None:
+        seq = self.done[name] + 1
+        subject = {"JOBS": f"jobs.{seq % KEYS}", "KV_b": f"$KV.b.{seq % KEYS}"}.get(name)
+        headers = f"Nats-Msg-Id: {seq}"
+        if name == "KV_b":
+            headers += f"\r\nNats-Expected-Last-Subject-Sequence: {max(seq - KEYS, 0)}"
+        answer = caller.ask(subject or name.lower(), seq, headers)
+        # the repetition of an update fails its condition
+        is_repeated = answer.get("error", {}).get("description") == f"wrong last sequence: {seq}"
+        assert answer["seq"] == seq or is_repeated, (seq, answer)
+        if name == "KV_b":
+            assert caller.ask(f"$JS.API.DIRECT.GET.KV_b.{subject}") == seq
+        self.done[name] = seq
+        time.sleep(0.01)
+
+    def _consume(self, caller: Caller, name: str) -> None:
+        got = caller.attempt(f"$JS.API.CONSUMER.MSG.NEXT.{name}", {"expires": 5 * 10**8})
+        if got is None:
+            return
+        reply, seq = got
+        assert seq not in self._seen[name], f"{name} has forgotten the acknowledgement of {seq}"
+        if name == "JOBS.c":
+            assert seq == self._jobs[seq % KEYS] + KEYS, (seq, self._jobs)
+            self._jobs[seq % KEYS] = seq
+        # Some stay unacknowledged at first, so that later messages of their key have to wait.
+        if seq % 50 == 0 and reply.split(".")[-5] == "1":
+            self._jobs[seq % KEYS] -= KEYS * (name == "JOBS.c")
+            return
+        caller.ask(reply)
+        self._seen[name].add(seq)
+        self.done[name] += 1
+
+    def _wait(self, condition: Callable[[], bool]) -> None:
+        def holds() -> bool:
+            for work in self._work.values():
+                if work.done():
+                    work.result()
+            return condition()
+
+        wait_for(holds, f"progress after {self.done}")
+
+    def advance(self, messages: int) -> None:
+        """Wait until each client has got on by so many."""
+        goal = {name: number + messages for name, number in self.done.items()}
+        self._wait(lambda: all(self.done[name] >= goal[name] for name in goal))
+
+    def finish(self) -> None:
+        """Publish no more, and wait until all messages are consumed."""
+        self._publishes = False
+        for name in _STREAMS:
+            self._work[name].result()
+        self._wait(lambda: all(self.done[name] == self.done[name[:-2]] for name in self._seen))
+
+    def close(self) -> None:
+        self._publishes = self._consumes = False
+        self._pool.shutdown()

@@ -1,0 +1,174 @@
+"""A busy cluster of the previous release is upgraded one server at a time.
+
+``PUBSUB_PREVIOUS`` is the path of that release's ``pubsub-server``. Without it, the release is
+built from the history of the repository, with its Raft library and no compiled modules.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing
+from itertools import count
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from pubsub.testing.child import OWN_COMMAND, ServerFailed
+from pubsub.testing.cluster import ChildCluster, ClusterServer
+from pubsub.values.levels import LEVEL, LEVEL_1
+from tests.consensus.kit import needs_engine
+from tests.mqtt.device import Device
+from tests.mqtt.fleet import Fleet
+from tests.patience import wait_for
+from tests.releases.load import Caller, Load
+
+pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
+
+PREVIOUS, PREVIOUS_LEVEL = "7773f4eb", LEVEL_1
+ROOT = Path(__file__).parents[2]
+#: a server logs these when it cannot read what another one has sent, or what it has stored
+_MISREAD = re.compile(
+    r".*(differs from its leader|cannot be applied|unreadable|is rebuilt|malformed|damaged).*"
+)
+
+
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory: pytest.TempPathFactory) -> Sequence[str]:
+    """The command that runs the previous release."""
+    if given := os.environ.get("PUBSUB_PREVIOUS"):
+        return ["env", "-u", "PYTHONPATH", given]
+    tree = tmp_path_factory.mktemp("previous")
+    git = ["env", "git", "-C", str(ROOT), "archive", PREVIOUS]
+    archive = subprocess.run(git, capture_output=True, check=False)
+    if archive.returncode or not shutil.which("go"):
+        pytest.skip(f"needs Go and a clone with the commit {PREVIOUS}, or PUBSUB_PREVIOUS")
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tree, check=True)
+    build = ["env", "CGO_ENABLED=1", "go", "build", "-buildmode=c-shared", "-trimpath"]
+    subprocess.run([*build, "-o", "libraft.so"], cwd=tree / "pubsub/consensus/engine", check=True)
+    return ["env", f"PYTHONPATH={tree}", "PUBSUB_NO_EXTENSIONS=1", *OWN_COMMAND]
+
+
+def level_of(server: ClusterServer) -> int | None:
+    """The level of the cluster, if the server shows one."""
+    with urlopen(f"{server.http_url}/metrics") as answer:
+        found = re.search(rb"(?m)^pubsub_meta_level\S* (\d+)", answer.read())
+    return int(found[1]) if found else None
+
+
+class Upgrade:
+    """A cluster with its clients."""
+
+    def __init__(self, cluster: ChildCluster, stack: ExitStack) -> None:
+        self.cluster, self._numbers = cluster, count()
+        for server in cluster.servers:
+            path = server.directory / "server.conf"
+            path.write_text(path.read_text().replace(":-1", f":{server.mqtt_port}"))
+        for name, qos in ("once", 2), ("often", 1):
+            device = Device(cluster.servers[0].mqtt_port).connect(name, clean=False)
+            assert device.subscribe("t", options=qos) == [qos]
+            device.leave()
+        ports = [server.port for server in cluster.servers]
+        self.caller = stack.enter_context(closing(Caller(ports)))
+        self.load = stack.enter_context(closing(Load(ports)))
+        ports = [server.mqtt_port for server in cluster.servers]
+        self.fleet = stack.enter_context(closing(Fleet(ports, ["once", "often"])))
+
+    def work(self) -> None:
+        """Wait for progress of all clients; create, fill and scale a stream, and erase in it."""
+        self.load.advance(30)
+        self.fleet.advance(30)
+        caller, name = self.caller, f"NEW{next(self._numbers)}"
+        is_whole = all(server.running for server in self.cluster.servers)
+        caller.close()
+        caller.api(f"STREAM.CREATE.{name}", name=name, num_replicas=2 if is_whole else 3)
+        for seq in (1, 2):
+            assert caller.ask(name, seq, f"Nats-Msg-Id: {seq}")["seq"] == seq
+        caller.ask(f"$JS.API.STREAM.MSG.DELETE.{name}", {"seq": 1})
+        if is_whole:
+            caller.api(f"STREAM.UPDATE.{name}", name=name, num_replicas=3)
+            self.cluster.wait_until_ready()
+
+    def replace(self, server: ClusterServer, command: Sequence[str], *, wipe: bool = False) -> None:
+        """Stop a server, let it miss some work, and start a release in its place."""
+        server.stop()
+        self.work()
+        if wipe:
+            shutil.rmtree(server.directory / "jetstream")
+        server._command = command
+        server.start()
+        self.cluster.wait_until_ready()
+
+    def lead(self, server: ClusterServer) -> None:
+        """Let a server lead all streams."""
+
+        def leads(name: str) -> bool:
+            body = {"placement": {"preferred": server.name}}
+            self.caller.ask(f"$JS.API.STREAM.LEADER.STEPDOWN.{name}", body)
+            return self.cluster.leader(name) is server
+
+        for name in self.caller.api("STREAM.NAMES")["streams"]:
+            wait_for(lambda name=name: leads(name), f"the move of {name}")  # type: ignore[misc]
+
+    def check(self) -> None:
+        """Each replica has all that was acknowledged, and each client has got it."""
+        self.load.finish()
+        self.fleet.finish()
+        got, sent = self.fleet.received, [*range(self.fleet.published)]
+        wait_for(lambda: all(sent[-1] in each for each in got.values()), "the last delivery")
+        assert got["once"] == [*dict.fromkeys(got["often"])] == sent
+        done = self.load.done
+        kept = {"JOBS": 0, "LOG": done["LOG"], "MEMORY": 50, "KV_b": 10}
+        expected = {name: (done[name], number) for name, number in kept.items()}
+        expected |= {f"NEW{number}": (2, 1) for number in range(next(self._numbers))}
+        for server in self.cluster.servers:
+            self.lead(server)
+            states = {name: self.caller.api(f"STREAM.INFO.{name}")["state"] for name in expected}
+            assert {key: (it["last_seq"], it["messages"]) for key, it in states.items()} == expected
+            assert [found[0] for found in _MISREAD.finditer(server.log)] == []
+
+
+@pytest.fixture
+def upgrade(tmp_path: Path, previous: Sequence[str]) -> Iterator[Upgrade]:
+    config = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
+    with ChildCluster(tmp_path, config, command=previous) as cluster, ExitStack() as stack:
+        yield Upgrade(cluster, stack)
+
+
+def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str]) -> None:
+    one, two, three = upgrade.cluster.servers
+    assert level_of(one) is None
+    # a server can go back, also after it has led
+    for command in (OWN_COMMAND, previous, OWN_COMMAND):
+        upgrade.replace(one, command)
+        upgrade.lead(one)
+        upgrade.work()
+    # each release copies all streams from the other
+    upgrade.lead(one)
+    upgrade.replace(three, previous, wipe=True)
+    upgrade.lead(three)
+    upgrade.replace(two, OWN_COMMAND, wipe=True)
+    upgrade.lead(two)
+    upgrade.work()
+    assert level_of(one) == level_of(two) == PREVIOUS_LEVEL
+    upgrade.replace(three, OWN_COMMAND)
+    wait_for(lambda: {*map(level_of, (one, two, three))} == {LEVEL}, "the next level")
+    upgrade.work()
+
+    # the previous release is kept out now, with its store or without
+    with pytest.raises(ServerFailed, match=r"later (release|version)"):
+        upgrade.replace(three, previous)
+    store = three.directory / "jetstream"
+    kept = store.rename(three.directory / "kept")
+    three.start()
+    wait_for(lambda: "server n3 cannot take part" in one.log and "is suspended" in three.log)
+    upgrade.load.advance(30)
+    three.stop()
+    shutil.rmtree(store)
+    kept.rename(store)
+    upgrade.replace(three, OWN_COMMAND)
+    upgrade.check()

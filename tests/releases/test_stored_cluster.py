@@ -1,0 +1,93 @@
+"""A cluster goes on with the files of an earlier release: Raft logs, catalog, ids of removed
+messages, marks of keys and MQTT sessions. ``tests/testdata/stores/write_cluster.py`` wrote them."""
+
+from __future__ import annotations
+
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pubsub.values.levels import LEVEL
+from tests.consensus.kit import needs_engine
+from tests.jetstream.catalog.kit import health
+from tests.mqtt.device import PUBLISH, text
+from tests.simulation.cluster import Cluster
+from tests.simulation.mqtt.connection import MqttConnection
+
+pytestmark = needs_engine
+
+STORES = Path(__file__).parents[1] / "testdata/stores"
+
+
+@pytest.fixture(params=sorted(each.name for each in STORES.glob("cluster-*.tar.gz")))
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    with Cluster(seed=2, more="mqtt { port: 1883 }", start=False) as cluster:
+        with tarfile.open(STORES / request.param) as archive:
+            for member in archive:
+                name, _, path = member.name.partition("/")
+                disk, file = cluster[name].disk, archive.extractfile(member)
+                if file is not None:
+                    disk.replace(f"/{path}", file.read())
+                elif not disk.is_directory(f"/{path}"):
+                    disk.make_directory(f"/{path}")
+        for machine in cluster:
+            machine.disk.sync_all()
+        cluster.advance(60)
+        yield cluster
+
+
+def _start(cluster: Cluster) -> None:
+    for machine in cluster:
+        machine.restart()
+    cluster.settle()
+    cluster.advance(4)
+    assert [(health(each), each.meta.level) for each in cluster] == [("", LEVEL)] * 3
+
+
+def _mqtt(cluster: Cluster, name: str, *packets: tuple[int, bytes]) -> list[bytes]:
+    """Resume a session, and send packets; return the payloads that arrive with QoS 1."""
+    got: list[tuple[int, bytes]] = []
+    hello = text("MQTT") + b"\x04\xc0\0\0" + text(name) + text("A") + text("secret")
+    device = MqttConnection(cluster["n2"], hello, lambda *packet: got.append(packet))
+    assert cluster.until(got.copy)[0] == (0x20, b"\1\0"), "the session is present"
+    for packet in packets:
+        device.send(*packet)
+        cluster.advance(0.1)
+    cluster.advance(0.3)
+    device.leave(silently=False)
+    return [body[body[1] + 4 :] for first, body in got if first >> 4 == PUBLISH]
+
+
+def test_keys_keep_their_order_and_ids_stay_known(cluster: Cluster) -> None:
+    client = cluster.client()
+    # The second round reads what this release has made of the state.
+    for acknowledged, free, waiting in (([], [b"5"], 3), ([1], [b"2"], 2)):
+        _start(cluster)
+        for name in ("STORED", "LOGGED"):
+            answer = client.publish(f"{name}.c", b"", "Nats-Msg-Id: 6")
+            assert (answer["seq"], answer.get("duplicate")) == (6, True)
+            assert client.request(f"CONSUMER.INFO.{name}.c")["num_pending"] == waiting
+            for seq in acknowledged:
+                assert client.send(f"$JS.ACK.{name}.c.1.{seq}.{seq}.0.0")
+            got = client.pull({"batch": 5}, stream=name)
+            cluster.advance(0.5)
+            assert [each.payload for each in got] == free
+
+
+def test_mqtt_sessions_go_on(cluster: Cluster) -> None:
+    _start(cluster)
+    for name in ("STORED", "LOGGED"):
+        topic = text(f"to/{name}")
+        repeated = (0x3C, topic + b"\0\2once"), (0x62, b"\0\2")
+        _mqtt(cluster, f"{name}-sender", *repeated, (0x32, topic + b"\0\3new"))
+        assert _mqtt(cluster, name) == [b"in flight", b"retained", b"once", b"new"]
+        assert _mqtt(cluster, f"{name}-sender", (0x82, b"\0\1" + topic + b"\1")) == [b"retained"]
+
+
+def test_some_messages_are_only_in_the_raft_logs(cluster: Cluster) -> None:
+    """Otherwise the other tests would not show that those are read."""
+    files = [(path, file) for each in cluster for path, file in each.disk.tree.items() if file]
+    places = {path.split("/")[3] for path, file in files if b"LOGGED.c" in file.data}
+    assert places == {"raft"}

@@ -1,0 +1,69 @@
+"""Writes the stores of a simulated cluster after a power cut, with the code of a release. Run it in
+a built checkout of that release::
+
+    PYTHONPATH=. .venv/bin/python /path/to/write_cluster.py /path/to/NAME.tar.gz
+
+=========  ========
+NAME       COMMIT
+=========  ========
+cluster-1  7773f4eb
+=========  ========
+
+The servers restart once, so one part of the state is in their stores, and one only in their Raft
+logs. ``tests/releases/test_stored_cluster.py`` says what they have.
+"""
+
+import io
+import sys
+import tarfile
+
+from tests.mqtt.device import text
+from tests.simulation.cluster import Cluster
+from tests.simulation.mqtt.connection import MqttConnection
+
+
+def mqtt(cluster, name, *packets):
+    """Send packets in a persistent session of MQTT 3.1.1, and acknowledge nothing."""
+    got, hello = [], text("MQTT") + b"\x04\xc0\0\0" + text(name) + text("A") + text("secret")
+    device = MqttConnection(cluster["n1"], hello, lambda *packet: got.append(packet))
+    cluster.until(lambda: got)
+    for packet in packets:
+        device.send(*packet)
+        cluster.advance(0.1)
+    device.leave(silently=False)
+
+
+def fill(cluster, name):
+    client = cluster.client()
+    client.stream(name, retention="workqueue")
+    for number, key in enumerate("aaabbc", 1):
+        client.publish(f"{name}.{key}", b"%d" % number, f"Nats-Msg-Id: {number}")
+    in_order = {"pubsub.max_ack_pending_per_key": "1"}
+    client.consumer(stream=name, metadata=in_order, ack_wait=3600 * 10**9)
+    pulled = client.pull({"batch": 3}, stream=name)
+    cluster.until(lambda: len(pulled) == 3)
+    for message in pulled[1:]:
+        client.send(message.reply)
+    topic = text(f"to/{name}")
+    mqtt(cluster, name, (0x82, b"\0\1" + topic + b"\1"), (0x32, topic + b"\0\2in flight"))
+    mqtt(cluster, f"{name}-sender", (0x33, topic + b"\0\1retained"), (0x34, topic + b"\0\2once"))
+
+
+with Cluster(more="mqtt { port: 1883 }") as cluster, tarfile.open(sys.argv[1], "w:gz") as archive:
+    fill(cluster, "STORED")
+    for machine in cluster:
+        machine.stop()
+    cluster.until(lambda: not any(each.is_up for each in cluster))
+    for machine in cluster:
+        machine.start()
+    cluster.settle()
+    cluster.advance(3)
+    fill(cluster, "LOGGED")
+    for machine in cluster:
+        machine.power_cut()
+        for path, file in sorted(machine.disk.tree.items()):
+            member = tarfile.TarInfo(machine.name + path)
+            member.type = tarfile.DIRTYPE if file is None else tarfile.REGTYPE
+            data = b"" if file is None else bytes(file.data)
+            member.size = len(data)
+            archive.addfile(member, io.BytesIO(data))
