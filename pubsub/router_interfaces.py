@@ -115,6 +115,21 @@ class IRouterExtras(Interface):
         """The same in bounded time: ``None`` if there are more than ``most``, or if matching takes
         long."""
 
+    def has_interest(
+        account: str, subject: bytes, queue: bytes = b"", services: bool = True
+    ) -> bool:
+        """Whether anybody listens on ``subject``, as far as this server knows; also True if finding
+        out would take long. An :class:`ISubscriptionListener` learns of changes.
+
+        Subscribers count wherever they are: here, at other workers, servers, leaf nodes and
+        clusters, and in accounts that import the stream. So do a cluster in optimistic mode that
+        has not refused the subject, and one whose request with this reply subject has just
+        arrived. The reply subject of an imported request has the interest of the requester's own.
+
+        :param queue: count only the members of this queue group.
+        :param services: whether the import of a service counts, with or without a responder.
+        """
+
 
 class ILinkExtras(Interface):
     """The members of an :class:`ILink` that are optional if its router lacks one of
@@ -461,7 +476,7 @@ class IOutlet(Interface):
         """
 
     def has_interest(subject: bytes, queue: bytes = b"") -> bool:
-        """Whether a subject has subscriptions; also True if finding out would take long.
+        """Whether anybody listens: see :meth:`IRouterExtras.has_interest`.
 
         :param queue: count only the members of this queue group.
         """
@@ -602,7 +617,12 @@ class IInterestListener(Interface):
 
 
 class ISubscriptionListener(Interface):
-    """Is notified of each change of subscriptions, to announce it to other servers."""
+    """Is notified of each change of subscriptions, to announce it to other servers.
+
+    A listener may also have ``reach_changed(account)``. It is called when the imported services of
+    an account have changed, and with ``None`` when gateways or their modes have: then
+    :meth:`IRouterExtras.has_interest` may have other results with the same subscriptions.
+    """
 
     def subscription_changed(
         link: ILink | None, account: str, subject: bytes, queue: bytes, change: int, origin: bytes

@@ -165,6 +165,10 @@ class JetStreamAccount:
         """The handler of the link that sent the current request."""
         return self._router.requester()
 
+    def has_interest_in(self, account: str, subject: bytes) -> bool:
+        """Whether anybody listens on a subject of another account."""
+        return self._router.has_interest(account, subject)
+
     def is_subscribed(self, subject: bytes) -> bool:
         """Whether there is a subscription to exactly that subject, or very many that match it."""
         found = self._router.few_matching(self.name, subject, most=256)

@@ -347,7 +347,7 @@ class HostedStream:
     def _pull(self, consumer: Consumer, message: InternalMessage) -> None:
         level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None
         if not level or read_number(level) <= API_LEVEL:
-            consumer.pull_requested(message.reply, message.payload)
+            consumer.pull_requested(message.reply, message.payload, message.headers)
         elif message.reply:
             self._client.publish(message.reply, b"", headers=status(412, "Required Api Level"))
 
@@ -447,7 +447,7 @@ def _leave(client: IInternalClient, sids: list[bytes]) -> None:
 
 
 def _acknowledge(consumer: Consumer, message: InternalMessage) -> Steps[None] | None:
-    return consumer.acknowledged(message.subject, message.reply, message.payload)
+    return consumer.acknowledged(message.subject, message.reply, message.payload, message.headers)
 
 
 def _flow_control(consumer: Consumer, message: InternalMessage) -> Steps[None] | None:

@@ -31,6 +31,8 @@ class InterestObservers:
         #: the changes whose observers are not notified yet
         self._changes: deque[tuple[Iterable[InterestObserver], int]] = deque()
         self._busy = False
+        #: whether one of the changes is that of :meth:`reach_changed`
+        self._asks_all = False
 
     def add(self, subject: str, observer: InterestObserver) -> None:
         """Notify an observer of changes from now on."""
@@ -46,8 +48,21 @@ class InterestObservers:
         :param change: the number of new subscriptions, negative for removed ones.
         """
         observers = dict.fromkeys(self._observers.overlapping(subject))
-        if not observers:
-            return
+        if observers:
+            self._add_change(observers, change)
+
+    def reach_changed(self) -> None:
+        """Notify all observers with the change 0: imports or gateways have changed. A cluster in
+        optimistic mode causes this for each subject that it refuses, so calls are combined."""
+        if not self._asks_all and any(True for _ in self._observers.overlapping(">")):
+            self._asks_all = True
+            self._add_change(self._all(), 0)
+
+    def _all(self) -> Iterable[InterestObserver]:
+        self._asks_all = False
+        yield from dict.fromkeys(self._observers.overlapping(">"))
+
+    def _add_change(self, observers: Iterable[InterestObserver], change: int) -> None:
         self._changes.append((observers, change))
         if not self._busy:
             self._busy = True

@@ -139,6 +139,9 @@ class IStreamAccount(Interface):
     failed = Attribute("set[str]: the names of the streams in which a commit has failed")
     open_batches = Attribute("OpenBatches: those of all streams of the server")
 
+    def has_interest_in(account: str, subject: bytes) -> bool:
+        """Whether anybody listens on a subject of another account."""
+
     def selecting(subject: str) -> set[str]:
         """The names of the streams that can store a message with a subject."""
 

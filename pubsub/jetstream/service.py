@@ -487,6 +487,12 @@ class JetStream:
         elif change > 0 and account != self._server.system_account:
             self._owners.fetch_once(account)
 
+    def reach_changed(self, account: str | None) -> None:
+        """Let one account, or all, look again who listens."""
+        for name in [*self.accounts] if account is None else [account]:
+            if name in self.accounts and self._is_open:
+                self.accounts[name].interest.reach_changed()
+
     def close(self) -> Deferred[None]:
         """Answer no more requests, and stop all streams. The Deferred fires when everything is on
         disk, and the publishers have their acknowledgements."""

@@ -13,8 +13,6 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
-from pubsub.router.internal import has_interest
-
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
     from pubsub.parts.access import ServerAccess
@@ -25,8 +23,7 @@ __all__ = ["AccountAnnouncements"]
 _SUBJECT = b"$JS.ACCOUNT.FETCH"
 #: Maximum seconds that a client waits; by default, it has two to authenticate.
 _PATIENCE = 0.75
-#: How often, and after how many seconds, the subscriptions are looked for. Those behind a gateway
-#: cannot be seen, so they get all of this time.
+#: How often, and after how many seconds, the subscriptions are looked for.
 _CHECKS, _PAUSE = 40, 0.005
 
 
@@ -71,7 +68,7 @@ class AccountAnnouncements:
 
     def _await_interest(self, _: object, name: str, checks: int) -> Deferred[None] | None:
         """The subscriptions of the account come on another connection than the answer."""
-        if not checks or has_interest(self._router, name, b"$JS.API.INFO"):
+        if not checks or self._router.has_interest(name, b"$JS.API.INFO", services=False):
             return None
         later: Deferred[None] = deferLater(self._clock, _PAUSE)
         return later.addCallback(self._await_interest, name, checks - 1)

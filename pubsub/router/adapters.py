@@ -7,8 +7,10 @@ pay for an adapter.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, cast
 
+from pubsub.router.subjects import is_subset
 from pubsub.router_interfaces import ILinkExtras, ILinkHandlerExtras, IRouterExtras
 
 if TYPE_CHECKING:
@@ -27,6 +29,8 @@ __all__ = ["complete_handler", "complete_router", "missing_members"]
 
 _HANDLER_EXTRAS = tuple(ILinkHandlerExtras.names())
 _LINK_EXTRAS = tuple(ILinkExtras.names())
+#: The subscriptions that are compared with a subject, in a millisecond; more count as interest.
+_COMPARED = 256
 
 
 def missing_members(router: object) -> list[str]:
@@ -115,16 +119,18 @@ class _Listener:
 
 class _Router(_Adapter):
     _listeners: list[_Listener]
+    _gateways: list[ILink]
 
     def __init__(self, inner: object) -> None:
         super().__init__(inner)
-        vars(self)["_listeners"] = []
+        vars(self).update(_listeners=[], _gateways=[])
 
     def attach(self, handler: ILinkHandler, kind: PeerKind, cid: int, account: str) -> object:
         link = self.inner.attach(handler, kind, cid, account)
         return link if all(hasattr(link, name) for name in _LINK_EXTRAS) else _Link(link)
 
     def use_gateways(self, names: GatewayNames, links: Sequence[ILink]) -> None:
+        self._gateways[:] = links
         self.inner.use_gateways(names, [_own(link) for link in links])
 
     def expire_responses(self) -> Steps[int]:
@@ -146,6 +152,24 @@ class _Router(_Adapter):
     ) -> Sequence[SubscriptionInfo] | None:
         found: Sequence[SubscriptionInfo] = self.inner.matching(account, subject)
         return found if len(found) <= most else None
+
+    def _without_has_interest(
+        self, account: str, subject: bytes, queue: bytes = b"", services: bool = True
+    ) -> bool:
+        """Imported services cannot be seen, and the requesters behind them count as present."""
+        near = self.few_matching(account, subject, _COMPARED)
+        if near is None or any(queue in (b"", each.queue) for each in near):
+            return True
+        links = [link for link in self._gateways if not link.closed]
+        presumptions = filter(None, (link.peer.presumed for link in links))
+        if subject.startswith(b"_R_.") or any(each(account, subject) for each in presumptions):
+            return True
+        far = [*islice(chain.from_iterable(link.each_subscription() for link in links), _COMPARED)]
+        return len(far) == _COMPARED or any(
+            is_subset(subject, each.subject)
+            for each in far
+            if each.account == account and queue in (b"", each.queue)
+        )
 
     def _without_relay(self, link: ILink, data: bytes, messages: int, size: int) -> None:
         link.write(data)

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from pubsub.errors import ClientFault
     from pubsub.steps import Slices, Steps
 
-__all__ = ["BacklogPace", "BatchClient", "InternalClient", "MessageSink", "has_interest"]
+__all__ = ["BacklogPace", "BatchClient", "InternalClient", "MessageSink"]
 
 #: headers, and no limits on the size of messages or the number of subscriptions
 _OPTIONS = LinkOptions(
@@ -49,17 +49,6 @@ _OPTIONS = LinkOptions(
 )
 #: The number of random bytes in the inbox of a client.
 _SECRET = 8
-#: Up to this number of subscriptions are checked; those of links that are closing do not count.
-_SOME = 16
-
-
-def has_interest(router: IRouter, account: str, subject: bytes, queue: bytes = b"") -> bool:
-    """Whether a subject has subscriptions; also True if finding out would take long.
-
-    :param queue: count only the members of this queue group.
-    """
-    found = router.few_matching(account, subject, _SOME)
-    return found is None or (any(each.queue == queue for each in found) if queue else bool(found))
 
 
 class BacklogPace:
@@ -165,8 +154,8 @@ class InternalClient:
             self._router.flush()
 
     def has_interest(self, subject: bytes, queue: bytes = b"") -> bool:
-        """Whether a subject has subscriptions; also True if finding out would take long."""
-        return has_interest(self._router, self._account, subject, queue)
+        """Whether anybody listens, here or elsewhere; also True if finding out would take long."""
+        return self._router.has_interest(self._account, subject, queue)
 
     def waiting_messages(self) -> range:
         """The numbers of the server's messages that later turns deliver in this account."""

@@ -10,8 +10,9 @@ import re
 from collections.abc import Callable
 
 from pubsub.gojson import go_json
+from pubsub.wire.headers import get_header
 
-__all__ = ["describe_requester", "with_requester_info"]
+__all__ = ["describe_requester", "read_requester", "with_reply", "with_requester_info"]
 
 _FIRST_LINE = b"NATS/1.0"
 _BLANK_LINES = (b"\n\r\n", b"\n\n")
@@ -21,6 +22,8 @@ _NAME = b"nats-request-info"
 _SAME = re.compile(rb"\s*nats-request-info\s*:", re.IGNORECASE)
 #: A requester that sends this name more often loses all its headers. Each takes a microsecond.
 _MOST = 100
+#: The longest description that is read: room for a large JWT, and a millisecond to parse.
+_LONGEST = 65536
 
 #: The fields for the location of the requester, in nats-server's order. Without ``share`` they are
 #: at the end.
@@ -51,6 +54,33 @@ def describe_requester(
         known = json.loads(describe(True))
         info |= {name: known[name] for name in _PLACE if name in known}
     return go_json(info)
+
+
+def with_reply(info: bytes, reply: bytes) -> bytes:
+    """A description with the requester's own reply subject, which the import replaces.
+
+    That of a fast batch has its instructions. That of a pull request lets the consumer's server see
+    when the requester has gone, if the import is on another server.
+    """
+    comma = b"," if len(info) > len(b"{}") else b""
+    return b'%b%b"reply":%b}' % (info[:-1], comma, go_json(reply.decode(errors="replace")))
+
+
+def read_requester(reply: bytes, headers: bytes) -> tuple[str, bytes] | None:
+    """The account and the reply subject from :func:`with_reply`, if a message has them.
+
+    :param reply: that of the message. A client can write the header, but not the reply of an
+        import.
+    """
+    text = get_header(headers, b"Nats-Request-Info") if reply.startswith(b"_R_.") else None
+    if text is None or len(text) > _LONGEST or b'"reply"' not in text:
+        return None
+    try:
+        info = json.loads(text)
+        account, own = info["acc"], info["reply"].encode()
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return None
+    return (account, own) if own and isinstance(account, str) else None
 
 
 def with_requester_info(headers: bytes, info: bytes) -> bytes:

@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import go_json
-from pubsub.router.internal import has_interest
 from pubsub.wire.event_ids import EventIds
 from pubsub.wire.gotime import rfc3339
 
@@ -24,21 +23,17 @@ class SystemBus:
 
     :param server: the sending server, which must have a system account.
     :param wall: epoch seconds.
-    :param has_other_clusters: returns whether there are other clusters, whose subscriptions only
-        the router knows.
     """
 
     def __init__(
         self,
         server: IServerAccess,
         wall: Callable[[], float] = time.time,
-        has_other_clusters: Callable[[], bool] = bool,
     ) -> None:
         self.server = server
         self.account: str = server.system_account
         self.client: IInternalClient = server.internal_client(self.account)
         self.now = wall
-        self._has_other_clusters = has_other_clusters
         self.ids = EventIds()
         self._sequence = 0
 
@@ -47,9 +42,7 @@ class SystemBus:
 
         :param account: the account, by default the system account.
         """
-        return self._has_other_clusters() or has_interest(
-            self.server.router, account or self.account, subject.encode()
-        )
+        return self.server.router.has_interest(account or self.account, subject.encode())
 
     def stamp(self) -> dict[str, Any]:
         """Return the sending server, with the number and time of this message (``ServerInfo``)."""

@@ -53,12 +53,7 @@ class SystemServices:
         latency: RemoteLatency,
         wall: Callable[[], float] = time.time,
     ) -> None:
-
-        def has_other_clusters() -> bool:
-            table = measured.gateways.table
-            return table is not None and bool(table.outbound)
-
-        self._bus = SystemBus(server, wall, has_other_clusters)
+        self._bus = SystemBus(server, wall)
         self.tracer = MessageTracer(self._bus, server.accounts.find)
         self._statsz = Statsz(self._bus, measured, figures)
         self._remote_connections = RemoteConnections(self._bus, self._statsz.remotes)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import socket
+import time
 from collections.abc import Callable, Mapping, Sequence
+from itertools import count
 from typing import Any, NamedTuple
 
 #: Maximum seconds for an answer that a server has to give.
 ANSWER_TIMEOUT = 30.0
+_MARKERS = count()
 
 
 class ConnectionFailed(Exception):
@@ -31,6 +34,7 @@ class Connection:
         self._socket = socket.create_connection(("127.0.0.1", port), ANSWER_TIMEOUT)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._lines = self._socket.makefile("rb")
+        self.info = json.loads(self._lines.readline().removeprefix(b"INFO "))
         self._output: list[bytes] = []
         self._pings = 0
         usual = {"verbose": False, "headers": True, "pedantic": False, "no_responders": True}
@@ -73,6 +77,13 @@ class Connection:
         except OSError as error:
             raise ConnectionFailed(f"no answer: {error}") from None
 
+    def take(self, sid: str) -> Received:
+        """Wait for the next message of a subscription, and remove it."""
+        self.read_until(lambda: any(each.sid == sid for each in self.received))
+        message = next(each for each in self.received if each.sid == sid)
+        self.received.remove(message)
+        return message
+
     def close(self) -> None:
         self._lines.close()
         self._socket.close()
@@ -94,3 +105,24 @@ class Connection:
             self.flush()
         elif verb == "-ERR":
             self.received.append(Received("errors", "", "", b"", line.strip().encode()))
+
+
+def await_interest(sender: Connection, receiver: Connection, prefix: str) -> None:
+    """Wait until the sender's server knows all subscriptions that the receiver's has now, and its
+    earlier messages have arrived there. Both travel in order, so a marker shows that.
+
+    :param prefix: of subjects that lead from the sender to the receiver.
+    """
+    subject = f"{prefix}.{next(_MARKERS)}"
+    deadline, pause = time.monotonic() + ANSWER_TIMEOUT, 0.001
+    receiver.write(f"SUB {subject} {subject}")
+    receiver.write(f"UNSUB {subject} 1")
+    receiver.ping()
+    while not any(each.sid == subject for each in receiver.received):
+        if time.monotonic() > deadline:
+            raise ConnectionFailed(f"no message on {subject} arrives")
+        sender.publish(subject, "", b"")
+        sender.flush()
+        time.sleep(pause := min(2 * pause, 0.1))
+        receiver.ping()
+    receiver.take(subject)

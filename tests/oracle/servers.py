@@ -4,23 +4,36 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from pubsub.testing.child import START_TIMEOUT, ChildServer, ServerFailed
+from tests.oracle.connection import Connection
 from tests.oracle.setups import Site
 from tests.ports import free_port
 
 
-class _Server(ChildServer):
-    """A server that can run without compiled modules."""
+class Server(ChildServer):
+    """A server that can run without compiled modules, or with two workers."""
 
     compiled = True
+    has_workers = False
 
     def _environment(self) -> dict[str, str]:
         return super()._environment() | ({} if self.compiled else {"PUBSUB_NO_EXTENSIONS": "1"})
+
+    def is_on_worker(self, cid: int, worker: int) -> bool:
+        """Whether that worker has a client, if there are workers. The streams are on worker 0."""
+        return not self.has_workers or (cid - 1) % 2 == worker
+
+    def connect(self, options: Mapping[str, str], worker: int = 0) -> Connection:
+        while True:
+            connection = Connection(self.port, options)
+            if self.is_on_worker(connection.info["client_id"], worker):
+                return connection
+            connection.close()
 
     def page(self, path: str) -> dict:
         try:
@@ -42,7 +55,7 @@ class Servers:
         for number in range(count):
             own = directory / f"n{number}"
             own.mkdir(parents=True)
-            self._all.append(_Server(own, self._config(number, own), command=command))
+            self._all.append(Server(own, self._config(number, own), command=command))
             self._all[-1].compiled = site.setup.compiled or not ours
 
     @property
@@ -84,7 +97,7 @@ class Servers:
                 raise ServerFailed(f"the cluster is not ready: {self.log}")
             time.sleep(0.1)
 
-    def _is_ready(self, server: _Server) -> bool:
+    def _is_ready(self, server: Server) -> bool:
         page = server.page("jsz?accounts=1&streams=1&consumers=1")
         meta = page.get("meta_cluster", {})
         streams = [

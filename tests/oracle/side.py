@@ -96,7 +96,7 @@ class Side:
         (message,) = step.messages
         answer = json.loads(self._ask(step, message.subject, message.body.encode()).payload)
         chunks = []
-        while "error" not in answer and (chunk := self._take(client, "chunks")).payload:
+        while "error" not in answer and (chunk := client.take("chunks")).payload:
             chunks.append(chunk.payload)
             if chunk.reply:
                 client.publish(chunk.reply, "", b"")
@@ -144,7 +144,7 @@ class Side:
         observer = self._observer(account)
         observer.write(f"SUB $JS.EVENT.ADVISORY.{kind}.LEADER_ELECTED.{name} elected")
         if self._request(account, f"{kind}.LEADER.STEPDOWN.{name}").get("success"):
-            self._take(observer, "elected")
+            observer.take("elected")
         observer.write("UNSUB elected")
 
     def grant(self, step: Step) -> None:
@@ -155,7 +155,7 @@ class Side:
         system = self._observer("SYS")
         token = self._site.tokens[step.account].encode()
         system.publish("$SYS.REQ.CLAIMS.UPDATE", "_OBSERVED.update", token)
-        self._take(system, "observed")
+        system.take("observed")
 
     # observation
 
@@ -209,7 +209,7 @@ class Side:
         """The answer to a request that is not compared."""
         observer = self._observer(account)
         observer.publish(API + subject, "_OBSERVED.answer", body)
-        return json.loads(self._take(observer, "observed").payload)
+        return json.loads(observer.take("observed").payload)
 
     def _collect(self, account: str, message: Received) -> None:
         if message.sid.startswith("events"):
@@ -254,19 +254,12 @@ class Side:
         client, sid = self._client(step.account), f"answers-{step.number}-0"
         client.write(f"SUB _INBOX.{step.number} {sid}")
         client.publish(subject, f"_INBOX.{step.number}", body)
-        answer = self._take(client, sid)
+        answer = client.take(sid)
         client.write(f"UNSUB {sid}")
         # chunks are confirmed with empty messages; their number depends on the compression
         if answer.payload:
             self._collect(step.account, answer)
         return answer
-
-    @staticmethod
-    def _take(connection: Connection, sid: str) -> Received:
-        connection.read_until(lambda: any(each.sid == sid for each in connection.received))
-        message = next(each for each in connection.received if each.sid == sid)
-        connection.received.remove(message)
-        return message
 
 
 def _sid(subscription: str) -> str:

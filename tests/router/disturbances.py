@@ -178,7 +178,11 @@ def furnish(world: World, disturb: Disturbance) -> None:
     route(world, "route")
     leaf(world, "leaf", "A", origin="L")
     leaf(world, "hub", "A", origin="H", spoke=True)
-    presumed = partial(disturb, "presumed")
+
+    def presumed(account: str, subject: bytes) -> bool:
+        """Not for inboxes: their requests would never lose their subscribers."""
+        return disturb("presumed") and not subject.startswith(b"inbox.")
+
     gateway(world, "gateway", hash=b"OTHERS", presumed=presumed, optimistic=True)
     gateway(world, "far", hash=b"FARFAR", presumed=presumed)
     router.use_gateways(NAMES, [world.peers[name].link for name in ("gateway", "far")])

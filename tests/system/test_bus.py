@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pubsub.system.bus import SystemBus
+from pubsub.interfaces import PeerKind
+from tests.router.serving import NAMES, add_interest
 from tests.system.fakes import FakeServer, Listener
 
 
@@ -24,11 +25,13 @@ def test_has_interest_is_true_if_a_subscription_matches() -> None:
     assert not bus.has_interest("$SYS.ACCOUNT.A.CONNECT", "A")
 
 
-def test_with_other_clusters_every_subject_has_interest() -> None:
-    clusters: list[str] = []
-    bus = SystemBus(FakeServer(), has_other_clusters=lambda: bool(clusters))
+def test_subscribers_in_other_clusters_are_interest() -> None:
+    server = FakeServer()
+    bus, router = server.bus(), server.router
+    west = router.attach(bus.client, PeerKind.GATEWAY, 9, bus.account)
+    router.use_gateways(NAMES, [west])
     assert not bus.has_interest("$SYS.ACCOUNT.A.CONNECT")
-    clusters.append("west")
+    add_interest(west, b"$SYS.ACCOUNT.>", account=bus.account)
     assert bus.has_interest("$SYS.ACCOUNT.A.CONNECT")
 
 

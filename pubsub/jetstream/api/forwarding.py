@@ -69,7 +69,6 @@ class Forwarding:
     :param client: a client of the system account.
     :param prefix: returns that of the subject of a server, whose key follows it.
     :param server: the key of this server.
-    :param cluster: returns the name of its cluster.
     :param arrived: called with each request that is this server's now, in their order.
     """
 
@@ -81,13 +80,11 @@ class Forwarding:
         clock: IReactorTime,
         prefix: Callable[[int], bytes],
         server: int,
-        cluster: Callable[[], str],
         arrived: Callable[[Passage], object],
     ) -> None:
         self._client = client
         self._clock = clock
         self._prefix = prefix
-        self._cluster = cluster
         self._arrived = arrived
         self._copies: set[int] = set()
         self._older: set[int] = set()
@@ -159,9 +156,8 @@ class Forwarding:
     def _is_due(self, passage: Passage) -> bool:
         reply = passage.message.reply
         if passage.is_imported:
-            # Its copy has another reply subject. Interest behind a gateway cannot be seen.
-            is_near = reply and passage.client.get("cluster") == self._cluster()
-            return not is_near or self._client.has_interest(reply)
+            # Its copy has another reply subject.
+            return not reply or self._client.has_interest(reply)
         key = _key(passage.account, passage.message)
         return key in self._copies or key in self._older
 

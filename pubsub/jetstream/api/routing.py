@@ -113,9 +113,7 @@ class RequestRouter:
         self._timer: IDelayedCall | None = None
         self._is_closed = False
         self._client = client = server.internal_client(server.system_account)
-        self._forwarding = Forwarding(
-            client, self._clock, prefix, self._meta.server, lambda: self._meta.cluster, self.route
-        )
+        self._forwarding = Forwarding(client, self._clock, prefix, self._meta.server, self.route)
         self._queue = prefix(self._meta.server)
         self._sids: list[bytes] = []
 

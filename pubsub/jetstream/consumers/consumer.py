@@ -241,7 +241,9 @@ class Consumer:
 
     # acknowledgements
 
-    def acknowledged(self, subject: bytes, reply: bytes, payload: bytes) -> Steps[None] | None:
+    def acknowledged(
+        self, subject: bytes, reply: bytes, payload: bytes, headers: bytes
+    ) -> Steps[None] | None:
         """Handle an acknowledgement, whose subject begins with ``$JS.ACK.``.
 
         :return: steps that acknowledge many messages; later messages for the consumer wait.
@@ -254,23 +256,23 @@ class Consumer:
             # The message has not been delivered, or only before a reset. It is not confirmed as
             # done, since it will come again.
             if ack.kind == AckKind.NEXT:
-                self.pull_requested(reply, ack.text)
+                self.pull_requested(reply, ack.text, headers)
             elif reply and not ack.is_final:
                 self._outlet.publish(reply, b"")
             return None
         self._inactivity.used()
-        apply = partial(self._apply, delivery, ack, reply)
+        apply = partial(self._apply, delivery, ack, reply, headers)
         check = partial(self._dead_letters.check, delivery, ack, apply)
         if self.config.ack_policy == ACK_ALL and ack.is_final:
             return self._earlier.before(delivery.stream_seq, delivery.consumer_seq, check)
         check()
         return None
 
-    def _apply(self, delivery: Delivery, ack: Ack, reply: bytes) -> None:
+    def _apply(self, delivery: Delivery, ack: Ack, reply: bytes, headers: bytes) -> None:
         """Apply an acknowledgement, and confirm it."""
         self._act(delivery, ack, reply)
         if ack.kind == AckKind.NEXT:
-            self.pull_requested(reply, ack.text)
+            self.pull_requested(reply, ack.text, headers)
             return
         if reply:
             if ack.kind != AckKind.UNKNOWN:
@@ -367,10 +369,10 @@ class Consumer:
 
     # pull requests
 
-    def pull_requested(self, reply: bytes, text: bytes) -> None:
+    def pull_requested(self, reply: bytes, text: bytes, headers: bytes) -> None:
         """Handle a pull request."""
         if reply:
-            self.sender.add_pull(reply, text)
+            self.sender.add_pull(reply, text, headers)
         if reply and self.config.priority_policy == PRIORITIZED and self.sender.push is None:
             # requests that arrive together are served in the order of their priorities
             self._plan(soon=True)

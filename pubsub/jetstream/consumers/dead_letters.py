@@ -165,7 +165,8 @@ class DeadLetters:
             ],
         )
         answer = self._client.request(self._subject, message.payload, _PATIENCE, headers)
-        sent = answer.addCallbacks(self._is_stored, self._unanswered)
+        # a request that nothing has received has failed by now
+        sent = answer.addCallbacks(self._is_stored, self._unanswered, errbackArgs=(answer.called,))
         self._sending[message.seq] = (sent, waiting)  # type: ignore[assignment]
         sent.addCallback(self._ended, message.seq, waiting)
         sent.addErrback(lambda reason: reason.trap(CancelledError))
@@ -196,12 +197,14 @@ class DeadLetters:
             )
         return False
 
-    def _unanswered(self, reason: Failure) -> bool | Deferred[bool]:
+    def _unanswered(self, reason: Failure, is_lost: bool) -> bool | Deferred[bool]:
         reason.trap(RequestTimeout)
         account = self._stream.account
-        return self._is_done() if account.cluster is None else account.slices.run(self._ask())
+        if account.cluster is None:
+            return self._is_done(is_lost)
+        return account.slices.run(self._ask(is_lost))
 
-    def _ask(self) -> Steps[bool]:
+    def _ask(self, is_lost: bool) -> Steps[bool]:
         """Whether no answer was to be expected. A stream may be silent as it has no leader."""
         catalog = self._stream.account.catalog
         try:
@@ -209,10 +212,10 @@ class DeadLetters:
         except ApiError:
             return False
         configs = map(catalog.find, names)
-        return all(each is not None and each.no_ack for each in configs) and self._is_done()
+        return all(each is not None and each.no_ack for each in configs) and self._is_done(is_lost)
 
-    def _is_done(self) -> bool:
-        if not self._client.has_interest(self._subject) and self._stream.may_log():
+    def _is_done(self, is_lost: bool) -> bool:
+        if (is_lost or not self._client.has_interest(self._subject)) and self._stream.may_log():
             self._log.warn(
                 "Dead letter of consumer {stream} > {name} is lost: nothing receives {subject}",
                 stream=self._stream.config.name,

@@ -440,14 +440,14 @@ class Sender:
 
     # requests of clients
 
-    def add_pull(self, reply: bytes, text: bytes) -> None:
+    def add_pull(self, reply: bytes, text: bytes, headers: bytes) -> None:
         """Add a pull request, or refuse it."""
         if self.push is not None:
             self._outlet.publish(reply, b"", headers=status(409, "Consumer is push based"))
             return
         is_counted = self.cursor.advance(self._stream.visible)
         left = self.left or int(not is_counted)
-        self.pulls.add(reply, text, left + self._progress.waiting_again)
+        self.pulls.add(reply, text, headers, left + self._progress.waiting_again)
 
     def _pinned(self, pin: str) -> None:
         self._events.pinned(self._config, pin)

@@ -22,6 +22,7 @@ from pubsub.jetstream.consumers.config import (
 from pubsub.jetstream.consumers.waiting import LAST_RANK, WaitingPull, WaitingPulls
 from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, pending_fields, status
+from pubsub.router.requester_info import read_requester
 from pubsub.steps import complete
 from pubsub.wire.long_json import LONG
 
@@ -115,6 +116,7 @@ class PullRequests:
         self._outlet = outlet
         self._seconds: Callable[[], float] = stream.clock.seconds
         self._slices = stream.account.slices
+        self._account = stream.account
         self._last = last
         self._pinned = pinned
         self._waiting = WaitingPulls()
@@ -138,7 +140,7 @@ class PullRequests:
 
     # new requests
 
-    def add(self, reply: bytes, text: bytes, pending: int) -> None:
+    def add(self, reply: bytes, text: bytes, headers: bytes, pending: int) -> None:
         """Add a pull request, or refuse it.
 
         :param pending: how many messages could be delivered now.
@@ -152,10 +154,26 @@ class PullRequests:
             return
         self.last_active = self._seconds()
         waiting = WaitingPull(reply, body, self.last_active)
+        if headers:
+            waiting.requester = read_requester(reply, headers)
+            self._has_left(waiting)
         self._waiting.add(waiting, self._rank(waiting))
         self._search = None
         if self.added is not None:
             self.added(waiting)
+
+    def _has_left(self, waiting: WaitingPull) -> bool:
+        """Whether the client of an imported request has unsubscribed.
+
+        Another server that imports has one subscription for all its requests, so only the client's
+        own one tells. That may arrive after the request, or never, if it is behind a leaf node.
+        """
+        if waiting.requester is None:
+            return False
+        if self._account.has_interest_in(*waiting.requester):
+            waiting.was_seen = True
+            return False
+        return waiting.was_seen
 
     def _rank(self, waiting: WaitingPull) -> int:
         if self.config.priority_policy != PRIORITIZED:
@@ -223,6 +241,8 @@ class PullRequests:
             (waiting,) = self._waiting.first(1)
             if waiting.expires and waiting.expires <= now:
                 self._end(waiting, 408, "Request Timeout")
+            elif waiting.requester and self._has_left(waiting):
+                self._waiting.remove(waiting)
             elif self._pinned.wants_other(waiting.pin):
                 self._end(waiting, 423, "Nats-Wrong-Pin-Id")
             elif not self._may_receive(waiting, pending, unacknowledged):
@@ -250,6 +270,8 @@ class PullRequests:
         replies = []
         for waiting in first:
             if waiting.body.max_bytes > 0 or 0 < waiting.expires <= now:
+                return None
+            if waiting.requester and self._has_left(waiting):
                 return None
             if waiting.left < rounds:
                 rounds = waiting.left
@@ -325,7 +347,7 @@ class PullRequests:
         """Remove requests whose reply subjects have no subscription any more. If there are many,
         each call checks other ones."""
         for waiting in self._waiting.least_checked(_MOST_CHECKED):
-            if not self._outlet.has_interest(waiting.reply):
+            if not self._outlet.has_interest(waiting.reply) or self._has_left(waiting):
                 self._waiting.remove(waiting)
 
     def count(self) -> int:

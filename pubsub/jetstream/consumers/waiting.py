@@ -47,12 +47,18 @@ class WaitingPull:
         "planned",
         "rank",
         "reply",
+        "requester",
         "size",
+        "was_seen",
     )
 
     def __init__(self, reply: bytes, body: PullBody, now: float) -> None:
         self.reply = reply
         self.body = body
+        #: of an imported request: the account and the reply subject of its client, and whether this
+        #: server has known of a subscription to that
+        self.requester: tuple[str, bytes] | None = None
+        self.was_seen = False
         #: the id of the pinned client that the request contains or was given
         self.pin = body.id
         #: how many messages and bytes the request may still get

@@ -22,13 +22,14 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.batches import render_ack
 from pubsub.jetstream.streams.checks import Duplicate, check_max_msg_size, check_sealed
 from pubsub.jetstream.streams.open_batches import LONGEST_ID, BatchTable, OpenBatch
+from pubsub.router.requester_info import read_requester
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.jetstream.streams.context import StreamContext
 
-__all__ = ["SUFFIX", "FastBatches", "FastReply", "read_reply"]
+__all__ = ["SUFFIX", "FastBatches", "FastReply", "fast_reply", "read_reply"]
 
 SUFFIX = b".$FI"
 
@@ -58,6 +59,14 @@ class FastReply(NamedTuple):
     def commits(self) -> bool:
         """Whether the batch ends with this message."""
         return self.operation in (_COMMIT, _END)
+
+
+def fast_reply(reply: bytes, headers: bytes) -> bytes:
+    """The publisher's reply subject, which an import replaces, if a message is part of a fast
+    batch; else ``b""``."""
+    if SUFFIX in headers and (requester := read_requester(reply, headers)):
+        reply = requester[1]
+    return reply if reply.endswith(SUFFIX) else b""
 
 
 def read_reply(reply: bytes) -> FastReply | None:
@@ -123,7 +132,8 @@ class FastBatches(BatchTable[_Batch]):
 
         :raises ApiError: the message is refused, and is no part of an open batch.
         """
-        info, given = read_reply(reply), h.read_headers(headers) if headers else {}
+        info = read_reply(fast_reply(reply, headers))
+        given = h.read_headers(headers) if headers else {}
         self._check(headers, payload, info)
         assert info is not None
         batch = self.open.get(info.batch_id) or self._begin(info, now)

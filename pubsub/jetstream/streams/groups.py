@@ -17,7 +17,7 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.batches import AtomicBatches, WaitingMessage, render_ack
 from pubsub.jetstream.streams.checks import Duplicate, Staging
 from pubsub.jetstream.streams.config import INTEREST
-from pubsub.jetstream.streams.fast_batches import SUFFIX, FastBatches
+from pubsub.jetstream.streams.fast_batches import FastBatches, fast_reply
 from pubsub.jetstream.streams.space import NewMessage
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class Groups:
 
     def has(self, reply: bytes, headers: bytes) -> bool:
         """Whether a message belongs to a batch."""
-        return reply.endswith(SUFFIX) or (
+        return bool(fast_reply(reply, headers)) or (
             _ATOMIC in headers and bool(h.read_headers(headers)[h.BATCH_ID])
         )
 
@@ -77,7 +77,7 @@ class Groups:
 
         :raises ApiError: the message or the whole batch is refused.
         """
-        if reply.endswith(SUFFIX):
+        if fast_reply(reply, headers):
             self.fast.receive(subject, reply, headers, payload, now)
             return b""
         stream, given = self._stream, h.read_headers(headers)

@@ -26,6 +26,7 @@ from pubsub.router.native.large_dicts cimport HashParts
 from pubsub.router.native.output cimport monotonic
 from pubsub.router.native.pending_requests cimport abandon_if_outdated, pending_answers
 from pubsub.router.native.permissions cimport Decisions
+from pubsub.router.native.reach cimport notify_reach, reaches
 from pubsub.router.native.scheduler cimport serve_waiting
 from pubsub.router.native.shadows cimport add_shadows
 from pubsub.router.native.text cimport classify_pattern
@@ -269,6 +270,7 @@ cdef class NativeAccounts:
         at.imports_services = bool(routes)
         for number, route in enumerate(routes):
             import_service(self, agent, b"%d" % number, route)
+        notify_reach(&self.core, account)
 
     def expire_responses(self):
         cdef Account* at
@@ -298,6 +300,12 @@ cdef class NativeAccounts:
 
     def few_matching(self, str account, bytes subject, int most):
         return describe_matching(self.account_for(account), subject, max(most, 0))
+
+    def has_interest(
+        self, str account, bytes subject not None, bytes queue not None=b"", bint services=True
+    ):
+        address = self._accounts.get(account)
+        return address is not None and reaches(<Account*><size_t>address, subject, queue, services)
 
 
 def link_order(link):

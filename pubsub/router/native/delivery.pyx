@@ -42,7 +42,8 @@ from pubsub.router.native.output cimport (
 )
 from pubsub.router.native.permissions cimport Decisions, expect_answer, may_publish, may_receive
 from pubsub.router.native.prefixes cimport (
-    PREFIX_LENGTH, ack_end, find_mapped_reply, has_prefix, prefix_length, remember_reply,
+    PREFIX_LENGTH, ack_end, find_mapped_reply, has_prefix, import_reply, prefix_length,
+    remember_reply,
 )
 from pubsub.router.native.random_choice cimport random32
 from pubsub.router.native.reserved cimport is_for_mqtt
@@ -241,11 +242,13 @@ cdef int deliver_through_import(Core* core, Conn* origin, Sub* sub, Message* m) 
     # an own reference: the mapper may remove the subscription, and the import
     mapping = <AccountMapping>sub.extra
     subject = mapping.map(m.subject, m.slen)
-    if subject is None:
+    if subject is None and not m.gateway_flags & PREFIXED_REPLY:
         return deliver_to_subscriber(core, origin, sub, m)
     changed = m[0]
-    changed.subject = subject
-    changed.slen = <int>len(subject)
+    import_reply(&changed)
+    if subject is not None:
+        changed.subject = subject
+        changed.slen = <int>len(subject)
     return deliver_to_subscriber(core, origin, sub, &changed)
 
 

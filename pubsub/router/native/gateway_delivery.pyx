@@ -154,7 +154,11 @@ cdef int send_frames(
     cdef bytes start = None
     cdef int delivered = 0
     # The leaf node, or the server that sent the message there, serves the other groups.
-    cdef bint listed = origin != NULL and origin.kind == LEAF_KIND and m.via == NULL
+    # It knows none of those for a subject that this server has mapped.
+    cdef bint listed = (
+        origin != NULL and origin.kind == LEAF_KIND and m.via == NULL
+        and (m.qlen != 0 or not m.any_queue)
+    )
     cdef frozenset long_list = None
     if listed and m.qlen > LONG_LIST and served != NULL:
         long_list = frozenset((<bytes>m.queues[:m.qlen]).split(b" "))

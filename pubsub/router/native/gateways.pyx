@@ -12,6 +12,7 @@ from pubsub.router.native.accounts cimport NativeAccounts
 from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.gateway_matching cimport Gateway
 from pubsub.router.native.output cimport monotonic, queue_bytes
+from pubsub.router.native.reach cimport notify_reach
 from pubsub.router.native.types cimport GATEWAY_KIND, LEAF_KIND, ROUTE_KIND, Account, Conn
 
 
@@ -47,6 +48,7 @@ cdef class NativeGateways(NativeAccounts):
         assign_object(&self.core.gateway_prefix, b"_GR_.%b.%b." % (names.cluster, names.server))
         assign_object(&self.core.old_gateway_prefix, b"$GR.%b." % names.old_cluster)
         self.gateways_changed()
+        notify_reach(&self.core, None)
 
     def relay(self, link, bytes data, size_t messages, size_t size):
         cdef Conn* conn = self.conn_of(link)
@@ -92,6 +94,8 @@ cdef class NativeGateways(NativeAccounts):
         if conn.kind == GATEWAY_KIND:
             if self.core.gateways != NULL:
                 self.gateways_changed()
+            if link in self._gateways:
+                notify_reach(&self.core, None)
         elif conn.kind == LEAF_KIND and not conn.closed:
             if link in self._hubs:
                 self._hubs.remove(link)

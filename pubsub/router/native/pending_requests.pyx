@@ -10,12 +10,12 @@ from itertools import islice
 
 from libc.stdint cimport uint64_t
 
-from pubsub.router.native.deferred_free cimport assign_object, enter_delivery, exit_delivery
+from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.faults cimport log_failure
 from pubsub.router.native.imports cimport PendingRequest
 from pubsub.router.native.large_dicts cimport HashParts
-from pubsub.router.native.matching cimport peek
-from pubsub.router.native.types cimport Account, Result
+from pubsub.router.native.reach cimport reaches
+from pubsub.router.native.types cimport Account
 
 cdef enum:
     # Maximum number of requests that are checked when a subscription with wildcards ends, as in
@@ -110,17 +110,6 @@ cdef int abandon_all(Account* importer, bytes reply) except -1:
     return 0
 
 
-cdef bint has_no_subscriber(Account* importer, bytes reply) except -1:
-    """Whether a reply subject has no subscribers; False if finding out would take long."""
-    cdef Result* known
-    enter_delivery(importer.core)
-    try:
-        known = peek(importer, reply, <int>len(reply))
-        return known != NULL and known.plain + known.groups == 0
-    finally:
-        exit_delivery(importer.core)
-
-
 cdef bint abandon_if_outdated(Account* exporter, bytes service_reply, double now) except -1:
     """Abandon a request that has expired, or whose requester is gone; whether it was."""
     cdef PendingRequest pending = (<HashParts>exporter.expected_answers).find(service_reply, None)
@@ -128,7 +117,7 @@ cdef bint abandon_if_outdated(Account* exporter, bytes service_reply, double now
         return False
     if now - pending.since > pending.service.threshold:
         abandon(exporter, service_reply, "timeout")
-    elif has_no_subscriber(pending.importer, pending.reply):
+    elif not reaches(pending.importer, pending.reply, b"", True):
         abandon(exporter, service_reply, INTEREST_LOST)
     else:
         return False
@@ -167,6 +156,6 @@ cdef int abandon_unsubscribed(Account* account, bytes subject) except -1:
     else:
         replies = list(requests)
     for reply in replies:
-        if has_no_subscriber(account, reply):
+        if not reaches(account, reply, b"", True):
             abandon_all(account, reply)
     return 0

@@ -7,7 +7,7 @@ The hashes of the cluster's name and of the server's id are 6 characters each. S
 
 from libc.string cimport memcmp
 
-from pubsub.router.native.types cimport Account, Conn, Core, Message
+from pubsub.router.native.types cimport PREFIXED_REPLY, Account, Conn, Core, Message
 
 cdef enum:
     # length of the prefix
@@ -34,6 +34,21 @@ cdef inline int prefix_length(const char* p, int n) noexcept nogil:
 cdef inline bint has_prefix(const char* p, int n) noexcept nogil:
     """Whether a reply subject has a prefix in the new form."""
     return prefix_length(p, n) == PREFIX_LENGTH
+
+
+cdef inline void import_reply(Message* m) noexcept nogil:
+    """Give a copy of a message the reply subject with which another account gets it.
+
+    Those of JetStream lose their prefix. The answer has to return through an import of this server,
+    and the prefix would take it to the other cluster in the wrong account.
+    """
+    if (
+        m.rlen >= PREFIX_LENGTH + 4 and has_prefix(m.reply, m.rlen)
+        and memcmp(m.reply + PREFIX_LENGTH, b"$JS.", 4) == 0
+    ):
+        m.reply += PREFIX_LENGTH
+        m.rlen -= PREFIX_LENGTH
+        m.gateway_flags &= ~PREFIXED_REPLY
 
 
 cdef inline int ack_end(const char* p, int n) noexcept nogil:

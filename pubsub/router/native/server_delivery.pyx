@@ -25,7 +25,7 @@ from pubsub.router.native.index cimport account_of, is_remote, members, origin_o
 from pubsub.router.native.matching cimport state_of
 from pubsub.router.native.output cimport finish_frame, release_block, reserve_frame
 from pubsub.router.native.permissions cimport expect_answer, may_receive
-from pubsub.router.native.prefixes cimport prefix_length
+from pubsub.router.native.prefixes cimport import_reply, prefix_length
 from pubsub.router.native.random_choice cimport random32
 from pubsub.router.native.text cimport write_field, write_number
 from pubsub.router.native.trace_hops cimport begin_hop, end_hop
@@ -419,6 +419,7 @@ cdef int send_to_server(
     cdef Target* target = &targets.items[number]
     cdef Conn* dest = target.conn
     cdef bytes mapped
+    cdef Message imported
     cdef const char* subject = m.subject
     cdef int slen = m.slen
     if core.trace != NULL:
@@ -436,6 +437,10 @@ cdef int send_to_server(
         mapped = <bytes>target.subject
         subject = mapped
         slen = <int>len(mapped)
+    if target.sub.role == SHADOW:
+        imported = m[0]
+        m = &imported
+        import_reply(m)
     if room_in_line(core, slen, m.rlen) < 0:
         return report_long_line(target.account, m.subject, m.slen)
     flush_if_full(core, dest)

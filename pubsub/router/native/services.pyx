@@ -14,7 +14,7 @@ from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 from libc.string cimport memcmp
 
-from pubsub.router.requester_info import describe_requester, with_requester_info
+from pubsub.router.requester_info import describe_requester, with_reply, with_requester_info
 from pubsub.wire.traces import disable_trace
 
 from pubsub.router.native.deferred_free cimport assign_object
@@ -28,7 +28,9 @@ from pubsub.router.native.interest cimport notify_added
 from pubsub.router.native.large_dicts cimport HashParts
 from pubsub.router.native.output cimport monotonic, release_block
 from pubsub.router.native.pending_requests cimport abandon, add_pending, pop_pending
+from pubsub.router.native.prefixes cimport import_reply
 from pubsub.router.native.random_choice cimport random_word
+from pubsub.router.native.text cimport starts_with
 from pubsub.router.native.types cimport (
     ANSWERS, ENCODED_ACK, PARSED, SUPERCLUSTER, Account, Block, Conn, Core, Message, Sub, Via,
 )
@@ -119,6 +121,32 @@ cdef bytes forwarded_requester_info(Conn* origin, Via* here, Account* importer):
     return answer
 
 
+cdef bytes with_own_reply(bytes info, Account* importer, Message* m, Message* request):
+    """The description; for a part of a fast batch or a pull request, see ``with_reply``.
+
+    :param request: ``m`` on the other side of the import.
+    """
+    cdef PendingRequest pending
+    cdef bytes own = m.reply[:m.rlen]
+    cdef int hdr = m.hdr if m.hdr > 0 else 0
+    cdef Via* via = m.via
+    while via != NULL and importer.expected_answers != NULL:
+        pending = (<HashParts>importer.expected_answers).find(own, None)
+        if pending is None:
+            break
+        importer, own, via = pending.importer, pending.reply, via.up
+    if (
+        own.endswith(b".$FI")
+        or starts_with(request.subject, request.slen, b"$JS.API.CONSUMER.MSG.NEXT.", 26)
+        or (
+            starts_with(request.subject, request.slen, b"$JS.ACK.", 8)
+            and starts_with(m.payload + hdr, m.size - hdr, b"+NXT", 4)
+        )
+    ):
+        return with_reply(info, own)
+    return info
+
+
 cdef Block* add_requester_info(Message* m, bytes info, char* digits) except NULL:
     """The message with the header about its requester, in a new block."""
     if m.hdr > 0:
@@ -198,7 +226,8 @@ cdef int send_request(
         return 0
     if service.observer is not None and not only:
         token = measure_request(service, origin, m)
-    if m.rlen and not (m.rlen >= 8 and memcmp(m.reply, b"$JS.ACK.", 8) == 0):
+    import_reply(&request)
+    if m.rlen and not starts_with(request.reply, request.rlen, b"$JS.ACK.", 8):
         reply = remember_request(service.account, importer, service, <bytes>m.reply[:m.rlen], token)
         request.reply = reply
         request.rlen = <int>len(reply)
@@ -207,6 +236,8 @@ cdef int send_request(
             info = requester_info(origin, here.share)
         else:
             info = forwarded_requester_info(origin, here, NULL if m.via == NULL else importer)
+        if info and m.rlen:
+            info = with_own_reply(info, importer, m, &request)
     try:
         if info:
             block = add_requester_info(&request, info, digits)
@@ -309,7 +340,8 @@ cdef int forward_answer(Core* core, Conn* origin, Sub* sub, Message* m) except -
     answer.subject = pending.reply
     answer.slen = <int>len(pending.reply)
     reply = None
-    if m.rlen and not (m.rlen >= 8 and memcmp(m.reply, b"$JS.ACK.", 8) == 0):
+    import_reply(&answer)
+    if m.rlen and not starts_with(answer.reply, answer.rlen, b"$JS.ACK.", 8):
         # The answer is a request in the other direction.
         reply = remember_request(
             pending.importer, exporter, pending.service, <bytes>m.reply[:m.rlen], None

@@ -16,7 +16,7 @@ from pubsub.router.python.groups import deliver_to_group
 from pubsub.router.python.latency_tracking import is_tracked, track_request
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import deliver_traced
-from pubsub.router.python.prefixes import ack_end, has_prefix
+from pubsub.router.python.prefixes import ack_end, has_prefix, imported_reply
 from pubsub.router.python.server_delivery import Targets
 from pubsub.router.python.subscription import Forwarder, RemoteSubscription, Subscription
 from pubsub.steps import Steps
@@ -217,6 +217,9 @@ def _deliver_to_one(
         return False
     if entry.mapping is not None:
         message = message.delivered_on(entry.mapping(message.subject))
+    if has_prefix(message.reply):
+        message = message.delivered_on(message.subject)
+        message.reply = imported_reply(message.reply)
     return deliver_to_subscriber(publisher, entry, message, payload)
 
 

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from pubsub.interfaces import PeerKind
 from pubsub.router.python.index import BRIEF
 from pubsub.router.python.message_traces import send_traced
-from pubsub.router.python.prefixes import MAPPED_SECONDS, GatewayPrefix, gateway_prefix_of
+from pubsub.router.python.prefixes import MAPPED_SECONDS, gateway_prefix_of
 from pubsub.router.python.server_delivery import (
     ANSWERS,
     report_long_line,
@@ -94,12 +94,13 @@ def send_to_gateways(
         return 0
     prefix = gateway_prefix_of(message.subject)
     if prefix is not None:
-        chosen = [(link, _NO_QUEUES) for link in gateways.links if _leads_to(prefix, link)]
+        chosen = [(link, _NO_QUEUES) for link in gateways.links if prefix.leads_to(link.peer)]
     else:
         only = None
         if publisher is not None and publisher.kind == PeerKind.LEAF and not message.via:
             # The leaf node, or the server that sent the message there, serves the others.
-            only = frozenset(message.queues)
+            # It knows none of those for a subject that this server has mapped.
+            only = frozenset(message.queues) if message.queues or not message.any_queue else None
         if matches is None:
             matches = gateways.match(account, message.subject)
         chosen = _choose(account, message, matches, served, only)
@@ -107,10 +108,6 @@ def send_to_gateways(
         return 0
     reply = _prefixed_reply(router, account, chosen[0][0], message.reply)
     return sum(_send(account, link, message, reply, queues, payload) for link, queues in chosen)
-
-
-def _leads_to(prefix: GatewayPrefix, link: Link) -> bool:
-    return prefix.cluster == (link.peer.hash if prefix.server else link.peer.old_hash)
 
 
 def _choose(

@@ -428,7 +428,7 @@ class PythonLink(Link):
                 home = sub.home
                 home.remove(sub)
                 if home.requests:
-                    abandon_unsubscribed(home, sub.subject)
+                    abandon_unsubscribed(self.router, home, sub.subject)
 
     def add_interest(
         self, account: str, subject: bytes, queue: bytes, weight: int, origin: bytes

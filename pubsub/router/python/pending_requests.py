@@ -7,13 +7,15 @@ dropped when that has no subscriber any more. (nats-server: ``checkForReverseEnt
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from pubsub.router.python.reach import reaches
+
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account, PendingRequest
+    from pubsub.router.python.state import Router
     from pubsub.steps import Steps
 
 __all__ = [
@@ -91,15 +93,15 @@ def _abandon_all(importer: Account, reply: bytes) -> None:
         abandon(pending.exporter, pending.service_reply, INTEREST_LOST)
 
 
-def abandon_expired(exporter: Account, monotonic: Callable[[], float]) -> Steps[int]:
+def abandon_expired(router: Router, exporter: Account) -> Steps[int]:
     """Forget the requests that are too old or without a subscriber; return their number."""
     count = 0
     for number, service_reply in enumerate(list(exporter.waiting), 1):
         pending = exporter.waiting.get(service_reply)
-        if pending is not None and pending.is_late(monotonic()):
+        if pending is not None and pending.is_late(router.monotonic()):
             abandon(exporter, service_reply, "timeout")
             count += 1
-        elif pending is not None and _has_no_subscriber(pending.importer, pending.reply):
+        elif pending is not None and not reaches(router, pending.importer, pending.reply):
             abandon(exporter, service_reply, INTEREST_LOST)
             count += 1
         if number % _CHECKED_AT_ONCE == 0:
@@ -107,12 +109,7 @@ def abandon_expired(exporter: Account, monotonic: Callable[[], float]) -> Steps[
     return count
 
 
-def _has_no_subscriber(account: Account, reply: bytes) -> bool:
-    """Whether a reply subject has no subscribers; False if finding out would take long."""
-    return account.few_matching(reply, 0) is not None
-
-
-def abandon_unsubscribed(account: Account, subject: bytes) -> None:
+def abandon_unsubscribed(router: Router, account: Account, subject: bytes) -> None:
     """Forget the requests whose answers have no subscriber, after a subscription has ended."""
     requests = account.requests
     if subject in requests:
@@ -122,5 +119,5 @@ def abandon_unsubscribed(account: Account, subject: bytes) -> None:
     else:
         replies = list(requests)
     for reply in replies:
-        if _has_no_subscriber(account, reply):
+        if not reaches(router, account, reply):
             _abandon_all(account, reply)

@@ -11,7 +11,10 @@ use ``$GR.<cluster>.<reply>``, with 4 characters of another hash, which responde
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from pubsub.interfaces import ServerPeer
 
 __all__ = [
     "MAPPED_SECONDS",
@@ -19,6 +22,7 @@ __all__ = [
     "GatewayPrefix",
     "ack_end",
     "has_prefix",
+    "imported_reply",
     "without_prefix",
     "gateway_prefix_of",
 ]
@@ -47,6 +51,10 @@ class GatewayPrefix(NamedTuple):
     #: the subject without prefix
     subject: bytes
 
+    def leads_to(self, peer: ServerPeer) -> bool:
+        """Whether this names the cluster at the other end of a gateway."""
+        return self.cluster == (peer.hash if self.server else peer.old_hash)
+
 
 def has_prefix(reply: bytes) -> bool:
     """Whether a reply subject has a prefix in the new form."""
@@ -66,6 +74,16 @@ def without_prefix(subject: bytes) -> bytes:
     """The subject without its prefix, if it has one."""
     prefix = gateway_prefix_of(subject)
     return subject if prefix is None else prefix.subject
+
+
+def imported_reply(reply: bytes) -> bytes:
+    """The reply subject with which another account gets a message.
+
+    Those of JetStream lose their prefix. The answer has to return through an import of this server,
+    and the prefix would take it to the other cluster in the wrong account.
+    """
+    is_own = has_prefix(reply) and reply.startswith(b"$JS.", _PREFIX_LENGTH)
+    return reply[_PREFIX_LENGTH:] if is_own else reply
 
 
 def ack_end(reply: bytes) -> int:

@@ -46,6 +46,7 @@ from pubsub.router.python.message_traces import untraced
 from pubsub.router.python.pending_requests import abandon_expired
 from pubsub.router.python.permissions import Decisions
 from pubsub.router.python.random_choice import RandomNumbers
+from pubsub.router.python.reach import reaches
 from pubsub.router.python.services import ImportedService
 from pubsub.router.python.shadows import add_shadows, drop_shadows
 from pubsub.router.python.state import Gateways, Link, Router
@@ -178,13 +179,14 @@ class PythonRouter(Router):
         ]
         for new in home.services:
             home.insert(new)
+        self._notify_reach(account)
 
     def expire_responses(self) -> Steps[int]:
         """See :meth:`IRouter.expire_responses <pubsub.interfaces.IRouter.expire_responses>`."""
         count = 0
         for account in list(self._accounts.values()):
             if account.waiting:
-                count += yield from abandon_expired(account, self.monotonic)
+                count += yield from abandon_expired(self, account)
         return count
 
     def set_hook(self, hook: IMessageHook | None) -> None:
@@ -243,6 +245,14 @@ class PythonRouter(Router):
             except Exception:  # noqa: BLE001 (third-party code; notify the others)
                 self._log.failure("A subscription listener failed on {subject!r}", subject=subject)
 
+    def _notify_reach(self, account: str | None) -> None:
+        for listener in self._subscription_listeners:
+            try:
+                if hasattr(listener, "reach_changed"):
+                    listener.reach_changed(account)
+            except Exception:  # noqa: BLE001 (third-party code; notify the others)
+                self._log.failure("A subscription listener failed")
+
     # --- links --------------------------------------------------------------------------
 
     def attach(self, handler: ILinkHandler, kind: PeerKind, cid: int, account: str) -> ILink:
@@ -275,6 +285,7 @@ class PythonRouter(Router):
         self.gateways.use(names, [link for link in links if isinstance(link, PythonLink)])
         for account in self._accounts.values():
             account.gateways_used = True
+        self._notify_reach(None)
 
     def relay(self, link: ILink, data: bytes, messages: int, size: int) -> None:
         """See :meth:`pubsub.interfaces.IRouterExtras.relay`."""
@@ -288,6 +299,8 @@ class PythonRouter(Router):
         """Update everything that depends on ``link.peer``, which has changed."""
         if link.kind == PeerKind.GATEWAY:
             self.gateways.version += 1
+            if link in self.gateways.links:
+                self._notify_reach(None)
         if link.kind == PeerKind.LEAF and not link.closed:
             self.hubs.pop(link, None)
             if link.peer.spoke:
@@ -464,6 +477,13 @@ class PythonRouter(Router):
             if isinstance(entry, Subscription) and not entry.link.no_deliveries
         ]
         return [sub.info() for sub in sorted(subs, key=attrgetter("serial"))]
+
+    def has_interest(
+        self, account: str, subject: bytes, queue: bytes = b"", services: bool = True
+    ) -> bool:
+        """See :meth:`pubsub.interfaces.IRouterExtras.has_interest`."""
+        home = self._accounts.get(account)
+        return home is not None and reaches(self, home, subject, queue, services)
 
     def stats(self) -> Mapping[str, int | float]:
         """nats-server's ``/subsz`` figures over all accounts."""

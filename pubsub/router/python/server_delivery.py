@@ -16,7 +16,7 @@ from pubsub.interfaces import PeerKind
 from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import send_traced
-from pubsub.router.python.prefixes import without_prefix
+from pubsub.router.python.prefixes import imported_reply, without_prefix
 from pubsub.router.python.subscription import RemoteSubscription
 
 if TYPE_CHECKING:
@@ -172,13 +172,14 @@ class Targets:
         if link.no_deliveries or not entry.active:
             return False
         subject = message.subject if entry.mapping is None else entry.mapping(message.subject)
-        if room_in_line(link, subject, message.reply) < 0:
+        reply = message.reply if entry.primary is None else imported_reply(message.reply)
+        if room_in_line(link, subject, reply) < 0:
             report_long_line(link, account, message)
             return False
         sizes, payload = sizes_and_payload(link, message, payload)
-        head = self._head(account, link, subject, queues, sizes)
+        head = self._head(account, link, subject, reply, queues, sizes)
         entry.delivered += 1
-        link.expect_answer(message.reply)
+        link.expect_answer(reply)
         send_frame(link, account, head, payload)
         return True
 
@@ -202,11 +203,12 @@ class Targets:
         account: Account,
         link: Link,
         subject: bytes,
+        reply: bytes,
         queues: list[bytes],
         sizes: list[bytes],
     ) -> bytes:
         """The line in front of the payload, without CRLF."""
-        message, publisher = self._message, self._publisher
+        publisher = self._publisher
         verb, fields = b"LMSG", [subject]
         with_origin = False
         if link.kind == PeerKind.ROUTE:
@@ -219,10 +221,10 @@ class Targets:
             else:
                 verb = b"RMSG"
         if queues:
-            fields += [b"+", message.reply] if message.reply else [b"|"]
+            fields += [b"+", reply] if reply else [b"|"]
             fields += queues
-        elif message.reply:
-            fields.append(message.reply)
+        elif reply:
+            fields.append(reply)
         if len(sizes) > 1:
             verb = verb if with_origin else b"HMSG"
         elif with_origin:

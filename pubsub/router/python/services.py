@@ -34,8 +34,10 @@ from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import continued_trace, untraced, without_trace
 from pubsub.router.python.pending_requests import abandon, add_pending, pop_pending
+from pubsub.router.python.prefixes import imported_reply
+from pubsub.router.python.reach import MAX_HOPS
 from pubsub.router.python.subscription import Forwarder
-from pubsub.router.requester_info import with_requester_info
+from pubsub.router.requester_info import with_reply, with_requester_info
 from pubsub.values.links import PARSED, SUPERCLUSTER
 
 if TYPE_CHECKING:
@@ -45,9 +47,6 @@ if TYPE_CHECKING:
 __all__ = ["MAX_HOPS", "AnswerInbox", "ImportedService"]
 
 _log = Logger()
-
-#: Maximum number of imports for one message: routes without an export could form a loop.
-MAX_HOPS = 32
 
 #: Lengths of the words in ``_R_.<account>.<token>``.
 _ACCOUNT_DIGITS = 6
@@ -110,11 +109,11 @@ class ImportedService(Forwarder):
         # no service gets the request if it is only traced, so there is no answer
         only = router.trace is not None and router.trace.only
         token = None if only else _measure_request(route, publisher, message, payload)
-        reply = message.reply
+        reply = imported_reply(message.reply)
         if reply and not reply.startswith(_ACK_PREFIX):
             mark = router.tracker.mark if token is not None and router.tracker is not None else b""
             reply = _remember_request(
-                router, PendingRequest(self.home, reply, route, token, exporter), mark
+                router, PendingRequest(self.home, message.reply, route, token, exporter), mark
             )
         request = message.through_import(subject, reply, route.export)
         if not message.via:
@@ -124,7 +123,8 @@ class ImportedService(Forwarder):
             request.located = True
         if publisher is not None and publisher.capabilities & PARSED:
             service = self.home.name if message.via else ""
-            request, payload = _add_requester_info(publisher, request, payload, service)
+            own = _own_reply(self.home, message)
+            request, payload = _add_requester_info(publisher, request, payload, service, own)
         delivered = match_and_deliver(router, exporter, publisher, request, payload)
         if not delivered or only:
             abandon(exporter, reply, "no responders")
@@ -151,10 +151,10 @@ class AnswerInbox(Forwarder):
             return self._forward_untraced(router, publisher, message, payload, pending)
         _measure_answer(pending, publisher, message.subject)
         importer, route = pending.importer, pending.route
-        reply = message.reply
+        reply = imported_reply(message.reply)
         if reply and not reply.startswith(_ACK_PREFIX):
             reply = _remember_request(
-                router, PendingRequest(self.home, reply, route, None, importer)
+                router, PendingRequest(self.home, message.reply, route, None, importer)
             )
         last = route.response == ResponseType.SINGLETON or not message.size
         if last:
@@ -195,13 +195,41 @@ def _may_import(route: ServiceRoute, message: Message) -> bool:
     return route.export is None or not any(export is route.export for export in message.via)
 
 
+def _own_reply(importer: Account, message: Message) -> bytes:
+    """The reply subject that a message had before the imports that it came through."""
+    reply = message.reply
+    for _ in message.via:
+        pending = importer.waiting.get(reply)
+        if pending is None:
+            break
+        importer, reply = pending.importer, pending.reply
+    return reply
+
+
+def _needs_reply(message: Message, payload: bytes, own: bytes) -> bool:
+    """Whether this is a part of a fast batch, or a pull request: see ``with_reply``."""
+    return (
+        own.endswith(b".$FI")
+        or message.subject.startswith(b"$JS.API.CONSUMER.MSG.NEXT.")
+        or (
+            message.subject.startswith(_ACK_PREFIX)
+            and payload.startswith(b"+NXT", message.header_size)
+        )
+    )
+
+
 def _add_requester_info(
-    publisher: Link, message: Message, payload: bytes, service: str
+    publisher: Link, message: Message, payload: bytes, service: str, own: bytes
 ) -> tuple[Message, bytes]:
-    """Add the header about the requester; ``service``: the account that forwards, or ``""``."""
+    """Add the header about the requester; ``service``: the account that forwards, or ``""``.
+
+    :param own: the requester's reply subject.
+    """
     info = publisher.request_info(message.share, message.located, service)
     if not info:
         return message, payload
+    if own and _needs_reply(message, payload, own):
+        info = with_reply(info, own)
     cut = message.header_size
     headers, body = with_requester_info(payload[:cut], info), payload[cut:]
     changed = Message.of(message.subject, message.reply, headers, body)

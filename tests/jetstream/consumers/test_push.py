@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub.interfaces import PeerKind
+from pubsub.interfaces import PeerKind, ServerPeer
 from tests.jetstream.world import World
 from tests.router.recording import Recorder
+from tests.router.serving import NAMES
 
 _SECOND = 10**9
 
@@ -34,6 +35,17 @@ def test_messages_wait_until_there_is_a_subscription(filled: World) -> None:
 def test_a_subscription_with_wildcards_counts(filled: World) -> None:
     filled.consumer(deliver_subject="d.x")
     assert len(filled.listen("d.*")) == 2
+
+
+def test_a_cluster_in_optimistic_mode_counts_until_it_refuses(filled: World) -> None:
+    filled.consumer(deliver_subject="d")
+    link = filled.router.attach(Recorder("west", []), PeerKind.GATEWAY, 9, "$G")
+    filled.router.use_gateways(NAMES, [link])
+    for is_presumed in True, False:
+        link.peer = ServerPeer(presumed=lambda account, subject, answer=is_presumed: answer)
+        filled.advance(0)
+        info = filled.request("CONSUMER.INFO.S.c")
+        assert ("push_bound" in info, info["num_pending"]) == (is_presumed, 0)
 
 
 def test_heartbeats(filled: World) -> None:

@@ -46,6 +46,7 @@ COVERS = {
     "long_matching": "router/test_long_deliveries.py",
     "descriptions": "router/test_figures.py",
     "no_responders": "router/test_publishing.py",
+    "reach": "router/test_reach.py",
     "pending_requests": "router/test_service_imports.py",
     "interest": "router/test_subscription_listener.py",
     "shadows": "router/test_stream_imports.py",

@@ -1,0 +1,83 @@
+"""JetStream is the same by every way that leads to it.
+
+The slow tests run the scenario without compiled modules, and against nats-server.
+"""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor, wait
+
+import pytest
+
+from pubsub.consensus import library
+from pubsub.testing.child import OWN_COMMAND
+from tests.interop.conftest import followed_server
+from tests.jetstream.ways.features import FEATURES
+from tests.jetstream.ways.topology import WAYS, running
+from tests.jetstream.ways.visit import Visit
+from tests.oracle.servers import Server
+
+__all__ = ["followed_server"]
+
+_KINDS = [
+    "compiled",
+    pytest.param("python", marks=pytest.mark.slow),
+    pytest.param("nats-server", marks=[pytest.mark.slow, pytest.mark.interop]),
+]
+#: Where nats-server fails, and this server does not.
+_LOST_BY_NATS_SERVER = {
+    # a leaf node's message for a domain reaches no queue group behind a gateway
+    ("from-leaf-behind-gateway", "republishing_direct_gets_and_advisories"),
+    # the answer to a new subscription crosses the gateway in the importing account
+    ("import-behind-gateway", "flow_control_mirrors_and_sources"),
+    ("import-behind-gateway", "backup_and_restore"),
+}
+#: Seconds between two looks at all consumers.
+_POLL = 0.5
+
+
+@pytest.fixture(scope="module", params=_KINDS)
+def servers(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Mapping[str, Server]]:
+    command = OWN_COMMAND
+    if request.param == "nats-server":
+        command = (request.getfixturevalue("followed_server"),)
+    elif (missing := library.missing()) is not None:
+        pytest.skip(missing)
+    directory = tmp_path_factory.mktemp("ways")
+    with running(directory, command, compiled=request.param != "python") as started:
+        yield started
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_all_features_work_together_while_somebody_looks(
+    servers: Mapping[str, Server], way: str, request: pytest.FixtureRequest
+) -> None:
+    left_out = _LOST_BY_NATS_SERVER if request.node.get_closest_marker("interop") else ()
+    features = [each for each in FEATURES if (way, each.__name__) not in left_out]
+
+    def use(feature: Callable[[Visit], None]) -> str:
+        try:
+            with Visit(servers, WAYS[way]) as visit:
+                visit.settle()
+                feature(visit)
+                visit.api(f"STREAM.DELETE.{visit.name}")
+        except Exception as error:  # noqa: BLE001 (all features that fail are reported)
+            frames = traceback.extract_tb(error.__traceback__)[1:2]
+            return f"{''.join(traceback.format_list(frames))}{error!r:.600}\n"
+        return ""
+
+    with ThreadPoolExecutor(len(FEATURES)) as pool, Visit(servers, WAYS[way]) as onlooker:
+        uses = [pool.submit(use, feature) for feature in features]
+        while wait(uses, _POLL).not_done:
+            for name in WAYS[way].homes:
+                servers[name].page("jsz?consumers=1")
+            for name in onlooker.api("STREAM.NAMES")["streams"] or ():
+                # not awaited: nats-server is silent about what it creates or deletes just now
+                onlooker.send(f"{WAYS[way].prefix}.CONSUMER.INFO.{name}.c")
+            onlooker.client.flush()
+    if failures := "".join(each.result() for each in uses):
+        pytest.fail(failures, pytrace=False)

@@ -1,0 +1,130 @@
+"""Servers in which each way leads from a client to a stream, of this server or of nats-server.
+
+    edge ──leaf──▶ east: e1 e2 e3 plain ◀──gateways──▶ west: w1 ◀──leaf── far          solo
+
+The two clusters are the domain ``hub``, and each leaf node is one of its own. ``plain`` has no
+JetStream, and ``solo`` two workers. The account A has the streams, and B imports their subjects.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pubsub.testing.child import OWN_COMMAND
+from tests.oracle.servers import Server
+from tests.patience import wait_for
+from tests.ports import free_port
+
+EAST = ("e1", "e2", "e3")
+API = "$JS.API"
+
+
+class Way(NamedTuple):
+    #: that of the client; ``leader`` and ``follower`` are those of each stream
+    server: str
+    #: the servers of the streams
+    homes: Sequence[str] = EAST
+    prefix: str = API
+    account: str = "A"
+
+
+WAYS = {
+    "leader": Way("leader"),
+    "follower": Way("follower"),
+    "without-jetstream": Way("plain"),
+    "worker": Way("solo", ["solo"]),
+    "gateway": Way("w1"),
+    "leaf-to-hub": Way("edge", EAST, "$JS.hub.API"),
+    "hub-to-leaf": Way("e2", ["edge"], "$JS.edge.API"),
+    "domain": Way("follower", EAST, "$JS.hub.API"),
+    "import": Way("edge", ["edge"], "from.A", "B"),
+    "import-at-follower": Way("follower", EAST, "from.A", "B"),
+    "import-at-worker": Way("solo", ["solo"], "from.A", "B"),
+    "import-behind-gateway": Way("w1", EAST, "from.A", "B"),
+    "from-leaf-behind-gateway": Way("far", EAST, "$JS.hub.API"),
+    "to-leaf-behind-gateway": Way("e2", ["far"], "$JS.far.API"),
+}
+
+
+def _accounts() -> dict[str, Any]:
+    services = ["$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$KV.>", "$O.>", "data.>", "sync.>"]
+    streams = ["to.>", "$JS.EVENT.>"]
+    exports = [{"service": each, "response": "stream"} for each in [f"{API}.>", *services]]
+    imports = [
+        {"service": {"account": "A", "subject": f"{API}.>"}, "to": "from.A.>"},
+        *({"service": {"account": "A", "subject": each}} for each in services),
+        *({"stream": {"account": "A", "subject": each}} for each in streams),
+    ]
+    accounts = {
+        "A": {"jetstream": True, "exports": exports + [{"stream": each} for each in streams]},
+        "B": {"jetstream": True, "imports": imports},
+        "SYS": {},
+    }
+    return {
+        name: {"users": [{"user": name, "password": "p"}], **block}
+        for name, block in accounts.items()
+    }
+
+
+def _links() -> dict[str, dict[str, Any]]:
+    """By server, the blocks that connect it."""
+    clusters = {"east": [*EAST, "plain"], "west": ["w1"]}
+    routes, gates, hubs = (
+        {name: f"127.0.0.1:{free_port()}" for name in [*EAST, "plain", "w1"]} for _ in range(3)
+    )
+    gateways = [{"name": name, "url": f"nats://{gates[of[0]]}"} for name, of in clusters.items()]
+    found: dict[str, dict[str, Any]] = {"solo": {}}
+    for cluster, members in clusters.items():
+        urls = [f"nats://{routes[name]}" for name in members[:3]]
+        for name in members:
+            found[name] = {
+                "cluster": {"name": cluster, "listen": routes[name], "routes": urls},
+                "gateway": {"name": cluster, "listen": gates[name], "gateways": gateways},
+                "leafnodes": {"listen": hubs[name], "no_advertise": True},
+            }
+    for name, hub in ("edge", "e1"), ("far", "w1"):
+        remote = {"url": f"nats://A:p@{hubs[hub]}", "account": "A"}
+        found[name] = {"leafnodes": {"remotes": [remote]}}
+    return found
+
+
+def _is_ready(name: str, server: Server) -> bool:
+    if name in ("edge", "far"):
+        return bool(server.page("leafz")["leafnodes"])
+    if name in (*EAST, "w1"):
+        meta = server.page("jsz").get("meta_cluster", {})
+        others = [each for each in meta.get("replicas") or () if each["current"]]
+        if not meta.get("leader") or (meta["leader"] == name and len(others) < len(EAST)):
+            return False
+    is_linked = name == "solo" or server.page("gatewayz")["outbound_gateways"]
+    return bool(is_linked) and server.page("healthz")["status"] == "ok"
+
+
+@contextmanager
+def running(
+    directory: Path, command: Sequence[str] = OWN_COMMAND, *, compiled: bool = True
+) -> Iterator[dict[str, Server]]:
+    """Start all servers. At the end, none may have logged an exception."""
+    servers: dict[str, Server] = {}
+    with ExitStack() as stack:
+        for name, links in _links().items():
+            (directory / name).mkdir()
+            config = {"server_name": name, "http": "127.0.0.1:-1", **links}
+            config |= {"accounts": _accounts(), "system_account": "SYS"}
+            config["jetstream"] = {
+                "enabled": name != "plain",
+                "store_dir": str(directory / name / "store"),
+                "domain": "hub" if "cluster" in links else name,
+            }
+            has_workers = name == "solo" and command == OWN_COMMAND
+            config |= {"workers": 2} if has_workers else {}
+            text = json.dumps(config, indent=1)
+            server = servers[name] = Server(directory / name, text, command=command)
+            server.compiled, server.has_workers = compiled, has_workers
+            stack.enter_context(server)
+        wait_for(lambda: all(_is_ready(*each) for each in servers.items()), "one JetStream")
+        yield servers
