@@ -349,6 +349,9 @@ class RequestRouter:
             passage.cluster = cluster
         elif not isinstance(error, ApiError) or not self._is_void(request, error):
             return isinstance(error, OutcomeUnknown)
+        elif passage.cluster is None:
+            # another stream may have taken the room for which this server was chosen
+            passage.cluster = str(passage.client.get("cluster", ""))
         passage.is_refreshed = False
         passage.hops += 1
         self._hold((passage.account, request.names[0] if request.names else ""), passage)
@@ -359,6 +362,9 @@ class RequestRouter:
         if isinstance(error, Misdirected):
             return True
         is_creation = request.row.type == "stream_create"
+        if error.problem == errors.CLUSTER_NO_PEERS:
+            # only the placements with this server were tried
+            return is_creation and request.cluster is None
         if error.problem == errors.STREAM_NOT_FOUND:
             return is_creation or not request.has_begun
         if not isinstance(error, OutcomeUnknown):

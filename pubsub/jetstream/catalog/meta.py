@@ -357,16 +357,23 @@ class MetaGroup:
         clusters = near[:1] if keep else [cluster, *near, *(s.cluster for s in servers.values())]
         # in an order that differs between streams, so that equal servers lead equally many
         keys = sorted(servers, key=lambda key: (key * (self.catalog.version + 1)) % 65_521)
-        candidates = [
-            self._candidate(key, config) for key in keys if key in keep or key not in avoid
-        ]
+        keys = [key for key in keys if key in keep or key not in avoid]
         order = dict.fromkeys(filter(None, clusters)) or [""]
-        return choose_servers(config, candidates, order, self.unique_tag, keep, moves=moves)
 
-    def _candidate(self, key: int, config: StreamConfig) -> Candidate:
+        def choose(placed: Load) -> tuple[int, ...]:
+            candidates = [self._candidate(key, config, placed) for key in keys]
+            return choose_servers(config, candidates, order, self.unique_tag, keep, moves=moves)
+
+        try:
+            return choose(self._placed)
+        except ApiError:
+            # The changes under way may be refused. If they are not, the catalog refuses this one.
+            return choose(Load())
+
+    def _candidate(self, key: int, config: StreamConfig, placed: Load) -> Candidate:
         server, report = self.catalog.servers[key], self.reports.get(key, Report(is_leaving=True))
         streams, replicated, reserved = (
-            self.catalog.load[key, kind] + self._placed[key, kind]
+            self.catalog.load[key, kind] + placed[key, kind]
             for kind in ("streams", "replicated", config.storage)
         )
         most, used = server.max_file, report.file

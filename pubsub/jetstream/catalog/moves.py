@@ -75,10 +75,8 @@ def check_room(
     more = after.max_bytes - max(before.max_bytes, 0)
     if more <= 0 or after.num_replicas < before.num_replicas or _is_move(before, after):
         return
-    for server in filter(None, map(meta.catalog.servers.get, record.wanted)):
-        most = server.max_memory if after.storage == MEMORY else server.max_file
-        if 0 <= most < meta.catalog.load[server.key, after.storage] + more:
-            raise no_space(after.storage)
+    if not all(meta.catalog.has_room(key, after.storage, more) for key in record.wanted):
+        raise no_space(after.storage)
 
 
 def _check_at_rest(record: StreamRecord) -> None:

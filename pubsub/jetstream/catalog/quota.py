@@ -34,18 +34,22 @@ class Quota(NamedTuple):
 
     :ivar is_tiered: whether they are for the streams with that number of replicas, and count one
         replica of each. Otherwise they are for all streams, and count each replica.
+    :ivar is_requested: whether a client asks for the change, so that the stream's present servers
+        need room for it, too. Level 1 has no such rule.
     """
 
     streams: int = -1
     size: int = -1
     is_tiered: bool = False
+    is_requested: bool = False
 
     @classmethod
     def of(cls, limits: JetStreamLimits, config: StreamConfig) -> Quota:
         """Select from the limits of an account."""
         tier = limits.tier(config.num_replicas)
         size = tier.max_memory if config.storage == MEMORY else tier.max_storage
-        return cls(tier.max_streams if tier.max_streams > 0 else -1, size, bool(limits.tiers))
+        streams = tier.max_streams if tier.max_streams > 0 else -1
+        return cls(streams, size, bool(limits.tiers), is_requested=True)
 
 
 NO_QUOTA = Quota()

@@ -29,7 +29,8 @@ from pubsub.jetstream.catalog.records import (
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
-from pubsub.values.levels import LEVEL_1
+from pubsub.jetstream.usage import no_space
+from pubsub.values.levels import LEVEL_1, LEVEL_2
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.records import Change
@@ -136,6 +137,14 @@ class Catalog:
         for account in self.accounts.values():
             yield from account.records.values()
 
+    def has_room(self, key: int, storage: str, size: int) -> bool:
+        """False if a server's limit does not allow to reserve so many more bytes."""
+        server = self.servers.get(key)
+        if server is None or size <= 0:
+            return True
+        most = server.max_memory if storage == MEMORY else server.max_file
+        return not 0 <= most < self.load[key, storage] + size
+
     def is_deleted(self, account: str, name: str, created: int) -> bool:
         """Whether there is a tombstone for this incarnation of a stream."""
         return created in self.tombstones.get((account, name), ())
@@ -200,7 +209,7 @@ class Catalog:
             raise Conflict
         former, needs = _needs(before) if before else None, _needs(record)
         streams.shares.check(quota, former.share if former else None, needs.share)
-        self._check_servers(before, record)
+        self._check_servers(before, record, quota.is_requested and self.level >= LEVEL_2)
         if before and before.group == record.group != 0 and {*before.wanted} != {*record.wanted}:
             # a server that was wanted may be a voter already
             record = record._replace(present=tuple(dict.fromkeys(record.present + before.wanted)))
@@ -220,17 +229,22 @@ class Catalog:
         streams.records[record.name] = record._replace(version=self.version)
         self.changed(record.account, record.name)
 
-    def _check_servers(self, before: StreamRecord | None, record: StreamRecord) -> None:
+    def _check_servers(
+        self, before: StreamRecord | None, record: StreamRecord, is_requested: bool
+    ) -> None:
         """Check the servers that are chosen for a stream, as another stream may have been placed
-        meanwhile. Those that have it already stay allowed."""
+        meanwhile. Those that have it already stay allowed, unless a client asks for more."""
         having = {*record.present, *(before.servers if before is not None else ())}
         _, storage, reserved = _needs(record).share
+        if is_requested and before is None and record.founding:
+            having.clear()
+        elif is_requested and before is not None and {*before.wanted} <= {*record.wanted}:
+            more = reserved - _needs(before).share.reserved
+            if not all(self.has_room(key, storage, more) for key in before.wanted):
+                raise no_space(storage)
         for key in set(record.wanted) - having:
             server = self.servers.get(key)
-            if server is None:
-                raise Conflict
-            most = server.max_memory if storage == MEMORY else server.max_file
-            if reserved and 0 <= most < self.load[key, storage] + reserved:
+            if server is None or not self.has_room(key, storage, reserved):
                 raise Conflict
             if len(record.wanted) > 1 and 0 < server.max_ha_assets <= self.load[key, "replicated"]:
                 raise Conflict

@@ -67,7 +67,7 @@ class CatalogEntry(NamedTuple):
             return cls(
                 int(writer),
                 after,
-                [(decode_change(each), Quota(*most[:3])) for each, most in changes],
+                [(decode_change(each), Quota(*most[:4])) for each, most in changes],
             )
         except TypeError as error:
             raise ValueError(f"no entry of the catalog: {error}") from None
