@@ -38,6 +38,7 @@ __all__ = [
     "duration",
     "flag",
     "integer",
+    "is_empty",
     "mapping",
     "moment",
     "optional",
@@ -542,3 +543,8 @@ class JsonFields:
             if always or value not in empty:
                 shown[name] = value if write is _same else write(value)
         return shown
+
+
+def is_empty(payload: bytes) -> bool:
+    """Whether a request has no payload, or a JSON object without fields."""
+    return payload.translate(None, b" \t\r\n") in (b"", b"{}")

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any, ClassVar, cast
 from pubsub.consensus.interfaces import server_of
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
-from pubsub.jetstream.api.requests import ApiRequest, Body, Row, is_empty
+from pubsub.jetstream.api.requests import ApiRequest, Body, Row
 from pubsub.jetstream.api.streams import describe_stream
 from pubsub.jetstream.catalog.info import peer_id
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.fields import JsonFields
+from pubsub.jetstream.fields import JsonFields, is_empty
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.streams.config import Placement
 from pubsub.steps import awaited

@@ -8,7 +8,6 @@ the type of the answer, and the function that handles the request. The function 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
@@ -16,7 +15,7 @@ from pubsub.gojson import decode_plain
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.fields import InvalidField, JsonFields
+from pubsub.jetstream.fields import InvalidField, JsonFields, is_empty
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.origins.identity import IDENTITY, SHARED, identity_at, shared_with
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, add_headers
@@ -43,18 +42,11 @@ __all__ = [
     "Page",
     "Row",
     "check_file_name",
-    "is_empty",
     "page",
 ]
 
 
 _Fields = TypeVar("_Fields", bound=JsonFields)
-_EMPTY = re.compile(rb"(\{[ \t\r\n]*\})?")
-
-
-def is_empty(payload: bytes) -> bool:
-    """Whether a request has no payload, or a JSON object without fields."""
-    return _EMPTY.fullmatch(payload.strip()) is not None
 
 
 def check_file_name(name: str, problem: errors.Problem) -> None:

@@ -16,13 +16,12 @@ from pubsub.gojson import InvalidJson, decode, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.advisories import Advisories
-from pubsub.jetstream.api.requests import is_empty
 from pubsub.jetstream.catalog.info import meta_replicas, peer_id, quorum, voters
 from pubsub.jetstream.catalog.records import Evacuate, RemoveServer
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import PATIENCE, Unavailable
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.fields import InvalidField, JsonFields
+from pubsub.jetstream.fields import InvalidField, JsonFields, is_empty
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams.config import Placement
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL
