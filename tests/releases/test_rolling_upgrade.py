@@ -31,6 +31,7 @@ pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 
 PREVIOUS, PREVIOUS_LEVEL = "7773f4eb", LEVEL_1
 ROOT = Path(__file__).parents[2]
+_CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 #: a server logs these when it cannot read what another one has sent, or what it has stored
 _MISREAD = re.compile(
     r".*(differs from its leader|cannot be applied|unreadable|is rebuilt|malformed|damaged).*"
@@ -134,8 +135,7 @@ class Upgrade:
 
 @pytest.fixture
 def upgrade(tmp_path: Path, previous: Sequence[str]) -> Iterator[Upgrade]:
-    config = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
-    with ChildCluster(tmp_path, config, command=previous) as cluster, ExitStack() as stack:
+    with ChildCluster(tmp_path, _CONFIG, command=previous) as cluster, ExitStack() as stack:
         yield Upgrade(cluster, stack)
 
 
@@ -172,3 +172,16 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str]) 
     kept.rename(store)
     upgrade.replace(three, OWN_COMMAND)
     upgrade.check()
+
+
+def test_the_same_holds_while_a_cluster_gets_a_domain(tmp_path: Path) -> None:
+    with ChildCluster(tmp_path, _CONFIG) as cluster, ExitStack() as stack:
+        upgrade = Upgrade(cluster, stack)
+        for server in cluster.servers:
+            path = server.directory / "server.conf"
+            path.write_text(path.read_text() + "jetstream { domain: hub }\n")
+            upgrade.replace(server, OWN_COMMAND)
+            upgrade.lead(server)
+            upgrade.work()
+        assert upgrade.caller.ask("$JS.hub.API.INFO")["domain"] == "hub"
+        upgrade.check()

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.store.progress import from_ack_floor
-from pubsub.jetstream.store.server_records import is_record
+from pubsub.jetstream.store.server_records import client_consumers
 from pubsub.jetstream.streams.fetching import fetched
 from pubsub.steps import awaited
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed
@@ -69,12 +69,11 @@ def summarize(store: IStreamStore) -> Steps[CopySummary]:
     :raises StoreFailed: a message cannot be read.
     """
     contents = hashlib.sha256(b"%d %d %b" % (store.first_seq, store.last_seq, store.config))
-    for name, (_, kept) in sorted(store.consumers().items()):
-        if not is_record(name):
-            progress = kept.progress()
-            state = name, progress.delivered[1], progress.ack_floor[1], len(progress.pending)
-            contents.update(repr(state).encode())
-            yield
+    for name, (_, kept) in sorted(client_consumers(store).items()):
+        progress = kept.progress()
+        state = name, progress.delivered[1], progress.ack_floor[1], len(progress.pending)
+        contents.update(repr(state).encode())
+        yield
     histories = yield from _histories(store, [store.last_seq], contents)
     return CopySummary(store.last_seq, contents.hexdigest(), histories[store.last_seq])
 
@@ -119,9 +118,7 @@ def _histories(
 def pack_consumers(store: IStreamStore) -> Steps[str | None]:
     """Encode the consumers of a copy with their progress; ``None`` if they are too many."""
     packer, packed = zlib.compressobj(), bytearray()
-    for name, (config, kept) in [*store.consumers().items()]:
-        if is_record(name):
-            continue
+    for name, (config, kept) in client_consumers(store).items():
         progress = kept.progress()
         is_large = len(progress.pending) + len(progress.redelivered) > _MOST_PENDING
         if is_large or getattr(kept, "damaged", False):

@@ -276,6 +276,20 @@ def test_a_longer_copy_that_lacks_a_message_has_to_be_chosen(cluster: Cluster, c
     assert [*map(health, cluster)] == ["", "", ""]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "value"), [("catalog.founding.LEVEL", 1), ("replicas.comparison._MOST_PACKED", -1)]
+)
+def test_consumers_that_cannot_be_passed_on_need_a_choice(
+    cluster: Cluster, name: str, value: int
+) -> None:
+    cluster.patch.setattr(f"pubsub.jetstream.{name}", value)
+    _replicas(cluster, cluster["n3"])
+    assert _start(cluster).refused("STREAM.INFO.S") == 10194
+    _choose(cluster, cluster["n3"])
+    assert messages(cluster.client()) == 2
+
+
 # notices
 
 NOTICES = "/store/pubsub/set-aside"
