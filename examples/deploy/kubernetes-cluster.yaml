@@ -11,6 +11,8 @@ data:
       store_dir: /data
       # leaves room on the volume for the Raft log and for repairs
       max_file_store: 6GB
+      # the default follows the memory of the node, not the limit of the container
+      max_memory_store: 256MB
     }
     # Add tls and authorization, unless only these pods can reach the port.
     cluster {
@@ -136,6 +138,7 @@ spec:
           resources:
             requests:
               cpu: 250m
+              # the server (75 MiB), and Raft entries (up to 96 MiB); add your streams in memory
               memory: 256Mi
             limits:
               memory: 1Gi

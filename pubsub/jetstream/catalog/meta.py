@@ -718,7 +718,9 @@ class MetaGroup:
         answers = [await group.request(leader, _FETCH + _piece.pack(0, 0))]
         if (step := len(answers[0]) - _piece.size) > 0:
             index, size = _piece.unpack_from(answers[0])
-            rest = [request(index, offset) for offset in range(step, min(size, MAX_BODY), step)]
+            if size > MAX_BODY:
+                raise ValueError(f"its snapshot has {size} bytes, more than {MAX_BODY}")
+            rest = [request(index, offset) for offset in range(step, size, step)]
             gathered = gatherResults(rest, consumeErrors=True)
             answers += await gathered.addErrback(lambda failure: failure.value.subFailure)
         if min(map(len, answers)) <= _piece.size:

@@ -331,6 +331,40 @@ def test_message_that_was_erased_meanwhile_is_not_left_on_the_disk(
     assert world.seen["erased"] == 1
 
 
+def test_first_message_is_erased_although_the_state_was_read_before_that_was_committed() -> None:
+    world = Copying(Files)
+    world.stream.append(1, b"s.a", b"", b"a secret")
+    world.fill(3)
+    world.copy_all()
+    world.stream.remove(1, erase=True)
+    world.fall_behind()
+    while not world.proposed:
+        world.turns()
+    world.finish()
+    world.joiner.home.reopen()
+    assert not has_text(world.joiner.home, b"a secret")
+
+
+def test_erasure_among_many_removals_does_not_begin_a_copy_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(transfer, "_MOST_ERASED", 10)
+    monkeypatch.setattr(source, "_NEAR", 500)
+    world = Copying(Files)
+    world.stream.append(1, b"s.a", b"", b"a secret")
+    world.fill(1200, 1000)
+    world.commit()
+    world.fall_behind()
+    while "%" not in world.joiner.recovery.problem:
+        world.turns()
+    world.stream.remove(1, erase=True)
+    world.stream.remove_before(30)
+    world.finish()
+    assert not any("rebuilt" in each for each in world.problems)
+    world.joiner.home.reopen()
+    assert not has_text(world.joiner.home, b"a secret")
+
+
 def test_replica_that_lacks_an_old_message_is_rebuilt_and_keeps_its_files() -> None:
     world = Copying(Files)
     world.fill(10)
