@@ -41,6 +41,8 @@ _STATE: Final = struct.Struct("<4Q")
 _PROGRESS: Final = struct.Struct("<QQ????B")
 #: the ticks after which a read, a handover or a call of ``catch_up`` is repeated
 _RETRY_TICKS: Final = 3
+#: the ticks that the machine on a slow disk has to finish its work before the group hands over
+_DRAIN_TICKS: Final = 15
 #: what applying an entry takes of a turn's budget beside its bytes
 _ENTRY_COST: Final = 8 << 10
 
@@ -86,6 +88,8 @@ class RaftGroup:
         self._reads = PendingReads(host.random.getrandbits(62))
         #: the result, the server and the last tick of each transfer
         self._transfers: list[tuple[Deferred[bool], int, int]] = []
+        #: the tick at which a slow leader stops waiting for its machine; 0 unless it is leaving
+        self._drain_tick = 0
 
         self._needs_review = False
         #: the ticks of the next review, the last question for reads, and the last ``catch_up``
@@ -483,7 +487,7 @@ class RaftGroup:
                 self._host.sync_soon()
 
     def _follow(self) -> None:
-        self.leads = False
+        self.leads, self._drain_tick = False, 0
         self._proposed.clear()
         self._machine.follow()
 
@@ -495,9 +499,30 @@ class RaftGroup:
         if self._condition != Condition.FIT or (self.is_durable and self._host.problem):
             self.hand_over()
             self.remind(_RETRY_TICKS)
-        elif not self.leads and self.applied.term == self.term:
+        elif not self._gives_way() and not self.leads and self.applied.term == self.term:
             self.leads, self._leading_term = True, self.term
             self._machine.lead()
+
+    def _gives_way(self) -> bool:
+        """Hand over if the disk is slow, and tell whether that is under way. It helps only if the
+        fit voters are a quorum: otherwise the next leader would wait for a slow disk, too."""
+        host, voters, fit = self._host, self.members.voters, 0
+        if host.is_slow and self.is_durable:
+            fit = sum(
+                each.is_current and each.condition == Condition.FIT and replica in voters
+                for replica, each in self.progress().items()
+            )
+            self.remind(host.limits.election)
+        if 2 * fit <= len(voters):
+            self._drain_tick = 0
+            return False
+        self.remind(_RETRY_TICKS)
+        if self.leads and not self._drain_tick:
+            self._drain_tick = host.ticks + _DRAIN_TICKS
+            self.resign()
+        elif host.ticks >= self._drain_tick:
+            self.hand_over()
+        return True
 
     def _review_members(self) -> None:
         if self.membership.is_dismissed(self.committed):

@@ -64,11 +64,13 @@ _SYNC_TICKS: Final = 10
 #: Servers that take no part in any group are forgotten after a silence of this many ticks. That is
 #: also the least time between two warnings about frames.
 _MINUTE: Final = 600
+#: about the memory that an entry takes beside its body
+_ENTRY_SIZE: Final = 512
 #: far more than any cluster has
 _MAX_PEERS: Final = 1024
 _COUNTERS: Final = (
     *("frames_sent", "frames_received", "frames_refused", "bytes_sent", "bytes_received", "gaps"),
-    *("entries", "syncs", "releases", "restores", "leader_changes", "failures"),
+    *("entries", "releases", "restores", "leader_changes", "failures"),
 )
 
 
@@ -102,6 +104,7 @@ class RaftHost:
         self.groups: dict[int, RaftGroup] = {}
         self.problem: str | None = None
         self.failure = ""
+        self.is_slow = False
         self.ticks = self.turns = 0
         self.requests = ReplicaRequests(self)
         self.sync_slots = SyncSlots()
@@ -129,8 +132,10 @@ class RaftHost:
         self._must_sync = False
         #: the tick at which one starts in any case; 0 for never
         self._sync_tick = 0
-        #: the bytes of all bodies given to the disk's log, and of those that are synced
+        #: the bytes of all entries given to the disk's log, and of those that are synced
         self._written = self._synced = 0
+        #: the latter when the syncs of the machines began to hang; ``None`` unless they do
+        self._hung: int | None = None
 
     # IHost
 
@@ -212,6 +217,15 @@ class RaftHost:
         if peer is None or peer.reach != Reach.REACHABLE or peer.last_time is None:
             return None
         return max(self.clock.seconds() - peer.last_time, 0.0)
+
+    def rate_disk(self, is_slow: bool, hangs: bool) -> None:
+        """Take the owner's verdict on the disk."""
+        if not hangs or self._hung is None:
+            self._hung = self._synced if hangs else None
+        if is_slow != self.is_slow:
+            self.is_slow = is_slow
+            self.command(Command.SLOW, flag=is_slow)
+            self._review_leaders()
 
     def statistics(self) -> Mapping[str, int]:
         """Counters since the start, and four present amounts."""
@@ -325,6 +339,10 @@ class RaftHost:
         self._counts["frames_sent"] += 1
         self._counts["bytes_sent"] += len(frame)
         self._network.send(server, frame)
+
+    def is_receiving(self, server: int) -> bool:
+        """See :meth:`INetwork.is_receiving`."""
+        return self._network.is_receiving(server)
 
     def count(self, name: str) -> None:
         """Add one to a counter of :meth:`statistics`."""
@@ -449,7 +467,8 @@ class RaftHost:
         peer = self.peer(sender)
         for kind, record in peer.receive(deaf, position, confirmed, data):
             if kind == RecordKind.MESSAGES:
-                self.command(Command.MESSAGES, 0, sender, data=record)
+                if record:
+                    self.command(Command.MESSAGES, 0, sender, data=record)
             elif kind == RecordKind.APPEND and len(record) >= APPEND_HEAD.size:
                 group_id, size = APPEND_HEAD.unpack_from(record)
                 group = self.groups.get(group_id)
@@ -473,8 +492,10 @@ class RaftHost:
                 raise BadFrame(f"a record of kind {kind} has {len(record)} bytes")
 
     def _takes_entries(self, group: RaftGroup) -> bool:
+        # The log cannot shrink while the machines cannot sync.
+        synced = self._synced if self._hung is None else self._hung
         if group.is_durable and (
-            self.problem is not None or self._written - self._synced > self.limits.unsynced
+            self.problem is not None or self._written - synced > self.limits.unsynced
         ):
             return False
         return group.takes_entries()
@@ -535,7 +556,7 @@ class RaftHost:
             group.append(entry, body)
         self._counts["entries"] += 1
         if group.is_durable:
-            self._written += size
+            self._written += size + _ENTRY_SIZE
 
     def _send_append(self, group: RaftGroup, to: int, first: int, cost: int, head: bytes) -> None:
         peer = self.peer(to >> 32)
@@ -543,13 +564,12 @@ class RaftHost:
         if bodies is None:
             peer.refund(cost)
         else:
-            peer.send(RecordKind.APPEND, (head, *bodies), cost)
+            peer.send(RecordKind.APPEND, (head, *bodies), cost, group.id)
 
     # The log
 
     def _sync(self) -> None:
         self._must_sync, self._sync_tick = False, 0
-        self._counts["syncs"] += 1
         self._disk_log.sync().addBoth(self._sync_ended, self._sync_number, self._written)
 
     def _sync_ended(self, result: Failure | None, number: int, written: int) -> None:
@@ -582,6 +602,9 @@ class RaftHost:
                 problem=problem,
             )
         self.command(Command.FAILING, flag=problem is not None)
+        self._review_leaders()
+
+    def _review_leaders(self) -> None:
         for group in self.groups.values():
             if group.is_elected:
                 group.review_soon()

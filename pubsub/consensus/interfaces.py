@@ -157,6 +157,9 @@ class INetwork(Interface):
     def flush() -> None:
         """Follows the frames of a turn, and precedes its sync: they should leave now."""
 
+    def is_receiving(server: int) -> bool:
+        """Whether any bytes are arriving on the connection that carries a server's frames."""
+
 
 class IStateMachine(Interface):
     """What a group replicates. The host calls it, never from within one of its own calls to the
@@ -176,8 +179,8 @@ class IStateMachine(Interface):
         """The leader or the members are others, or the wanted members are reached."""
 
     def resign() -> None:
-        """This replica leads, but its server is not wanted any more: finish what is under way, and
-        call :meth:`IGroup.transfer`. Repeated; after three seconds, the group hands over."""
+        """This replica leads, but its server is slow or not wanted: finish what is under way, and
+        call :meth:`IGroup.transfer`. After three seconds at most, the group hands over."""
 
     def sync() -> Deferred[int]:
         """Make the applied entries durable, so that the log can forget them; the result is the
@@ -293,6 +296,7 @@ class IHost(Interface):
     level = Attribute("int: that of the cluster, which the owner sets; see pubsub.values.levels")
     groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
     problem = Attribute("str | None: why the log cannot be written at present")
+    is_slow = Attribute("bool: as set by ``rate_disk``")
     failure = Attribute("str: the first exception after which a group may be stuck; else ``''``")
 
     def found(
@@ -331,6 +335,13 @@ class IHost(Interface):
 
     def silence(server: int) -> float | None:
         """Seconds since a server was heard; ``None`` if it is not reachable."""
+
+    def rate_disk(is_slow: bool, hangs: bool) -> None:
+        """Take the owner's verdict on the disk.
+
+        :param is_slow: durable replicas leave the leadership to others, if those are a quorum.
+        :param hangs: the machines cannot sync, so followers take only a bounded amount of entries.
+        """
 
     def statistics() -> Mapping[str, int]:
         """Counters for monitoring."""

@@ -20,7 +20,7 @@ from typing import Final
 from pubsub.consensus.interfaces import ConsensusError
 
 #: ``version`` in ``engine/main.go``
-_VERSION: Final = 3
+_VERSION: Final = 4
 _PATH: Final = Path(__file__).parent / "engine" / "libraft.so"
 _ADVICE: Final = "install Go (https://go.dev/dl/) and a C compiler, then install pubsub again"
 #: operations of ``prctl``, and nanoseconds: about the time from one entry to the next
@@ -72,6 +72,10 @@ class Command:
     FAILING: Final = 19
     #: ends a turn: what is to be sent or synced follows
     FLUSH: Final = 20
+    #: a: server; b: the ticks by which a busy link delays the frames of that server
+    DELAY: Final = 21
+    #: flag: whether the disk is too slow for this server to lead
+    SLOW: Final = 22
 
 
 class Event:

@@ -8,6 +8,8 @@ a sync: a step writes the queue as far as it fits into the active file, or begin
 - The head names a file, durably, before the file gets a write.
 - The head has the number of a write after its sync, and before anything depends on the write.
 - A file is recycled, and a body erased, when the records that made it needless are durable.
+
+This is one file because writing, recycling and erasing share that one sequence of steps.
 """
 
 from __future__ import annotations
@@ -57,6 +59,8 @@ class RaftLog:
     :param syncer: syncs files in place of ``in_thread``; the log stops it.
     :ivar lost: why the earlier log has ended at this start, or ``""``.
     :ivar problem: why the log cannot be written at present, or ``""``.
+    :ivar syncs: the number of syncs that have ended.
+    :ivar sync_seconds: the time that they took together.
     :raises LogFailed: the log has a newer format, or the disk fails.
     """
 
@@ -96,6 +100,7 @@ class RaftLog:
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
         self._erasing: deque[tuple[int, int | None, Deferred[None]]] = deque()
         self._timer: IDelayedCall | None = None
+        self.syncs, self.sync_seconds, self._began = 0, 0.0, 0.0
         self._is_running = self._is_syncing = self._is_making = self._is_head_due = False
         #: whether the last attempt to make a file has failed; whether the files near their limit
         self._is_short = self._is_pressed = False
@@ -220,6 +225,19 @@ class RaftLog:
         self._run()
         return synced
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether it waits for the disk."""
+        return self._is_syncing or bool(self._waiting)
+
+    def probe(self) -> None:
+        """Write and sync the head, only to measure the disk."""
+        if not self._ended:
+            with contextlib.suppress(OSError):
+                self._disk.write(self._head_file, self._head.encode(), 0)
+            self._is_head_due = True
+            self._run()
+
     def _run(self) -> None:
         """Begin the next step. This loops, since a step can end at once."""
         if self._is_running:
@@ -320,6 +338,7 @@ class RaftLog:
     def _sync(self, then: Callable[..., None], *arguments: object) -> None:
         descriptors, self._unsynced = [*self._unsynced], {}
         self._is_syncing, self._is_head_due = True, False
+        self._began = self._clock.seconds()
         ended = partial(self._sync_ended, then, arguments)
         if self._syncer is not None:
             self._syncer.sync(descriptors, ended)
@@ -329,6 +348,8 @@ class RaftLog:
     def _sync_ended(
         self, then: Callable[..., None], arguments: tuple[object, ...], errors: list[int]
     ) -> None:
+        self.syncs += 1
+        self.sync_seconds += self._clock.seconds() - self._began
         try:
             if any(errors):
                 # the system may have dropped the data, and would report the next sync as a success

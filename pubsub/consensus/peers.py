@@ -3,6 +3,9 @@
 One heartbeat for each pair of servers watches for all their groups. A server is in reach while
 frames pass both ways. Positions count the bytes of records, from a random start, so a receiver
 notices each loss and each restart; it asks for nothing again, as Raft does that.
+
+A busy link is no dead one. While bytes arrive on it, its server stays in reach, and the engine
+learns how late they are, so that its groups wait as much longer.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from pubsub.consensus.flow import CONFIRMED_AT_ONCE, TURN, Lanes, LinkGauge
 from pubsub.consensus.frames import (
     FRAGMENT_HEAD,
     OVERHEAD,
@@ -29,6 +33,10 @@ if TYPE_CHECKING:
 
 #: A frame leaves after this many ticks without one: a fifth of the time that makes a server silent.
 _HEARTBEAT_TICKS: Final = 3
+#: A heartbeat takes up positions, so that its confirmation shows the delay of the link.
+_HEARTBEAT: Final = RecordKind.MESSAGES, b""
+#: Other bytes than frames keep a server in reach for this many times the ticks of an election.
+_BUSY_ELECTIONS: Final = 40
 #: The engine gets its credit back in portions of this size, a quarter of all that it has.
 _CREDIT_PORTION: Final = 512 << 10
 #: a body and the heads before it
@@ -56,24 +64,30 @@ class RaftPeer:
         self._sent = self._confirmed = host.random.getrandbits(62)
         #: the positions of what was received, and of what was reported so
         self._received = self._reported = 0
-        #: Records, each with its size and its cost in the engine's credit. Urgent ones are small,
-        #: and overtake the others; they are dropped when the window is full.
-        self._urgent: deque[tuple[int, int, Sequence[Buffer]]] = deque()
-        self._ordered: deque[tuple[int, int, Sequence[Buffer]]] = deque()
-        #: the bytes in ``_ordered``
-        self.queued = 0
+        self._gauge = LinkGauge(self._sent)
+        #: the ticks by which frames are late, as the engine knows; 0 unless that is unusual
+        self.delay = 0
+        #: Small records with their sizes. They overtake the others, and are dropped when the window
+        #: is full.
+        self._urgent: deque[tuple[int, Sequence[Buffer]]] = deque()
+        self._lanes = Lanes()
         self._credit = 0
         self._fragments = bytearray()
+
+    @property
+    def queued(self) -> int:
+        """The bytes that wait to be sent."""
+        return self._lanes.size
 
     def send_urgent(self, kind: int, data: bytes) -> None:
         """Queue a small record, which may overtake others."""
         if self.reach == Reach.REACHABLE:
             head = RECORD_HEAD.pack(kind, len(data))
-            self._urgent.append((len(head) + len(data), 0, (head, data)))
+            self._urgent.append((len(head) + len(data), (head, data)))
             self._host.sending[self] = None
 
-    def send(self, kind: int, parts: Sequence[Buffer], cost: int = 0) -> None:
-        """Queue a record of any size behind the earlier ones."""
+    def send(self, kind: int, parts: Sequence[Buffer], cost: int = 0, group: int = 0) -> None:
+        """Queue a record of any size behind the earlier ones of its group, or else of its kind."""
         if self.reach != Reach.REACHABLE:
             self.refund(cost)
             return
@@ -81,24 +95,22 @@ class RaftPeer:
         parts = RECORD_HEAD.pack(kind, size), *parts
         size += RECORD_HEAD.size
         if size <= self._host.limits.frame - OVERHEAD:
-            self._ordered.append((size, cost, parts))
-            self.queued += size
+            self._lanes.add(group or -kind, (size, cost, parts, False))
         else:
-            self._queue_fragments(parts, size, cost)
+            self._queue_fragments(group or -kind, parts, size, cost)
         self._host.sending[self] = None
 
-    def _queue_fragments(self, parts: Sequence[Buffer], total: int, cost: int) -> None:
+    def _queue_fragments(self, lane: int, parts: Sequence[Buffer], total: int, cost: int) -> None:
         room = self._host.limits.frame - OVERHEAD - RECORD_HEAD.size - FRAGMENT_HEAD.size
-        offset = 0
+        room, offset = min(room, TURN), 0
         for part in parts:
             for start in range(0, len(part), room):
                 piece = memoryview(part)[start : start + room]
                 head = RECORD_HEAD.pack(RecordKind.FRAGMENT, FRAGMENT_HEAD.size + len(piece))
                 head += FRAGMENT_HEAD.pack(total, offset)
                 offset += len(piece)
-                size = len(head) + len(piece)
-                self._ordered.append((size, cost if offset == total else 0, (head, piece)))
-                self.queued += size
+                size, continues = len(head) + len(piece), offset < total
+                self._lanes.add(lane, (size, 0 if continues else cost, (head, piece), continues))
 
     def refund(self, cost: int) -> None:
         """An append of the engine takes no memory here any more."""
@@ -113,27 +125,26 @@ class RaftPeer:
 
     def flush(self) -> None:
         """Send frames as far as the window allows."""
-        host, urgent, ordered = self._host, self._urgent, self._ordered
+        host, urgent, lanes = self._host, self._urgent, self._lanes
         limits = host.limits
         while True:
             parts: list[Buffer] = []
             size, room = 0, limits.frame - OVERHEAD
             free = limits.window - (self._sent - self._confirmed)
             while urgent and (not size or size + urgent[0][0] <= room):
-                length, _, record = urgent.popleft()
+                length, record = urgent.popleft()
                 if size + length <= free:
                     size += length
                     parts += record
                 else:
                     # The receiver sees a gap.
                     self._sent += 1
-            # An eighth of the window is left for urgent records.
-            room = min(room, free - limits.window // 8)
-            while ordered and size + ordered[0][0] <= room:
-                length, cost, record = ordered.popleft()
+            if lanes.size:
+                # An eighth of the window is left for urgent records.
+                room = min(room, free - limits.window // 8)
+                enough = self._gauge.limit(self._confirmed) - self._sent
+                length, cost = lanes.take(parts, enough, room - size)
                 size += length
-                parts += record
-                self.queued -= length
                 self.refund(cost)
             if not size and not self._owes_frame:
                 return
@@ -143,7 +154,7 @@ class RaftPeer:
             self._sent += size
             self._reported, self._sent_tick, self._owes_frame = self._received, host.ticks, False
             host.send_frame(self.server, frame)
-            if not urgent and not ordered:
+            if not urgent and not lanes.size:
                 return
 
     def receive(
@@ -163,9 +174,9 @@ class RaftPeer:
         self._received = position + len(data)
         if self._confirmed < confirmed <= self._sent:
             self._confirmed = confirmed
-            if self._ordered:
+            if self._lanes.size:
                 host.sending[self] = None
-        if self._received - self._reported > host.limits.window // 8:
+        if self._received - self._reported > min(host.limits.window // 8, CONFIRMED_AT_ONCE):
             self._owe_frame()
         for kind, _ in records:
             if kind == RecordKind.FRAGMENT:
@@ -211,15 +222,39 @@ class RaftPeer:
     @property
     def is_transferring(self) -> bool:
         """Whether a record is on its way that may delay those behind it."""
-        return bool(self._fragments or self._ordered)
+        return bool(self._fragments or self._lanes.size or self.delay)
 
     def tick(self) -> None:
-        """Notice a silence, and send a heartbeat if one is due."""
-        ticks = self._host.ticks
-        if not self._deaf and ticks - self.last_tick > self._host.limits.election:
+        """Notice a silence or a delay, and send a heartbeat if one is due."""
+        host, gauge = self._host, self._gauge
+        ticks, election = host.ticks, host.limits.election
+        gauge.tick(ticks, self._sent, self._confirmed)
+        if not self._deaf and not self._is_heard(election):
             self.lose(Reach.SILENT)
+        # This is late enough for a dead server to be unheard, and early enough for the groups.
+        unusual = election * 3 // 5
+        is_late = gauge.delay >= unusual and self.reach == Reach.REACHABLE
+        is_busy = is_late and (self.delay > 0 or self._is_heard(unusual - _HEARTBEAT_TICKS))
+        self._set_delay(gauge.delay if is_busy else 0)
+        if self._credit and self._lanes.size:
+            # On a narrow link, a whole portion takes long.
+            self.return_credit()
         if ticks - self._sent_tick >= _HEARTBEAT_TICKS:
+            self.send_urgent(*_HEARTBEAT)
             self._owe_frame()
+
+    def _is_heard(self, ticks: int) -> bool:
+        """Whether a frame has arrived in the last ticks, or may be behind bytes that do arrive."""
+        host = self._host
+        silence = host.ticks - self.last_tick
+        return silence <= ticks or (
+            silence <= _BUSY_ELECTIONS * host.limits.election and host.is_receiving(self.server)
+        )
+
+    def _set_delay(self, ticks: int) -> None:
+        if ticks != self.delay:
+            self.delay = ticks
+            self._host.command(Command.DELAY, 0, self.server, ticks)
 
     def lose(self, reach: int) -> None:
         """The server is out of reach until it is heard again."""
@@ -229,10 +264,10 @@ class RaftPeer:
 
     def _set_reach(self, reach: int) -> None:
         if reach != Reach.REACHABLE:
-            self.refund(sum(cost for _, cost, _ in self._ordered))
+            self.refund(self._lanes.cost())
             self._urgent.clear()
-            self._ordered.clear()
-            self.queued = 0
+            self._lanes = Lanes()
+            self._set_delay(0)
             # The engine drops messages from now on, which the other server has to see as a gap.
             self._sent += 1
         self.reach = reach

@@ -19,6 +19,7 @@ from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
 from pubsub.jetstream.consumers.namesakes import Namesakes
+from pubsub.jetstream.disk_watch import DiskWatch
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.owners import StreamOwners
 from pubsub.jetstream.singles import SingleStreams, problems_of
@@ -110,6 +111,7 @@ class JetStream:
         self.namesakes = Namesakes(domain)
         self._server = server
         self.stores = stores
+        self.disk = DiskWatch(stores.get(FILE), self.accounts)
         self._server_limits = server_limits
         self._limits = limits
         self._now = now
@@ -230,6 +232,7 @@ class JetStream:
         :param assigned: false to leave out what takes time for each stream of a cluster.
         """
         problems = [problem for store in self._open_stores() for problem in problems_of(store)]
+        problems += self.disk.problems()
         problems += self.singles.problems()
         for account in self.accounts.values():
             for hosted in filter(None, map(account.streams.get, account.serviced | account.failed)):

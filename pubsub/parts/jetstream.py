@@ -223,7 +223,9 @@ class Streams(_JetStreamPart):
         self._pass_on_requests(suspended)
 
     def tick(self) -> None:
-        """Look for other JetStreams."""
+        """Look at the disk, and for other JetStreams."""
+        if self.service is not None:
+            self.service.disk.tick(self.replication.meta if self.replication else None)
         if self.replication is not None:
             self.replication.tick()
         if self._peers is not None:

@@ -139,7 +139,9 @@ class Replication:
             max_ha_assets=max(options.jetstream.max_ha_assets, 0),
             replicates=options.jetstream.backend == "file",
         )
-        return record, Report(usage.stored[FILE], usage.stored[MEMORY], self._is_leaving)
+        report = Report(usage.stored[FILE], usage.stored[MEMORY], self._is_leaving)
+        disk = self._service.disk
+        return record, report._replace(is_slow=disk.is_slow, sync_micros=round(disk.pace * 1e6))
 
     def unreached(self) -> Sequence[str]:
         """The routes, gateways and servers from which an announcement may still come."""

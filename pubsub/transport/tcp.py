@@ -34,7 +34,15 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILink
 
-__all__ = ["ListeningPort", "AcceptedConnection", "listen_tcp", "peer_state", "round_trip", "watch"]
+__all__ = [
+    "ListeningPort",
+    "AcceptedConnection",
+    "input_silence",
+    "listen_tcp",
+    "peer_state",
+    "round_trip",
+    "watch",
+]
 
 #: Connections that may wait in the kernel between two accepts, so that thousands of clients can
 #: reconnect at once after a restart (nats-server: the system's maximum).
@@ -76,6 +84,11 @@ def peer_state(transport: Any) -> tuple[float, bool]:
     info = _tcp_info(transport)
     milliseconds = int.from_bytes(info[_LAST_DATA_AT : _LAST_DATA_AT + 4], sys.byteorder)
     return milliseconds / 1000, bool(info) and info[0] != _ESTABLISHED
+
+
+def input_silence(transport: Any) -> float | None:
+    """Return the seconds since data has arrived; ``None`` if the kernel does not tell."""
+    return peer_state(transport)[0] if _tcp_info(transport) else None
 
 
 def round_trip(transport: Any) -> float:

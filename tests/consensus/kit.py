@@ -27,7 +27,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.consensus import library
-from pubsub.consensus.frames import OVERHEAD
+from pubsub.consensus.frames import OVERHEAD, RECORD_HEAD
 from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import (
@@ -359,6 +359,9 @@ class RaftNode:
     def flush(self) -> None:
         """Frames are on their way at once."""
 
+    def is_receiving(self, server: int) -> bool:
+        return False
+
     def deliver(self, frame: bytes) -> None:
         self._run(self._life, lambda: self.host.received(frame))
 
@@ -478,7 +481,7 @@ class RaftCluster:
         tap, self.tap = self.tap, lambda sender, receiver, frame: sizes.append(len(frame))
         self.run(seconds)
         self.tap = tap
-        return sum(size > OVERHEAD for size in sizes)
+        return sum(size > OVERHEAD + RECORD_HEAD.size for size in sizes)
 
     def until(self, condition: Callable[[], object], limit: float = 30) -> float:
         """Run until a condition holds, and return the seconds that this took."""

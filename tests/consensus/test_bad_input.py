@@ -112,7 +112,10 @@ def test_mutated_frames_harm_no_other_group(seed: int, monkeypatch: pytest.Monke
     frames: list[tuple[str, bytes]] = []
     cluster.tap = lambda sender, receiver, frame: frames.append((receiver, frame))
     history(cluster)
-    frames, cluster.tap = [each for each in frames if len(each[1]) > OVERHEAD], lambda *_: None
+    frames, cluster.tap = (
+        [each for each in frames if len(each[1]) > OVERHEAD + RECORD_HEAD.size],
+        lambda *_: None,
+    )
     for machine in cluster.machines(7):
         monkeypatch.setattr(machine, "apply", lambda position, body: None)
         monkeypatch.setattr(machine, "lead", lambda: None)

@@ -57,7 +57,7 @@ def test_a_follower_that_stalls_costs_bounded_memory_and_goes_on_from_the_log() 
     for _ in range(100):
         cluster.commit(7, body)
         assert cluster["a"].host.statistics()["queued_bytes"] < 3 * MIB
-    assert 6 * MIB < sum(sizes) <= 8 * MIB
+    assert MIB // 4 < sum(sizes) <= MIB
     cluster.until(lambda: len(machines["c"].bodies) == 100)
     assert cluster["a"].log.reads > 50
     assert sum(sizes) < 26 * MIB
@@ -256,7 +256,7 @@ def test_a_leader_with_a_full_disk_hands_over_and_resumes_by_itself() -> None:
         cluster.commit(7, bytes(1000))
     cluster.run(5)
     assert sum(sizes) < 350_000
-    assert cluster["a"].host.statistics()["unsynced_bytes"] == 1
+    assert cluster["a"].host.statistics()["unsynced_bytes"] == 1 + 512
     assert not machines["a"].group.is_current
     cluster["a"].log.is_full = False
     cluster.until(lambda: len(machines["a"].bodies) == 401, 3)

@@ -19,6 +19,7 @@ from pubsub.consensus.entries import GroupLog
 from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import server_of
+from pubsub.consensus.peers import RaftPeer
 from pubsub.jetstream.replicas.leadership import Leadership
 from pubsub.jetstream.store.files.held import HeldWrites
 from pubsub.jetstream.streams.commits import Commits
@@ -33,7 +34,7 @@ __all__ = ["CONTROLS", "forget_votes", "only"]
 
 def only(simulation: Simulation, *kinds: str) -> Hooks:
     """Narrow the faults of a run to some kinds."""
-    faults = simulation.faults
+    faults, simulation.trial = simulation.faults, ""
     faults.kinds, faults.interval = [getattr(faults, kind) for kind in kinds], 0.7
     return simulation.watch.hooks
 
@@ -122,6 +123,21 @@ def answer_an_unknown_outcome_with_an_error(simulation: Simulation) -> None:
     hooks.before(Commits, "abandon", refuse)
 
 
+def lead_with_a_hanging_disk(simulation: Simulation) -> None:
+    simulation.trial = "hanging_log"
+    simulation.watch.hooks.around(RaftHost, "rate_disk", lambda *_: None)
+
+
+def expect_heartbeats_in_time_behind_bulk_data(simulation: Simulation) -> None:
+    simulation.trial = "upload"
+    simulation.watch.hooks.around(RaftPeer, "_set_delay", lambda *_: None)
+
+
+def take_a_full_route_for_a_silent_one(simulation: Simulation) -> None:
+    simulation.trial = "core_traffic"
+    simulation.watch.hooks.around(RaftHost, "is_receiving", lambda *_: False)
+
+
 CONTROLS: dict[str, Callable[[Simulation], None]] = {
     control.__name__.replace("_", "-"): control
     for control in (
@@ -133,5 +149,8 @@ CONTROLS: dict[str, Callable[[Simulation], None]] = {
         propose_during_a_change_of_members,
         write_before_the_commit,
         answer_an_unknown_outcome_with_an_error,
+        lead_with_a_hanging_disk,
+        expect_heartbeats_in_time_behind_bulk_data,
+        take_a_full_route_for_a_silent_one,
     )
 }

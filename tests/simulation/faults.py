@@ -8,6 +8,7 @@ replica.
 from __future__ import annotations
 
 import errno
+import math
 import re
 from collections.abc import Callable
 from functools import partial
@@ -72,6 +73,7 @@ class Faults:
         self.kinds += chance.sample(damage, 2) * 2 if self.victim else []
         self.interval = chance.choice((0.3, 1.0, 1.0, 2.5))
         self._eagerness = chance.choice((0.0, 0.05, 0.3))
+        self.kinds += [kind for kind in (self.slow_syncs, self.slow_links) if chance.random() < 0.6]
 
     def begin(self) -> None:
         """Let faults happen from now on."""
@@ -83,7 +85,9 @@ class Faults:
         """End all faults, but start no server."""
         self.is_active, self.loss, self.read_only = False, 0.0, None
         self._cluster.heal()
+        self._cluster.links()
         for machine in self._cluster:
+            machine.slow_syncs(0)
             machine.disk.last_call = 2**63
             _make_room(machine)
             machine.pause(False)
@@ -247,6 +251,11 @@ class Faults:
         self.loss = self._chance.choice((0.02, 0.1, 0.3))
         self._later(setattr, self, "loss", 0.0)
 
+    def slow_links(self, machine: Machine) -> None:
+        machines, choice = self._chance.choice(([machine], [])), self._chance.choice
+        self._cluster.links(*machines, delay=choice((0.005, 0.1, 1)), rate=choice((0, 1e4, 1e5)))
+        self._later(self._cluster.links, *machines, least=1.0)
+
     def carry(self, deliver: Callable[[], object], later: Callable[..., object]) -> None:
         """Deliver a frame: at once, never, twice, or after later ones."""
         fate = self._chance.random() / self.loss if self.loss else 3.0
@@ -264,6 +273,12 @@ class Faults:
     def slow_disk(self, machine: Machine) -> None:
         machine.process.thread_delay = self._chance.choice((0.02, 0.1, 0.5))
         self._later(setattr, machine.process, "thread_delay", self._simulation.thread_delay)
+
+    def slow_syncs(self, machine: Machine) -> None:
+        choice = self._chance.choice
+        under = choice(("", "/store/pubsub/raft", "/store/pubsub/streams"))
+        machine.slow_syncs(choice((0.2, 1.0, math.inf, math.inf)), under)
+        self._later(machine.slow_syncs, 0, least=choice((0, 6)))
 
     def full_disk(self, machine: Machine) -> None:
         # some file systems need space even to overwrite

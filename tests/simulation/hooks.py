@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -62,7 +63,8 @@ class Hooks:
     def check(self, observer: Callable[..., object], *arguments: Any) -> None:
         """Call an observer, unless the process has ended in the middle of its turn."""
         process = running()
-        if process is not None and process.is_alive:
+        # the collector may be closing a generator of an earlier history
+        if process is not None and process.is_alive and sys.exc_info()[0] is not GeneratorExit:
             try:
                 observer(*arguments)
             except Violation as violation:

@@ -12,9 +12,12 @@
 8. When faults end, each group with a quorum commits again in bounded time, and each change of
    members ends.
 9. Memory and the Raft log are bounded, whatever a follower does.
+17. During a fault of one server, a healthy and connected quorum makes progress within 10 seconds.
+18. Without a fault, no election happens that was not planned, however slow links and disks are.
 
 No server may log an exception either. ``workloads`` and ``model`` check what clients see, and
-``watch`` what happens inside the servers. ``mqtt.simulation`` has further invariants for devices.
+``watch`` what happens inside the servers; ``trials`` has the last two. ``mqtt.simulation`` has
+the invariants 10 to 16, for devices.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ from tests.simulation.faults import Faults
 from tests.simulation.lifetimes import Lifetimes
 from tests.simulation.model import Violation, require
 from tests.simulation.sizes import use_small_sizes
+from tests.simulation.trials import FAULTS, STRAINS, Trial
 from tests.simulation.watch import Watch
 from tests.simulation.workloads import WORKLOADS, Workload
 
@@ -47,6 +51,8 @@ __all__ = ["Simulation"]
 
 #: Seconds in which a cluster has to recover when the faults have ended.
 _RECOVERY = 60.0
+#: Bytes a second of the narrow links of a trial, in proportion to the small sizes.
+_NARROW = 12_000
 
 
 class Simulation:
@@ -55,6 +61,7 @@ class Simulation:
     :param details: whether the log shows the answers to clients and the entries, too.
     :ivar totals: how often what has happened.
     :ivar sent: all published messages by their tokens.
+    :ivar trial: the condition that lasts for a while before the random faults; ``""`` for none.
     """
 
     #: the sizes of clusters to choose from, and the actions of clients in a second
@@ -87,6 +94,7 @@ class Simulation:
         self._details = details
         self._has_small_segments = True
         self._clients = [*self.workloads, *[self.lifetimes] * (chance.random() < 0.4)]
+        self.trial = Random(f"trial {seed}").choice((*FAULTS, *STRAINS, *[""] * 18))
         self._connections: dict[tuple[Process, str], Connection] = {}
         self._subscriptions: dict[str, Callable[[Received], object]] = {}
 
@@ -137,6 +145,8 @@ class Simulation:
                 self.faults.start(machine)
             self.wait(cluster.is_settled, "the cluster is founded")
             self._create()
+            if self.trial:
+                self._try()
             self._disturb()
             self._finish()
             cluster.note(f"THE END; digest of all answers and times: {self._trace.hexdigest()}")
@@ -163,6 +173,17 @@ class Simulation:
     def _create(self) -> None:
         for workload in self.workloads:
             workload.create()
+
+    def _try(self) -> None:
+        self.totals[f"trial: {self.trial.replace('_', ' ')}"] += 1
+        self.watch.wait_until_well()
+        trial = Trial(self.cluster, self.chance, _NARROW, self.run)
+        trial.meanwhile = lambda: self.chance.choice(self.chance.choice(self._clients).actions())()
+        trial.hold(self.trial)
+        trial.mend()
+        self.wait(self.cluster.is_settled, "the cluster is whole again")
+        self.run(2)
+        trial.end()
 
     def _disturb(self) -> None:
         self.faults.begin()

@@ -1,7 +1,8 @@
-"""The simulation finds each of eight faults that are built into the servers."""
+"""The simulation finds each of the faults that are built into the servers."""
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -55,12 +56,20 @@ def _seeds(workload: str = "") -> list[int]:
         ("skip-the-read-barrier", "KV", "invariant 5"),
         ("write-before-the-commit", "", "invariant 2"),
         ("answer-an-unknown-outcome-with-an-error", "", "invariant 3: .* was refused"),
+        ("lead-with-a-hanging-disk", "", "only n. has had a fault"),
+        ("expect-heartbeats-in-time-behind-bulk-data", "", "an election without a fault"),
+        ("take-a-full-route-for-a-silent-one", "", "an election without a fault"),
     ],
 )
 def test_random_faults_expose_a_control(control: str, workload: str, finding: str) -> None:
     def search() -> None:
         for seed in _seeds(workload):
-            Simulation(seed).live(CONTROLS[control])
+            try:
+                Simulation(seed).live(CONTROLS[control])
+            except Violation as violation:
+                # in some histories, another invariant breaks first
+                if re.search(finding, str(violation)):
+                    raise
 
     with pytest.raises(Violation, match=finding):
         search()

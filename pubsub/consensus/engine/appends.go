@@ -14,6 +14,10 @@ const (
 	initialCredit = 2 << 20
 	// An append has bodies of at most this size, or one body.
 	appendSize = 256 << 10
+	// what an entry costs beside its body: the caller may have to read each one by itself
+	entryCost = 1 << 10
+	// When bulk data has taken all credit, followers that wait for little may overdraw it so far.
+	little, overdraft = 32 << 10, 512 << 10
 )
 
 // bodySize is what the data of a normal entry stands for.
@@ -111,7 +115,7 @@ func (f *follower) enqueue(kind byte, m *pb.Message) {
 // flushAppends serves the followers on a server in turn, as far as its credit goes.
 func (h *host) flushAppends(s *server) {
 	var blocked []*follower
-	for len(s.waiting) > 0 && s.credit > 0 {
+	for len(s.waiting) > 0 && s.credit > s.floor {
 		f := s.waiting[0]
 		s.waiting = s.waiting[1:]
 		if s.state != serverReachable {
@@ -120,14 +124,31 @@ func (h *host) flushAppends(s *server) {
 		switch {
 		case len(f.queue) == 0:
 			f.waiting = false
-		case f.isAheadOfVoters():
+		case f.isAheadOfVoters(), s.credit <= 0 && !f.waitsForLittle():
 			blocked = append(blocked, f)
 		default:
-			f.emitAppend()
+			covered := s.credit > 0
+			if f.emitAppend(); covered {
+				s.floor = min(s.credit, 0) - overdraft
+			}
 			s.waiting = append(s.waiting, f)
 		}
 	}
-	s.waiting = append(s.waiting, blocked...)
+	if len(blocked) > 0 {
+		s.waiting = append(blocked, s.waiting...)
+	}
+}
+
+func (f *follower) waitsForLittle() bool {
+	size := uint64(0)
+	for _, each := range f.queue {
+		for _, entry := range each.message.Entries {
+			if size += bodySize(entry) + entryCost; size > little {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // isAheadOfVoters holds back what follows a change of members from learners, until some of it is
@@ -161,7 +182,7 @@ func (f *follower) emitAppend() {
 		m.Commit = new(g.commit())
 	}
 	head := encode(make([]byte, 0, 128), g.id, next.kind, fit, m)
-	size += uint64(len(head))
+	size += uint64(len(head) + count*entryCost)
 	f.server.credit -= int64(size)
 	g.emit(record{
 		kind: eventAppend, a: uint64(f.server.key)<<32 | uint64(count), b: m.GetIndex() + 1, c: size, data: head,

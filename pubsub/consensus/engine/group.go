@@ -47,6 +47,16 @@ type held struct {
 	messages []*pb.Message
 }
 
+// repeats tells whether a message says the same as the last one.
+func (h *held) repeats(m *pb.Message) bool {
+	if len(h.messages) == 0 {
+		return false
+	}
+	last := h.messages[len(h.messages)-1]
+	return last.GetIndex() == m.GetIndex() && last.GetTo() == m.GetTo() && last.GetTerm() == m.GetTerm() &&
+		last.GetType() == m.GetType() && last.GetReject() == m.GetReject()
+}
+
 // A group is one replica, from one opening to its end.
 type group struct {
 	host             *host
@@ -184,10 +194,14 @@ func (g *group) last() uint64 {
 
 func (g *group) leadsIn(term uint64) bool { return g.leads && g.term() == term }
 func (g *group) isFailing() bool          { return g.durable && g.host.failing }
+func (g *group) isSlow() bool             { return g.durable && g.host.slow }
 
 func (g *group) condition() byte {
 	if g.blind || g.isFailing() {
 		return stalled
+	}
+	if g.isSlow() {
+		return max(g.stated, declining)
 	}
 	return g.stated
 }
@@ -256,7 +270,7 @@ func (g *group) advance() bool {
 	switch {
 	case g.transferring:
 		return false
-	case g.successor != 0 && (g.isFailing() || g.applied == g.last() && !g.isJoint()):
+	case g.successor != 0 && (g.isFailing() || g.isSlow() || g.applied == g.last() && !g.isJoint()):
 		g.transferring = true
 		g.node.TransferLeader(g.successor)
 	case changing || g.isFailing():
@@ -312,8 +326,8 @@ func (g *group) persist(m *pb.Message) []*pb.Message {
 	}
 	last := &g.held[len(g.held)-1]
 	for _, response := range m.Responses {
-		// Answers must not pile up behind a disk that stays full.
-		if !g.isFailing() || response.GetTo() == g.self {
+		// Answers must not pile up behind a disk that stays full, or hangs.
+		if !g.isFailing() && !last.repeats(response) || response.GetTo() == g.self {
 			last.messages = append(last.messages, response)
 		}
 	}

@@ -36,6 +36,8 @@ type host struct {
 	mustSync bool
 	// The log cannot be written.
 	failing bool
+	// The disk hangs, or is far slower than those of other servers.
+	slow bool
 }
 
 func newHost(seed uint64, election int) *host {
@@ -92,6 +94,11 @@ func (h *host) execute(r record) {
 	case commandFailing:
 		h.failing = r.flag != 0
 		h.alarm(func(g *group) bool { return g.durable })
+	case commandSlow:
+		h.slow = r.flag != 0
+		h.alarm(func(g *group) bool { return g.durable })
+	case commandDelay:
+		h.server(uint32(r.a)).delay = int(r.b)
 	case commandFlush:
 		h.flush()
 	case commandStatus:

@@ -38,12 +38,16 @@ const (
 type server struct {
 	key   uint32
 	state byte
+	// the ticks by which its messages are late on a busy link; 0 if that is nothing unusual
+	delay int
 	// Frames from it may have been lost, or its state has changed.
 	suspect  bool
 	messages []byte
 	// the followers with appends, which leave while the caller gives credit for their bytes
 	waiting []*follower
 	credit  int64
+	// the credit down to which small appends still leave
+	floor   int64
 	sending bool // listed in host.sending
 }
 

@@ -33,6 +33,8 @@ const (
 	commandCredit
 	commandFailing
 	commandFlush
+	commandDelay
+	commandSlow
 )
 
 const (

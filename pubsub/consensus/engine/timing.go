@@ -11,6 +11,9 @@ package main
 // follower has accepted or is out of reach. Instead, the caller watches the other servers. A
 // replica that stops leading or begins to need its leader sends a notice; when frames may have been
 // lost, or a server falls silent, the groups that it takes part in are woken.
+//
+// Busy links. Bulk data can delay messages for longer than an election takes. The caller, which sees
+// that the server is alive, reports the delay, and all who wait for that server allow for it.
 
 import (
 	"cmp"
@@ -162,10 +165,26 @@ func (g *group) tick() {
 		g.tickFollower()
 	case len(g.held) == 0:
 		// A slow disk must not make a replica overtake its own vote.
-		if g.countdown--; g.countdown <= 0 {
+		if g.countdown--; g.countdown <= 0 && g.countdown+g.quorumDelay() <= 0 {
 			g.campaign()
 		}
 	}
+}
+
+// quorumDelay is the ticks by which busy links delay the answers to this replica's campaign.
+func (g *group) quorumDelay() int {
+	var delays []int
+	for _, f := range g.followers {
+		if !f.learner && f.server.state == serverReachable {
+			delays = append(delays, f.server.delay)
+		}
+	}
+	needed := len(g.store.members.Voters) / 2
+	if needed == 0 || needed > len(delays) {
+		return 0
+	}
+	slices.Sort(delays)
+	return 2 * delays[needed-1]
 }
 
 // noteCommit takes the commit index of a leader, however far behind this replica is.
@@ -191,7 +210,18 @@ func (g *group) tickLeader() {
 	if g.drowsy && g.followersSleep() {
 		g.asleep = true
 	} else {
+		g.excuseDelayed()
 		g.node.Tick()
+	}
+}
+
+// excuseDelayed keeps Raft from stepping down for want of answers that are on a busy link. Without
+// a context, such a response confirms no read.
+func (g *group) excuseDelayed() {
+	for _, f := range g.followers {
+		if f.server.delay > 0 && f.isReachable() && !f.progress().RecentActive {
+			_ = g.node.Step(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: &f.id, To: &g.self, Term: new(g.term())})
+		}
 	}
 }
 
@@ -232,7 +262,8 @@ func (g *group) tickFollower() {
 	if g.reign-g.quiet > 2*election {
 		g.shortReigns = 0
 	}
-	if g.quiet >= election<<min(max(g.shortReigns-1, 0), mostDoublings) {
+	delay := g.host.server(serverOf(g.leader)).delay
+	if g.quiet-delay >= election<<min(max(g.shortReigns-1, 0), mostDoublings) {
 		if g.reign-g.quiet <= 2*election {
 			g.shortReigns++
 		}
@@ -313,7 +344,8 @@ func (g *group) campaign() {
 	g.campaigns++
 	g.postpone()
 	g.notify(noticePresent)
-	if !g.isFailing() && (g.stated == fit || g.campaigns > quickCampaigns+1) {
+	willing := g.stated == fit && (!g.isSlow() || len(g.store.members.Voters) == 1)
+	if !g.isFailing() && (willing || g.campaigns > quickCampaigns+1) {
 		check(g.node.Campaign())
 	}
 }

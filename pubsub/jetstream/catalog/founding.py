@@ -137,6 +137,7 @@ class Founding:
             domain,
             lambda: self._membership,
             self._announced_by,
+            server.router.requester,
         )
         self.is_clustered = self._was_member = remembered.was_member
         self._membership, self._imported = remembered.membership, remembered.imported

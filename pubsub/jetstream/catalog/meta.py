@@ -91,6 +91,9 @@ class Report(NamedTuple):
     file: int = 0
     memory: int = 0
     is_leaving: bool = False
+    #: see :class:`~pubsub.jetstream.disk_watch.DiskWatch`; the time of a sync is 0 if it is unknown
+    is_slow: bool = False
+    sync_micros: int = 0
 
 
 class Stored(NamedTuple):
@@ -380,7 +383,9 @@ class MetaGroup:
         if config.storage == MEMORY:
             most, used = server.max_memory, report.memory
         available = UNLIMITED if most < 0 else most - max(used, reserved)
-        return Candidate(server, not report.is_leaving, available, streams, replicated)
+        return Candidate(
+            server, not report.is_leaving, available, streams, replicated, report.is_slow
+        )
 
     def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:
         """Return the record with another wanted server in the place of one.

@@ -21,6 +21,7 @@ from pubsub.consensus.interfaces import INetwork
 from pubsub.jetstream.catalog.meta import Report
 from pubsub.jetstream.catalog.records import ServerRecord, decode_change, encode_change
 from pubsub.jetstream.catalog.snapshot import MetaMembership
+from pubsub.transport.tcp import input_silence
 from pubsub.values.levels import LEVEL_1
 
 if TYPE_CHECKING:
@@ -35,6 +36,10 @@ __all__ = ["Hello", "Presence"]
 OFFLINE = 5.0
 #: Seconds without one after which another server may take over its key: it has been restarted.
 _REPLACED = 2.5
+#: Seconds without input after which a connection is idle: less than between two announcements.
+_IDLE = 0.5
+#: Seconds for which announcements may be behind the other input of a connection that is not.
+_BEHIND = 60.0
 #: The maximum number of servers; a system has hundreds at most.
 _MOST = 4096
 
@@ -113,6 +118,7 @@ class Presence:
     :param client: a client of the system account; it is closed with this object.
     :param membership: returns that of this server.
     :param announced: called with the announcement of another server, and its previous one.
+    :param requester: returns the connection that is delivering a message.
     :ivar peers: the latest announcements of the online servers, by key.
     :ivar duplicates: those of servers whose key this one or a peer has, by id.
     :ivar received: gets the frames.
@@ -127,6 +133,7 @@ class Presence:
         domain: str,
         membership: Callable[[], MetaMembership | None],
         announced: Callable[[Hello, Hello | None], object],
+        requester: Callable[[], object],
     ) -> None:
         self.peers: dict[int, Hello] = {}
         self.duplicates: dict[str, Hello] = {}
@@ -136,6 +143,9 @@ class Presence:
         self._id, self._key = server_id, key
         self._membership, self._announced = membership, announced
         self._subject = f"$NRG.HELLO.{domain or '_'}".encode()
+        self._requester = requester
+        #: by id: the connection of its announcements, unless other servers pass them on
+        self._connections: dict[str, object] = {}
         #: by id: when it was last heard
         self._times: dict[str, float] = {}
         #: By key: the subject for its frames, and that of frames from it. They outlast a silence.
@@ -176,6 +186,14 @@ class Presence:
         """Write the frames to their connections."""
         self._client.flush()
 
+    def is_receiving(self, server: int) -> bool:
+        """Whether any bytes are arriving on the connection that carries a server's frames."""
+        return server in self.peers and self._has_input(self.peers[server].id)
+
+    def _has_input(self, server_id: str) -> bool:
+        silence = input_silence(getattr(self._connections.get(server_id), "transport", None))
+        return silence is not None and silence < _IDLE
+
     def _frame_received(self, subject: bytes, frame: bytes) -> None:
         if subject in self._accepted:
             self.received(frame)
@@ -194,6 +212,8 @@ class Presence:
             return
         key, now = hello.record.key, self._clock.seconds()
         self._times[hello.id] = now
+        if getattr(connection := self._requester(), "remote_id", "") == hello.id:
+            self._connections[hello.id] = connection
         holder = self.peers.get(key, hello)
         before = self.duplicates.get(hello.id) or self.peers.get(key)
         before = before if before is not None and before.id == hello.id else None
@@ -220,6 +240,7 @@ class Presence:
     def forget(self, server_id: str) -> int:
         """A server is gone; return its key if it was a peer, otherwise 0."""
         self._times.pop(server_id, None)
+        self._connections.pop(server_id, None)
         self.duplicates.pop(server_id, None)
         key = next((key for key, hello in self.peers.items() if hello.id == server_id), 0)
         self.peers.pop(key, None)
@@ -229,4 +250,5 @@ class Presence:
         """Forget the servers that have been silent."""
         oldest = self._clock.seconds() - OFFLINE
         for server_id in [each for each, time in self._times.items() if time < oldest]:
-            self.forget(server_id)
+            if self._times[server_id] < oldest - _BEHIND or not self._has_input(server_id):
+                self.forget(server_id)

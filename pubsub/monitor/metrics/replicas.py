@@ -84,6 +84,7 @@ def _replication(scrape: Scrape) -> Rows:
     }
     if meta.host is not None and meta.log is not None:
         found.update(meta.host.statistics(), size=meta.log.size, lost=int(bool(meta.log.lost)))
+        found.update(syncs=meta.log.syncs, sync_seconds=meta.log.sync_seconds)
     yield Labelled((), found)
 
 
@@ -121,6 +122,7 @@ REPLICATION = MetricGroup(
         _server("raft_failures_total", "failures", "Replicas that had to join their group again."),
         _server("raft_entries_total", "entries", "Entries that were written to the Raft log."),
         _server("raft_syncs_total", "syncs", "Syncs of the Raft log."),
+        _server("raft_sync_seconds_total", "sync_seconds", "Time that these syncs have taken."),
         _server("raft_log_bytes", "size", "Size of the files of the Raft log."),
         _server("raft_log_lost", "lost", "1 if the Raft log was lost or damaged at the start."),
         _server("raft_unsynced_bytes", "unsynced_bytes", "Bytes of entries that wait for a sync."),

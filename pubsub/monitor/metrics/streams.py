@@ -77,7 +77,8 @@ def _jetstream(scrape: Scrape) -> Rows:
             StreamCopy(key[2], each.stream.name, each, None) for key, each in _streams(scrape.state)
         )
         totals = yield from stream_totals(running)
-        yield Labelled((), {"disabled": 0, **totals, **service.usage.most})
+        disk = {"sync_age": service.disk.age, "disk_slow": len(service.disk.problems())}
+        yield Labelled((), {"disabled": 0, **totals, **disk, **service.usage.most})
 
 
 def _server(name: str, description: str, key: str) -> Metric:
@@ -96,6 +97,16 @@ JETSTREAM = MetricGroup(
         _server("total_message_bytes", "Bytes of these streams.", "bytes"),
         _server("max_memory", "Memory limit for streams in bytes.", "memory"),
         _server("max_storage", "Disk limit for streams in bytes.", "file"),
+        Metric(
+            "pubsub_store_sync_age_seconds",
+            "Time for which the oldest sync of the streams or the Raft log has been under way.",
+            field_of("sync_age"),
+        ),
+        Metric(
+            "pubsub_store_disk_slow",
+            "1 while the disk hangs, or is far slower than those of the other servers.",
+            field_of("disk_slow"),
+        ),
     ),
     _jetstream,
 )

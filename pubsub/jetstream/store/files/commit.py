@@ -55,11 +55,15 @@ SETTLED = 1.0
 
 
 def sync_files(
-    disk: Disk, group: Sequence[SyncWork], journal: Journal | None = None
+    disk: Disk,
+    group: Sequence[SyncWork],
+    journal: Journal | None = None,
+    advanced: Callable[[], object] = bool,
 ) -> list[OSError | None]:
     """Sync what several streams have written; return the error of each, if any. Runs in a thread.
 
     :param journal: gets the writes of streams that wrote little.
+    :param advanced: called after each stream that has needed syncs of its own.
     """
     in_journal = [work for work in group if journal and work.writes and not work.directories]
     if journal and in_journal:
@@ -77,6 +81,7 @@ def sync_files(
         try:
             if id(work) not in done:
                 _sync_work(disk, work, synced)
+                advanced()
         except OSError as error:
             results.append(error)
         else:
@@ -135,6 +140,7 @@ class GroupCommit:
         self._refused: dict[Committed, list[Deferred[None]]] = {}
         self._syncing = self._uses_journal = False
         self._began = 0.0
+        self._advances = 0
         self.syncs = Histogram()
         self._group: dict[Committed, list[Deferred[None]]] = {}
         self._work: Sequence[SyncWork] = ()
@@ -169,6 +175,13 @@ class GroupCommit:
         """What keeps the store from writing or tidying its files at present."""
         full = [StoreProblem(self.reserve.problem)] if self.reserve.is_short else []
         return [*full, *self.troubles.values()]
+
+    def progress(self) -> object:
+        """A value that changes whenever the disk has done some work; ``None`` while it has none."""
+        return (self._began, self._advances) if self._syncing else None
+
+    def _advanced(self) -> None:
+        self._advances += 1
 
     def _free_journal(self) -> None:
         """Give the space of the journal to a full disk; a journal that stays is logged."""
@@ -344,7 +357,7 @@ class GroupCommit:
         self._work, self._uses_journal = work, journal is not None
         self._began = self.clock.seconds()
         if self._syncer is None or journal is not None or has_names or None in descriptors:
-            synced = self.in_thread(sync_files, self._disk, work, journal)
+            synced = self.in_thread(sync_files, self._disk, work, journal, self._advanced)
             synced.addErrback(_same_error, len(work)).addCallback(self._ended)
         else:
             self._syncer.sync(descriptors, self._descriptors_synced)

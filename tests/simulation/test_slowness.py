@@ -1,0 +1,222 @@
+"""Slow disks and narrow links, with the real sizes of frames and windows."""
+
+from __future__ import annotations
+
+import math
+from random import Random
+from typing import Any
+
+import pytest
+
+from pubsub.consensus import host
+from pubsub.consensus.limits import HostLimits
+from tests.consensus.kit import needs_engine
+from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
+from tests.simulation.trials import Trial
+
+pytestmark = needs_engine
+
+_RAFT, _STREAMS = "/store/pubsub/raft", "/store/pubsub/streams"
+
+
+def _lead(cluster: Cluster, machine: Machine) -> None:
+    """Give a server the meta group and the streams of a trial."""
+    body = {"placement": {"preferred": machine.name}}
+    if not machine.meta.leads:
+        cluster.client(machine, "SYS").request("META.LEADER.STEPDOWN", body)
+    for name in "PROBE", "BULK":
+        if cluster.leader_of(name, "B") is not machine:
+            cluster.client(machine, "B").request(f"STREAM.LEADER.STEPDOWN.{name}", body)
+    cluster.advance(1)
+    assert _leaderships(machine) == 3
+
+
+def _leaderships(machine: Machine) -> Any:
+    return machine.meta.host.statistics()["leaderships"]
+
+
+def _problems(machine: Machine) -> str:
+    return "; ".join(each.text for each in machine.server.jetstream_problems())
+
+
+def _logged(cluster: Cluster, text: str) -> list[str]:
+    return [line.split()[1] for line in cluster.log if text in line]
+
+
+def _publish_for(cluster: Cluster, machine: Machine, seconds: int) -> list[Any]:
+    answers = []
+    for _ in range(2 * seconds):
+        answers.append(cluster.client(machine, "B").begin("PROBE.a"))
+        cluster.advance(0.5)
+    return answers
+
+
+# disks
+
+
+@pytest.mark.parametrize(
+    ("seconds", "under", "problem"),
+    [
+        (math.inf, "", "the disk hangs: a sync of the Raft log"),
+        (math.inf, _STREAMS, "the disk hangs: a sync of streams"),
+        (2.0, _RAFT, "the disk is slow"),
+        (0.15, "", "the disk is slow"),
+    ],
+)
+def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
+    seconds: float, under: str, problem: str
+) -> None:
+    with Cluster(3) as cluster:
+        trial = Trial(cluster, Random(1), 0)
+        bad, (one, other) = trial.leader, cluster.others(trial.leader)
+        _lead(cluster, bad)
+        bad.slow_syncs(seconds, under)
+        if under == _STREAMS:
+            cluster.client(one, "B").publish("PROBE.a")
+            cluster.until(bad.server.jetstream.stores["file"].sync_progress)
+        answers = _publish_for(cluster, one, 9)
+        assert _leaderships(bad) == 0
+        assert seconds > 1 or all(answers), "a disk that works finishes what is under way"
+        trial.require_progress(bad)
+
+        body = {"placement": {"preferred": bad.name}}
+        cluster.client(one, "B").request("STREAM.LEADER.STEPDOWN.PROBE", body)
+        for name, replicas in ("X", 1), ("Y", 1), ("Z", 1), ("R", 3):
+            cluster.client(one).stream(name, num_replicas=replicas)
+            assert cluster.leader_of(name) is not bad
+        assert not cluster.scheduler.run(20, lambda: _leaderships(bad))
+        assert problem in _problems(bad)
+        assert _problems(one) == _problems(other) == ""
+
+        bad.slow_syncs(0)
+        cluster.advance(14)
+        assert _problems(bad) == ""
+        assert _logged(cluster, "hands over its") == _logged(cluster, "may lead") == [bad.name]
+        _lead(cluster, bad)
+
+
+@pytest.mark.parametrize("seconds", [0.3, 2.0, 6.0])
+def test_equally_slow_disks_move_no_leader(seconds: float) -> None:
+    with Cluster(3) as cluster:
+        trial = Trial(cluster, Random(1), 0)
+        for number, machine in enumerate(cluster):
+            machine.slow_syncs(seconds * (1 + number / 5))
+        trial.require_calm(40)
+        trial.mend()
+        trial.require_calm()
+        assert not _logged(cluster, "hands over its")
+
+
+@pytest.mark.parametrize("loses_a_follower_first", [False, True])
+def test_a_slow_server_still_serves_in_a_quorum_that_needs_it(loses_a_follower_first: bool) -> None:
+    with Cluster(3) as cluster:
+        slow = Trial(cluster, Random(1), 0).leader
+        if loses_a_follower_first:
+            cluster.others(slow)[0].crash()
+        slow.slow_syncs(1.0)
+        _publish_for(cluster, slow, 10)
+        assert slow.meta.host.is_slow
+        if not loses_a_follower_first:
+            cluster.leader_of("PROBE", "B").crash()
+        assert (cluster.leader_of("PROBE", "B") is slow) == loses_a_follower_first
+        assert "seq" in cluster.client(slow, "B").publish("PROBE.a")
+
+
+@pytest.mark.parametrize("under", [_RAFT, _STREAMS])
+def test_a_follower_whose_disk_hangs_takes_a_bounded_number_of_entries(
+    under: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(host, "HostLimits", lambda: HostLimits(unsynced=16 << 10))
+    with Cluster(3) as cluster:
+        leader = Trial(cluster, Random(1), 0).leader
+        follower, client = cluster.others(leader)[0], cluster.client(leader, "B")
+        follower.slow_syncs(under=under)
+        client.publish("PROBE.a")
+        cluster.advance(16)
+        before = follower.meta.host.statistics()["entries"]
+        for _ in range(100):
+            client.publish("PROBE.a")
+        assert follower.meta.host.statistics()["entries"] - before <= 32
+        follower.slow_syncs(0)
+        cluster.advance(3)
+        replicas = follower.server.jetstream.cluster.homes.replicas()
+        assert {each.name: each.store.last_seq for each in replicas}["PROBE"] == 101
+
+
+@pytest.mark.parametrize(("servers", "tells"), [(1, True), (1, False), (3, True)])
+def test_a_hanging_sync_of_a_stream_without_replicas_is_reported(servers: int, tells: bool) -> None:
+    """:param tells: false for a store like that of a plugin, which does not tell its progress."""
+    with Cluster(servers) as cluster:
+        cluster.client().stream("S", num_replicas=1)
+        machine = cluster.leader_of("S")
+        if not tells:
+            del machine.server.jetstream.stores["file"].sync_progress
+        machine.slow_syncs(0.5)
+        for _ in range(16):
+            cluster.client(machine).publish("S.a")
+        machine.slow_syncs()
+        assert not _logged(cluster, "the disk hangs")
+        answers = cluster.client(machine).begin("S.a")
+        cluster.advance(6)
+        assert "the disk hangs" in _problems(machine)
+        machine.slow_syncs(0)
+        cluster.advance(14)
+        assert (_problems(machine), answers[0].json["seq"]) == ("", 17)
+        assert _logged(cluster, "disk hangs") == _logged(cluster, "ended its") == [machine.name]
+
+
+# links
+
+
+@pytest.mark.parametrize(
+    ("bulk", "rate", "longest"),
+    [
+        ("upload", 2_500_000, 1.5),
+        ("upload", 100_000, 6),
+        ("large_message", 1_500_000, 1.5),
+        ("large_message", 100_000, 6),
+        ("core_traffic", 1_000_000, 6),
+    ],
+)
+def test_bulk_data_on_narrow_links_causes_no_election(bulk: str, rate: int, longest: float) -> None:
+    with Cluster(3, more="max_payload: 8MB") as cluster:
+        trial = Trial(cluster, Random(1), rate)
+        _lead(cluster, trial.leader)
+        getattr(trial, bulk)()
+        assert trial.require_calm() < longest
+
+
+def test_copying_a_stream_over_narrow_links_causes_no_election() -> None:
+    with Cluster(3) as cluster:
+        trial, client = Trial(cluster, Random(1), 0), cluster.client()
+        config = client.stream("S", num_replicas=1)["config"]
+        for _ in range(12):
+            client.publish("S.a", bytes(500_000))
+        trial.leader = cluster.leader_of("S")
+        body = {"placement": {"preferred": trial.leader.name}}
+        cluster.client(account="B").request("STREAM.LEADER.STEPDOWN.PROBE", body)
+        cluster.advance(20)
+        cluster.links(delay=0.005, rate=1_000_000)
+        client.request("STREAM.UPDATE.S", config | {"num_replicas": 3})
+        assert trial.require_calm(10) < 2
+        followers = client.request("STREAM.INFO.S")["cluster"]["replicas"]
+        assert [each["current"] for each in followers] == [True, True]
+
+
+def test_a_leader_that_dies_behind_a_full_link_is_replaced_as_soon_as_any() -> None:
+    with Cluster(3) as cluster:
+        trial = Trial(cluster, Random(1), 1_000_000)
+        trial.core_traffic()
+        cluster.advance(3)
+        trial.leader.power_cut()
+        cluster.until(lambda: cluster.serving("PROBE", "B"), 3)
+
+
+def test_entries_fill_a_long_and_wide_link() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream("S")
+        client = cluster.client(cluster.leader_of("S"))
+        cluster.links(delay=0.04)
+        answers = [client.begin("S.a", bytes(250_000)) for _ in range(48)]
+        cluster.until(lambda: all(answers), 1)
