@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pubsub.cluster.context import LinkContext
     from pubsub.connection.deadlines import Deadline
 
-__all__ = ["Attempts", "reason_of", "reconnect_delay"]
+__all__ = ["ATTEMPT_DELAY", "Attempts", "reason_of", "reconnect_delay"]
 
 #: Seconds: nats-server's DEFAULT_ROUTE_CONNECT, DEFAULT_ROUTE_CONNECT_MAX, DEFAULT_ROUTE_RECONNECT
 ATTEMPT_DELAY = 1.0
@@ -70,6 +70,11 @@ class Attempts:
         self._delay = ATTEMPT_DELAY
         self._deadline: Deadline | None = None
         self._connecting: Deferred[Any] | None = None
+
+    @property
+    def is_under_way(self) -> bool:
+        """Whether an attempt has begun, and not ended."""
+        return self._connecting is not None
 
     def attempt(self) -> None:
         """Make the next attempt: call :meth:`connect`."""

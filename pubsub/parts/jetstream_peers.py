@@ -138,10 +138,9 @@ class JetStreamPeers:
         """
         options, routes = self._state.options, self._routes
         names = [
-            url.address
+            name
             for url in options.cluster.routes
-            if routes.reached.get(url) not in (self._server_id, *routes.remotes)
-            if not (yet and routes.solicitor.has_failed(url))
+            for name in routes.addresses.unreached(url, yet=yet)
         ]
         is_recent = self._gateway_time + _DISTANT > self._clock.seconds()
         known = [] if is_recent or self._new_gateways() else self._state.gateways.nearest()

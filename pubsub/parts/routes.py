@@ -23,7 +23,7 @@ from pubsub.parts.link_tls import LinkTls, details_of, join_server, with_status_
 from pubsub.process import startup
 from pubsub.process.addresses import local_addresses
 from pubsub.process.announcements import advertised
-from pubsub.transport.connect import connect_tcp
+from pubsub.transport.connect import connect_tcp, resolve
 from pubsub.transport.listen import bind_tcp
 from pubsub.values.addresses import host_port
 from pubsub.values.places import concerning
@@ -88,6 +88,7 @@ class Cluster:
             interest=interest,
             next_cid=clients.registry.next_cid,
             connect=self._connect,
+            resolve=lambda host: resolve(reactor, host),
             name=self.name,
             serve_tls=self._tls.serve,
             join_tls=self._join_tls,

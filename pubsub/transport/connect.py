@@ -24,7 +24,7 @@ from pubsub.values.addresses import is_address
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IAddress, IProtocolFactory
 
-__all__ = ["ClientConnection", "connect_tcp"]
+__all__ = ["ClientConnection", "connect_tcp", "resolve"]
 
 #: Seconds that an attempt may take: nats-server's DEFAULT_ROUTE_DIAL, also used for leaf nodes
 DIAL_TIMEOUT = 1.0
@@ -101,47 +101,63 @@ def connect_tcp(
     watched: bool = False,
 ) -> Deferred[Any]:
     """Connect a protocol of ``factory`` to ``host``:``port``; if a name has several addresses, to
-    one of them.
+    the first that accepts.
 
     :param flush: the router's function, called after each read of a socket that the router reads.
-    :param choose: chooses one of the addresses of a name.
+    :param choose: chooses the next one of the addresses of a name.
     :param watched: close the connection when sent data is not acknowledged for some seconds.
     :returns: fires with the protocol just before its ``connectionMade``; fails with the error of
         the system. Cancelling it ends the attempt.
     """
-    state: dict[str, Any] = {}
+    is_cancelled = False
+    #: the lookup or the connection that is under way
+    step: Deferred[Any]
 
-    def stop_connecting(_: Deferred[Any]) -> None:
-        connector = state.get("connector")
-        if connector is not None:
-            connector.stopConnecting()
-        state["over"] = True
+    def cancel(_: object) -> None:
+        nonlocal is_cancelled
+        is_cancelled = True
+        step.cancel()
 
-    done: Deferred[Any] = Deferred(stop_connecting)
-
-    def dial(address: str) -> None:
-        if state.get("over"):
-            return
-        connector = _Connector(address, port, _Dialling(factory, done), timeout, None, reactor)
+    def dial(addresses: list[str]) -> None:
+        nonlocal step
+        address = choose(addresses) if len(addresses) > 1 else addresses[0]
+        step = Deferred(lambda _: connector.stopConnecting())
+        others = [each for each in addresses if each != address]
+        step.addCallbacks(done.callback, failed, errbackArgs=(others,)).addErrback(done.errback)
+        connector = _Connector(address, port, _Dialling(factory, step), timeout, None, reactor)
         connector.watched = watched
         if flush is not None:
             connector.flush = flush
-        state["connector"] = connector
         connector.connect()
 
-    def failed(failure: Failure) -> None:
-        if not state.get("over") and not done.called and not failure.check(CancelledError):
-            state["over"] = True
-            reason = getattr(failure.value, "strerror", "") or failure.getErrorMessage()
-            done.errback(Failure(DNSLookupError(f"{host}: {reason}")))
+    def failed(failure: Failure, others: list[str]) -> None:
+        if others and not is_cancelled:
+            dial(others)
+        else:
+            done.errback(failure)
 
+    done: Deferred[Any] = Deferred(cancel)
     if is_address(host):
-        dial(host)
+        dial([host])
     else:
-        lookup = deferToThreadPool(reactor, reactor.getThreadPool(), _addresses, host)
-        lookup.addCallback(lambda found: dial(choose(found)))
-        lookup.addErrback(failed)
+        step = resolve(reactor, host)
+        step.addCallback(dial).addErrback(done.errback)
     return done
+
+
+def resolve(reactor: Any, host: str) -> Deferred[list[str]]:
+    """Look up all addresses of a host name, in a thread.
+
+    :raises twisted.internet.error.DNSLookupError: (by the Deferred) it has none.
+    """
+
+    def failed(failure: Failure) -> Failure:
+        if failure.check(CancelledError):
+            return failure
+        reason = getattr(failure.value, "strerror", "") or failure.getErrorMessage()
+        return Failure(DNSLookupError(f"{host}: {reason}"))
+
+    return deferToThreadPool(reactor, reactor.getThreadPool(), _addresses, host).addErrback(failed)
 
 
 def _addresses(host: str) -> list[str]:

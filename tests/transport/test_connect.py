@@ -158,3 +158,17 @@ def test_accepted_connections_may_be_watched(host: str, watched: float | None) -
     yield client.lost
     yield server.lost
     yield listening.stopListening()
+
+
+@pytest_twisted.inlineCallbacks
+def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.setattr("pubsub.transport.connect._addresses", lambda _: ["::1", "127.0.0.1"])
+    servers = Talkers()
+    listening, address = bind_tcp(reactor, "test", "127.0.0.1", 0, servers)
+    client = yield connect_tcp(reactor, "hub", address.port, Talkers(), choose=lambda left: left[0])
+    yield until(lambda: servers.made and client.transport)
+    client.transport.loseConnection()
+    yield servers.made[0].lost
+    yield listening.stopListening()
+    with pytest.raises(Refused):
+        yield connect_tcp(reactor, "hub", address.port, Talkers(), choose=lambda left: left[0])

@@ -10,6 +10,8 @@ from pubsub.cluster.context import LinkContext, no_tls
 from pubsub.cluster.names import ClusterName
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
     from pubsub.cluster.routes.interfaces import OtherClusters
 
 __all__ = ["ClusterContext"]
@@ -32,6 +34,8 @@ class ClusterContext(LinkContext):
     name: ClusterName
     #: these routes connect the workers of one server, not the servers of a cluster
     workers: bool = False
+    #: returns the addresses of a host name; ``None`` if hosts are not names in DNS
+    resolve: Callable[[str], Deferred[list[str]]] | None = None
     #: starts TLS as the client's side: ``(transport, protocol, hostname)``
     join_tls: Callable[[Any, Any, str], None] = no_tls
     #: returns whether an account of that name exists or may exist

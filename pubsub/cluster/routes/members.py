@@ -17,6 +17,7 @@ from zope.interface import implementer
 from pubsub.cluster.authorization import begins_to_verify, reconsider
 from pubsub.cluster.interfaces import IMembers
 from pubsub.cluster.routes import gossip
+from pubsub.cluster.routes.addresses import ResolvedUrl, RouteAddresses, as_configured
 from pubsub.cluster.routes.info_lines import server_info_line
 from pubsub.cluster.routes.pinned import PinnedAccounts
 from pubsub.cluster.routes.propagation import RoutePropagation
@@ -40,6 +41,8 @@ __all__ = ["ClusterMembers"]
 #: Maximum size of a pool. More connections have no benefit, and another server could make this one
 #: allocate a large table.
 MOST_CONNECTIONS = 1024
+#: Seconds in which both servers have chosen between two connections: a few round trips.
+_CROSSING = 1.0
 
 
 @implementer(IMembers)
@@ -59,6 +62,7 @@ class ClusterMembers(RouteTable):
         self.leafnode_urls = ClientUrls()
         self.port = 0
         self.solicitor = RouteSolicitor(self, self._connect)
+        self.addresses = RouteAddresses(self, self.solicitor)
         self.propagation = RoutePropagation(self)
         self.pinned = PinnedAccounts(self, self.propagation)
 
@@ -69,8 +73,7 @@ class ClusterMembers(RouteTable):
     def connect_to(self, urls: Iterable[RouteUrl]) -> None:
         """Connect to these servers of ``routes``."""
         for url in urls:
-            for account in ("", *self.dedicated):
-                self.solicit(Target(url, True, account))
+            self.addresses.add(url)
 
     def solicit(self, target: Target) -> None:
         """Connect to a server."""
@@ -78,7 +81,8 @@ class ClusterMembers(RouteTable):
 
     def _connect(self, target: Target) -> Deferred[RouteProtocol]:
         url = target.url
-        return self.context.connect(url.host, url.port, RouteFactory(self, target))
+        host = url.ip if isinstance(url, ResolvedUrl) else url.host
+        return self.context.connect(host, url.port, RouteFactory(self, target))
 
     def info_for(self, route: RouteProtocol, pool_idx: int = 0) -> bytes:
         """Return the INFO of this server for a route."""
@@ -212,6 +216,7 @@ class ClusterMembers(RouteTable):
         return -1
 
     def _new_member(self, remote: RemoteServer, route: RouteProtocol, info: RouteInfo) -> None:
+        self.addresses.hurry()
         gateways = self.context.gateways
         remote.gateway_url = info.gateway_url
         if gateways is not None:
@@ -248,12 +253,14 @@ class ClusterMembers(RouteTable):
     def reloaded(self, old: ClusterOptions) -> None:
         """Apply the options of a reload, which replaced ``old``."""
         options = self.context.options.cluster
+        self.addresses.keep(options.routes)
         self.solicitor.reconsider()
         terms_now = terms(options)
         reauthenticate = (terms_now, options.tls) != (terms(old), old.tls)
         reverify = begins_to_verify(old.tls, options.tls)
         for route in list(self.open.values()):
-            if route.explicit and route.url in old.routes and route.url not in options.routes:
+            entry = route.url and as_configured(route.url)
+            if route.explicit and entry in old.routes and entry not in options.routes:
                 route.no_reconnect = True
                 route.close(ClosedState.ROUTE_REMOVED)
             elif route.link is None or not route.check_tls():
@@ -268,7 +275,9 @@ class ClusterMembers(RouteTable):
                 route.compression_changed()
         self.pinned.reloaded(old)
         if options.pool_size != old.pool_size:
-            self._renew_pools(set(old.routes).intersection(options.routes))
+            self._renew_pools(
+                [url for url in self.configured() if as_configured(url) in old.routes]
+            )
             # no route is left that could confirm the move
             self.pinned.connect()
         self.connect_to(url for url in options.routes if url not in old.routes)
@@ -322,6 +331,7 @@ class ClusterMembers(RouteTable):
             del self.remotes[route.remote_id]
             if not self.closing:
                 self._announce_loss(remote)
+                self.addresses.hurry()
 
     def _announce_loss(self, remote: RemoteServer) -> None:
         """Notify clients, leaf nodes and other clusters that a member has left.
@@ -351,7 +361,9 @@ class ClusterMembers(RouteTable):
                     _inherit(kept, url, route.explicit)
                 return
         if route.explicit or retry_implicit:
-            self.solicitor.reconnect(Target(url, route.explicit, route.account))
+            # Two servers that dial at once may each close the connection that the other one keeps.
+            crossed = route.retry and self.context.wall() - route.start < _CROSSING
+            self.solicitor.reconnect(Target(url, route.explicit, route.account), soon=crossed)
 
     def close_others(self, route: RouteProtocol, server_id: str) -> None:
         """Close the routes to all other servers after the cluster has a new name."""
@@ -362,6 +374,7 @@ class ClusterMembers(RouteTable):
     def close_all(self) -> Deferred[None]:
         """Close all routes for a shutdown. The Deferred fires when no transport is left."""
         self.closing = True
+        self.addresses.keep(())
         self.solicitor.stop()
         return super().close_all()
 
@@ -389,11 +402,8 @@ def _is_duplicate(existing: RouteProtocol, route: RouteProtocol, *, no_reconnect
     """Close a duplicate ``route``; the existing one inherits its settings for connecting again."""
     if no_reconnect:
         route.no_reconnect = True
-    if route.solicited and not existing.solicited:
-        existing.solicited = True
-        existing.url = route.url
-    if route.explicit:
-        existing.explicit = True
+    if route.solicited and route.url is not None:
+        _inherit(existing, route.url, route.explicit)
     existing.retry = True
 
 

@@ -137,8 +137,7 @@ class PinnedAccounts:
         self._context.deadlines.cancel(deadline)
         added, self._added = self._added, []
         self._request, self._unconfirmed = "", 0
-        configured = self._context.options.cluster.routes
-        targets = dict.fromkeys(configured, True)
+        targets = dict.fromkeys(self._members.configured(), True)
         for route in self._members.first_routes():
             # A server that is not configured here may have no reason to connect for the account.
             if route.url is not None and not route.no_pool:

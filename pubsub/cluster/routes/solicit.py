@@ -50,9 +50,12 @@ class RouteSolicitor:
         """Connect now, and repeat until an attempt succeeds."""
         self._start(target, 0.0)
 
-    def reconnect(self, target: Target) -> None:
-        """Connect to a server again after a short delay."""
-        delay = reconnect_delay(self._context.random, configured=target.explicit)
+    def reconnect(self, target: Target, *, soon: bool = False) -> None:
+        """Connect to a server again after a short delay.
+
+        :param soon: the server is known to run.
+        """
+        delay = reconnect_delay(self._context.random, configured=target.explicit and not soon)
         self._start(replace(target, again=True, gossip_mode=0), delay)
 
     def _start(self, target: Target, delay: float) -> None:
@@ -83,7 +86,7 @@ class RouteSolicitor:
             target.account and target.account not in self._members.dedicated
         ):
             return False
-        return not target.explicit or target.url in self._context.options.cluster.routes
+        return not target.explicit or target.url in self._members.configured()
 
     def hurry(self) -> None:
         """Try the servers of ``routes`` that are not reached again now."""
@@ -91,12 +94,16 @@ class RouteSolicitor:
             if attempts.target.explicit and attempts.count:
                 attempts.hurry()
 
+    def urls(self) -> set[RouteUrl]:
+        """The servers to which attempts are under way or planned."""
+        return {attempts.target.url for attempts in self._attempts}
+
     def has_failed(self, url: RouteUrl) -> bool:
         """Whether the last attempt to connect to one of ``routes`` has failed."""
         return any(each.count for each in self._attempts if each.target.url == url)
 
     def reconsider(self) -> None:
-        """Give up servers that a reload has removed from ``routes``."""
+        """Give up servers that a reload or a lookup has removed from ``routes``."""
         for attempts in list(self._attempts):
             if not self.is_needed(attempts.target):
                 attempts.stop()

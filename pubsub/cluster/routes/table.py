@@ -75,7 +75,8 @@ class RouteTable(ConnectionTable["RouteProtocol"]):
 
     :ivar remotes: the other servers, by their ids.
     :ivar dedicated: the connections for one account, by its name and the other server's id.
-    :ivar reached: for each of ``routes``, the id of the server that has last answered there.
+    :ivar resolved: for each of ``routes`` with a host name, a URL for each of its addresses.
+    :ivar reached: for each of :meth:`configured`, the id of the last server that answered there.
     :ivar listeners: called with a server's id, and whether the route that carries the system
         account to it has been registered, or has closed.
     """
@@ -86,8 +87,14 @@ class RouteTable(ConnectionTable["RouteProtocol"]):
         super().__init__(context)
         self.remotes: dict[str, RemoteServer] = {}
         self.dedicated: dict[str, dict[str, RouteProtocol]] = {}
+        self.resolved: dict[RouteUrl, list[RouteUrl]] = {}
         self.reached: dict[RouteUrl, str] = {}
         self.listeners: list[Callable[[str, bool], object]] = []
+
+    def configured(self) -> list[RouteUrl]:
+        """The servers of ``routes``; a host name stands for each of its addresses."""
+        entries = self.context.options.cluster.routes
+        return [url for entry in entries for url in self.resolved.get(entry, [entry])]
 
     def write_deadline(self) -> float:
         """Return the value of ``cluster``, or that of all connections."""
