@@ -98,8 +98,7 @@ def stream_spec(import_: StreamImport) -> StreamSpec:
     if to == remote:
         return StreamSpec(account, remote, remote, allow_trace=traced)
     if not has_wildcard(remote):
-        if has_wildcard(_untokenize(to)[0]):
-            raise _mismatch(import_, remote, to, "invalid subject")
+        # As in nats-server, messages get ``to`` as it is written, even with wildcards.
         return StreamSpec(account, remote, to, to, remote, traced)
     outward = mark_wildcards(to)
     try:
@@ -252,8 +251,8 @@ def _mapper(source: bytes, destination: bytes) -> ISubjectMapper | None:
     """Return the transform, ``None`` if it changes nothing."""
     if not destination or destination == mark_wildcards(source):
         return None
-    constant = not _untokenize(destination)[1] and not destination.endswith(b">")
-    return _Constant(destination) if constant else _Mapper(source, destination)
+    varies = has_wildcard(source) and has_wildcard(_untokenize(destination)[0])
+    return _Mapper(source, destination) if varies else _Constant(destination)
 
 
 # --- streams -------------------------------------------------------------------------------

@@ -180,7 +180,6 @@ def test_message_is_received_exactly_if_its_mapped_subject_matches(
     [
         (StreamImport("E", "a..b"), "invalid subject"),
         (StreamImport("E", "a", "b c"), "invalid subject"),
-        (StreamImport("E", "a", "b.*"), "invalid subject"),
         (StreamImport("E", "a.*.*", "b.$1"), "not using all of the token wildcard(s)"),
         (StreamImport("E", "a.*.*", "b.$1.$1"), "not using all of the token wildcard(s)"),
         (StreamImport("E", "a.*", "b.$2"), "wildcard index out of range"),
@@ -271,3 +270,17 @@ def test_service_import_takes_response_type_and_latency_from_the_export() -> Non
     assert route.share
     assert route.allow_trace
     assert route.observer is observer
+
+
+@pytest.mark.parametrize(
+    ("to", "wanted"),
+    [("b.*", b"b.c"), ("b.*", b"*.c"), ("b.>", b"b.c.d"), ("b.>", b">"), ("b.$1", b"b.$1")],
+)
+def test_literal_import_gets_its_destination_as_it_is_written(to: str, wanted: bytes) -> None:
+    assert shadows_of(wanted, StreamImport("E", "a", to)) == [(b"a", to.encode())]
+    assert shadows_of(b"c.c", StreamImport("E", "a", to)) == []
+
+
+def test_literal_service_may_look_like_a_transform() -> None:
+    route = service_route(service_spec(ServiceImport("E", "a.$1", "b"), None), None, "")
+    assert route.mapper.map(b"b") == (b"a.$1", True)
