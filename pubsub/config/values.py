@@ -14,6 +14,7 @@ from pubsub.errors import InvalidOption
 from pubsub.values.addresses import split_host_port
 
 __all__ = [
+    "without_effect",
     "AUTOMATIC",
     "CONVERTERS",
     "Warn",
@@ -47,6 +48,13 @@ def convert(row: Option, token: Token, warn: Warn) -> object:
     :raises InvalidOption: with the position.
     """
     return CONVERTERS[row.kind](row, token, warn)
+
+
+def without_effect(row: Option, token: Token, warn: Warn) -> None:
+    """Check the value of an option that only tunes nats-server, and report that it is unused."""
+    if token.value not in (0, "", "disabled", "disable"):
+        convert(row, token, warn)
+        warn(token, f"{row.name} has no effect: it tunes a part that only nats-server has")
 
 
 def _described(row: Option, token: Token) -> str:

@@ -105,7 +105,7 @@ def test_key_used_as_a_variable_need_not_be_an_option() -> None:
 
 
 def test_all_errors_are_reported_together() -> None:
-    text = "prot: 1\nprof_block_rate: 1\nport: x\ntls { verify: 1, foo: 2 }"
+    text = "prot: 1\njetstream { tpm {} }\nport: x\ntls { verify: 1, foo: 2 }"
     with pytest.raises(ConfigErrors) as caught:
         configure(text=text, path="f")
     assert [type(error) for error in caught.value.errors] == [
@@ -113,7 +113,7 @@ def test_all_errors_are_reported_together() -> None:
     ]
     assert str(caught.value).splitlines()[:2] == [
         'f:1:1: unknown field "prot"; did you mean port?',
-        "f:2:1: prof_block_rate: the profile of blocking is not supported yet by this server",
+        "f:2:13: tpm: This part of JetStream is not supported yet by this server",
     ]
     assert (caught.value.file, caught.value.line, caught.value.column) == ("f", 1, 1)
 

@@ -101,8 +101,8 @@ def test_unsupported_option_may_be_turned_off(value: str) -> None:
 
 
 def test_error_shows_the_key_as_written() -> None:
-    error = unsupported(by_path("prof_block_rate"), "PROF_block_rate", Token(1, "f", 2, 3))
-    assert str(error).startswith("f:2:3: PROF_block_rate: the profile of blocking is not")
+    error = unsupported(by_path("jetstream.tpm"), "TPM", Token(1, "f", 2, 3))
+    assert str(error).startswith("f:2:3: TPM: This part of JetStream is not")
 
 
 def test_map_of_and_list_of_refuse_other_values() -> None:

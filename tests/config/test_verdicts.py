@@ -291,8 +291,8 @@ REFUSED_AT_START = [
 #: Options of nats-server whose features are not built.
 UNSUPPORTED = [
     (
-        "prof_block_rate: 1",
-        "f:1:1: prof_block_rate: the profile of blocking is not supported yet by this server",
+        "jetstream { tpm {} }",
+        "f:1:13: tpm: This part of JetStream is not supported yet by this server",
     ),
     (
         "tls { cert_store: a }",

@@ -232,7 +232,7 @@ def test_sighup_reloads_and_logs_warnings(tmp_path: Path) -> None:
         ("max_payload: 5\nserver_name: other", "config reload not supported for ServerName"),
         ("max_payload: 5\nnonsense: 1", 'x.conf:4:1: unknown field "nonsense"'),
         ("max_payload: 5\nlog_file: /no/such/place/x.log", "error opening the log /no/such"),
-        ("max_payload: 5\nprof_block_rate: 1", "not supported yet"),
+        ("max_payload: 5\njetstream { tpm {} }", "not supported yet"),
     ],
 )
 def test_refused_reload_changes_nothing(tmp_path: Path, config: str, text: str) -> None:

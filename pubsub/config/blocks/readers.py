@@ -25,7 +25,7 @@ from pubsub.config.durations import format_duration
 from pubsub.config.reading import Read, Settings, map_of
 from pubsub.config.row import Option
 from pubsub.config.tokens import Token
-from pubsub.config.values import Warn, convert, invalid, parse_address, string_list
+from pubsub.config.values import Warn, convert, invalid, parse_address, string_list, without_effect
 from pubsub.values.account_hashes import expand_mapping
 from pubsub.values.addresses import host_port
 from pubsub.values.identity import GLOBAL_ACCOUNT
@@ -182,6 +182,7 @@ _SPECIAL: dict[str, Read] = {
     "http_login_origins": _login_origins,
     "feature_flags": _feature_flags,
     "mappings": _mappings,
+    "prof_block_rate": lambda row, token, settings, warn: without_effect(row, token, warn),
     "hooks": authorization_read.read_plugins,
     "parts": authorization_read.read_plugins,
     **authorization_read.READERS,

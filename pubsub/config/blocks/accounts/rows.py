@@ -99,11 +99,8 @@ _BORDERS = (
 )  # fmt: skip
 
 
-def _jetstream(
-    name: str, kind: K, description: str, *aliases: str, since: str = "", unsupported: str = ""
-) -> Option:
-    return _row(f"jetstream{name}", kind, description, *aliases, since=since,
-                unsupported=unsupported)  # fmt: skip
+def _jetstream(name: str, kind: K, description: str, *aliases: str, since: str = "") -> Option:
+    return _row(f"jetstream{name}", kind, description, *aliases, since=since)
 
 
 _STREAMS = (
@@ -120,8 +117,9 @@ _STREAMS = (
     _jetstream(".disk_max_stream_bytes", K.SIZE, "Maximum max_bytes of a stream on disk",
                "store_max_stream_bytes"),
     _jetstream(".max_ack_pending", K.INTEGER, "Maximum max_ack_pending of a consumer"),
-    _jetstream(".cluster_traffic", K.CHOICE, "Account of replication",
-               unsupported="Replication"),
+    _jetstream(".cluster_traffic", K.CHOICE,
+               "Has no effect here, and is logged: replicas use the system account",
+               ).with_changes(choices=("system", "owner")),
 )  # fmt: skip
 
 _SYSTEM = (

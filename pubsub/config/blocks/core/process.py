@@ -138,10 +138,11 @@ ROWS = (
     Option(
         "prof_block_rate",
         K.INTEGER,
-        "Rate of the profile of blocking",
+        "Tunes a profile of Go; has no effect here, and is logged",
         default=0,
         since="2.10",
-        unsupported="the profile of blocking",
+        attribute=None,
+        reloadable=True,
     ),
     *_ACTIONS,
 )

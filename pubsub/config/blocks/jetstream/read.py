@@ -19,7 +19,7 @@ from pubsub.config.blocks.jetstream.rows import WITHOUT_EFFECT
 from pubsub.config.reading import Problems, Read, Settings, entries
 from pubsub.config.row import Option
 from pubsub.config.tokens import Token
-from pubsub.config.values import Warn, convert, invalid
+from pubsub.config.values import Warn, convert, invalid, without_effect
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
@@ -90,8 +90,7 @@ def _block(row: Option, token: Token, warn: Warn) -> JetStreamOptions:
             elif inner.name == "key_source":
                 fields["key_source"] = KeySourceOptions(**_plugin(inner, element, warn))
             elif inner.name in WITHOUT_EFFECT:
-                convert(inner, element, warn)
-                warn(element, f"{inner.name} has no effect: this server has no such queue")
+                without_effect(inner, element, warn)
             else:
                 fields[inner.name] = _value(inner, element, warn)
     problems.raise_all()
@@ -193,6 +192,9 @@ def read_account_limits(row: Option, token: Token, warn: Warn) -> JetStreamLimit
     fields: dict[str, Any] = {}
     for inner, _, element in entries(row.path, token, problems):
         with problems.caught():
+            if inner.name == "cluster_traffic":
+                without_effect(inner, element, warn)
+                continue
             fields[_ACCOUNT_LIMITS.get(inner.name, inner.name)] = convert(inner, element, warn)
     problems.raise_all()
     return JetStreamLimits(**fields)

@@ -10,15 +10,19 @@ __all__ = ["ROWS", "WITHOUT_EFFECT"]
 
 #: the name of missing features in error messages
 _MISSING = "This part of JetStream"
-#: These limit the queues between the threads of nats-server, which drops what does not fit. This
-#: server has no such queues: it stops reading from publishers instead.
+#: These tune the queues between the threads of nats-server, and its replication. This server stops
+#: reading from publishers instead of queueing, and replicates in another way.
 WITHOUT_EFFECT = (
     "max_buffered_msgs",
     "request_queue_limit",
     "info_queue_limit",
     "max_concurrent_io",
+    "max_outstanding_catchup",
+    "meta_compact",
+    "meta_compact_size",
+    "meta_compact_sync",
 )
-_TUNING = "Tunes a queue of nats-server; has no effect here, and is logged"
+_TUNING = "Tunes nats-server; has no effect here, and is logged"
 
 
 def _stream(
@@ -105,7 +109,7 @@ ROWS = (
             choices=("will_extend", "no_extend")),
     _stream("unique_tag", K.STRING,
             "Prefix of a tag in which the servers of a stream's replicas have to differ"),
-    _missing("max_outstanding_catchup", K.SIZE, "Bytes of catching up in flight"),
+    _stream("max_outstanding_catchup", K.SIZE, _TUNING),
     _stream("max_buffered_size", K.SIZE,
             "Bytes of messages that may wait for the replicas of a stream; more are refused",
             default=128 * 1024 * 1024),
@@ -113,9 +117,9 @@ ROWS = (
     _stream("request_queue_limit", K.INTEGER, _TUNING),
     _stream("info_queue_limit", K.INTEGER, _TUNING),
     _stream("max_concurrent_io", K.INTEGER, _TUNING),
-    _missing("meta_compact", K.INTEGER, "Entries between two snapshots"),
-    _missing("meta_compact_size", K.SIZE, "Bytes between two snapshots"),
-    _missing("meta_compact_sync", K.BOOL, "Snapshot without a thread"),
+    _stream("meta_compact", K.INTEGER, _TUNING),
+    _stream("meta_compact_size", K.SIZE, _TUNING),
+    _stream("meta_compact_sync", K.BOOL, _TUNING),
     _stream("limits", K.BLOCK, "Limits of this server"),
     _stream("limits.max_ack_pending", K.INTEGER, "Maximum max_ack_pending of a consumer",
             default=0),

@@ -6,7 +6,7 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.config.options import Options
-from pubsub.errors import ConfigError, ConfigErrors, InvalidOption, UnsupportedOption
+from pubsub.errors import ConfigError, ConfigErrors, InvalidOption
 from pubsub.values.accounts import AccountLimits, AccountOptions, TraceOptions, UserOptions
 from pubsub.values.identity import Permissions
 from tests.config.minted import ACCOUNT, SEED, USER
@@ -117,9 +117,9 @@ def test_invalid_list_of_accounts_is_refused(text: str, complaint: str) -> None:
     assert caught.value.message == complaint
 
 
-def test_unsupported_features_are_refused() -> None:
-    with pytest.raises(UnsupportedOption, match="is not supported yet by this server"):
-        options("accounts { A { jetstream { cluster_traffic: owner } } }")
+def test_unknown_cluster_traffic_is_refused() -> None:
+    with pytest.raises(ConfigError, match="cluster_traffic"):
+        options("accounts { A { jetstream { cluster_traffic: mine } } }")
 
 
 def test_unsupported_features_may_be_disabled() -> None:

@@ -176,3 +176,22 @@ def test_only_a_server_without_its_own_jetstream_may_extend_that_of_its_hub() ->
         configure(text="jetstream { extension_hint: will_extend }")
     with pytest.raises(ConfigError, match="no_extend"):
         configure(text="jetstream { extension_hint: maybe }")
+
+
+@pytest.mark.parametrize(
+    ("around", "option"),
+    [
+        ("jetstream { %s }", "max_outstanding_catchup: 64MB"),
+        ("jetstream { %s }", "meta_compact: 1000"),
+        ("jetstream { %s }", "meta_compact_size: 8MB"),
+        ("jetstream { %s }", "meta_compact_sync: true"),
+        ("accounts { A { jetstream { %s } } }", "cluster_traffic: owner"),
+        ("%s", "prof_block_rate: 1"),
+    ],
+)
+def test_option_that_only_tunes_nats_server_is_reported(around: str, option: str) -> None:
+    name = option.partition(":")[0]
+    (warning,) = configure(text=around % option).warnings
+    assert f"{name} has no effect" in warning
+    with pytest.raises(ConfigError, match=name):
+        configure(text=around % f"{name}: []")
