@@ -25,7 +25,7 @@ from pubsub.config.options import Options
 from pubsub.config.row import Option, ValueKind
 from pubsub.config.table import flagged
 from pubsub.config.tokens import ReadFile
-from pubsub.config.values import AUTOMATIC
+from pubsub.config.values import AUTOMATIC, ONLY_TUNES
 from pubsub.errors import ConfigError, InvalidOption, UsageError, go_quote
 from pubsub.values.places import Places
 
@@ -124,10 +124,11 @@ def parse_command_line(
             settings=settings,
             places=loaded.places,
         )
-    if loaded.warnings:
+    if not all(warning.endswith(ONLY_TUNES) for warning in loaded.warnings):
         raise ConfigError("\n".join(loaded.warnings))
     digest = loaded.options.config_digest
-    text = f"{PROGRAM}: configuration file {path} is valid ({digest})\n"
+    text = "".join(f"{warning}\n" for warning in loaded.warnings)
+    text += f"{PROGRAM}: configuration file {path} is valid ({digest})\n"
     return CommandLine(
         Action.TEST,
         loaded.options,

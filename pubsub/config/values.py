@@ -14,6 +14,7 @@ from pubsub.errors import InvalidOption
 from pubsub.values.addresses import split_host_port
 
 __all__ = [
+    "ONLY_TUNES",
     "without_effect",
     "AUTOMATIC",
     "CONVERTERS",
@@ -50,11 +51,15 @@ def convert(row: Option, token: Token, warn: Warn) -> object:
     return CONVERTERS[row.kind](row, token, warn)
 
 
+#: The end of the warnings that are no mistakes, so that ``-t`` accepts the file.
+ONLY_TUNES = "has no effect: it tunes a part that only nats-server has"
+
+
 def without_effect(row: Option, token: Token, warn: Warn) -> None:
     """Check the value of an option that only tunes nats-server, and report that it is unused."""
     if token.value not in (0, "", "disabled", "disable"):
         convert(row, token, warn)
-        warn(token, f"{row.name} has no effect: it tunes a part that only nats-server has")
+        warn(token, f"{row.name} {ONLY_TUNES}")
 
 
 def _described(row: Option, token: Token) -> str:

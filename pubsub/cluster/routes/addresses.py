@@ -99,7 +99,8 @@ class RouteAddresses:
                 current[url] = None
             elif url not in current:
                 members.reached.pop(url, None)
-        members.resolved[entry] = [*current]
+        # DNS rotates its answers, but a problem is logged only if its text stays the same
+        members.resolved[entry] = sorted(current, key=str)
         self._solicitor.reconsider()
         in_use |= self._solicitor.urls()
         for url in current:

@@ -10,7 +10,7 @@ from pubsub.config.options import MqttOptions
 from pubsub.config.reading import Fields, Read, ReadField, Settings, read_fields
 from pubsub.config.row import Option
 from pubsub.config.tokens import Token
-from pubsub.config.values import Warn, convert, invalid
+from pubsub.config.values import Warn, convert, invalid, without_effect
 
 __all__ = ["READERS"]
 
@@ -45,8 +45,7 @@ def _window(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
 
 
 def _for_consumers(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
-    if convert(row, token, warn):
-        warn(token, f"{row.name} has no effect: the MQTT sessions of this server have no consumers")
+    without_effect(row, token, warn)
 
 
 _FIELDS: Mapping[str, ReadField] = {

@@ -186,6 +186,8 @@ def test_only_a_server_without_its_own_jetstream_may_extend_that_of_its_hub() ->
         ("jetstream { %s }", "meta_compact_size: 8MB"),
         ("jetstream { %s }", "meta_compact_sync: true"),
         ("accounts { A { jetstream { %s } } }", "cluster_traffic: owner"),
+        ("jetstream { %s }", "request_queue_limit: 5"),
+        ("mqtt { %s }", "consumer_replicas: 1"),
         ("%s", "prof_block_rate: 1"),
     ],
 )
@@ -193,5 +195,7 @@ def test_option_that_only_tunes_nats_server_is_reported(around: str, option: str
     name = option.partition(":")[0]
     (warning,) = configure(text=around % option).warnings
     assert f"{name} has no effect" in warning
+    tested = parse_command_line(["-t", "-c", "f"], read_file=lambda _: around % option, environ={})
+    assert f"{name} has no effect" in tested.text
     with pytest.raises(ConfigError, match=name):
         configure(text=around % f"{name}: []")
