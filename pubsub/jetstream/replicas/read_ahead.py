@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.replicas.peers import Peers
 
-__all__ = ["ReadAhead"]
+__all__ = ["RangeRequests"]
 
 #: The messages that a piece should have at most: with new subjects, each takes a microsecond.
 _MOST_MESSAGES = 2048
@@ -37,7 +37,7 @@ class _Range:
         return piece
 
 
-class ReadAhead:
+class RangeRequests:
     """The requests for the messages of a state."""
 
     def __init__(self, peers: Peers, source: int, state: State) -> None:

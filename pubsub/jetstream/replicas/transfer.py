@@ -27,7 +27,7 @@ from twisted.python.failure import Failure
 from pubsub.jetstream.replicas import pieces
 from pubsub.jetstream.replicas.peers import Interrupted
 from pubsub.jetstream.replicas.pieces import BadPiece, Keep, Piece, PieceKind, State, Supply, record
-from pubsub.jetstream.replicas.read_ahead import ReadAhead
+from pubsub.jetstream.replicas.read_ahead import RangeRequests
 from pubsub.jetstream.replicas.source import DOUBTED
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
@@ -252,7 +252,7 @@ class Transfer:
     def _copy(self, source: int, state: State) -> Steps[Piece | None]:
         """Copy messages as far as one source has them; return its last answer."""
         store, end = self.store, state.last_seq + 1
-        ahead, piece = ReadAhead(self._peers, source, state), None
+        ahead, piece = RangeRequests(self._peers, source, state), None
         while (seq := store.last_seq + 1) < end:
             piece = yield from awaited(ahead.take(seq))
             if piece is None or piece.outcome != Supply.FOUND:
