@@ -145,7 +145,7 @@ class ServerConnection(Connection):
 
     def interrupted(self, reason: Failure) -> None:
         """Log that the transport was lost while the connection was open, and close."""
-        if self.link is None:
+        if self.link is None or (self.tls.version and _is_refused_certificate(reason)):
             text = loss_text(reason) if self.tls_options() is not None else ""
             if text:
                 self.log(LogLevel.error, f"{self.kind.tls_handshake} error: {text}")
@@ -223,3 +223,11 @@ def _handshake_timeout(connection: ServerConnection) -> None:
     connection.auth_deadline = None
     connection.log(LogLevel.error, f"{connection.kind.tls_handshake} error: timeout")
     connection.close(ClosedState.TLS_HANDSHAKE_ERROR)
+
+
+def _is_refused_certificate(reason: Failure) -> bool:
+    """A certificate for another name ends a connection just after its handshake."""
+    # imported here, because OpenSSL is slow to import
+    from pubsub.transport.verification import CertificateRefused
+
+    return isinstance(reason.value, CertificateRefused)

@@ -98,3 +98,4 @@ def test_certificate_for_the_addresses_but_not_the_name_is_refused(tmp_path):
     with started(tmp_path, "other") as pages:
         wait_for(lambda: logs(tmp_path).count("JetStream waits for one of") >= 3, "isolation")
         assert [each["num_routes"] for each in pages("routez")] == [0] * 3
+        assert "certificate is not for members" in logs(tmp_path)

@@ -108,9 +108,9 @@ def test_strict_refuses_unknown_fields(site: Site, strict: str, result: int) -> 
     )
 
 
-def test_options_for_the_queues_of_nats_server_are_logged_once(site: Site) -> None:
-    more = "\n".join(f"{name}: 1000" for name in WITHOUT_EFFECT)
+def test_options_that_tune_nats_server_are_logged_once(site: Site) -> None:
+    more = "\n".join(f"{name}: 1000" for name in WITHOUT_EFFECT).replace("sync: 1000", "sync: true")
     server = site.start("a", "native", site.jetstream(more=more))
-    assert [server.log.count(f"{name} has no effect") for name in WITHOUT_EFFECT] == [1] * 4
+    assert [server.log.count(f"{name} has no effect") for name in WITHOUT_EFFECT] == [1] * 8
     site.reload("a", "max_buffered_msgs: 1000", "max_buffered_msgs: 2000")
     assert site.client().create() == 0

@@ -195,7 +195,9 @@ def test_option_that_only_tunes_nats_server_is_reported(around: str, option: str
     name = option.partition(":")[0]
     (warning,) = configure(text=around % option).warnings
     assert f"{name} has no effect" in warning
-    tested = parse_command_line(["-t", "-c", "f"], read_file=lambda _: around % option, environ={})
+    tested = parse_command_line(
+        ["-t", "-c", "f"], read_file=lambda _: (around % option).encode(), environ={}
+    )
     assert f"{name} has no effect" in tested.text
     with pytest.raises(ConfigError, match=name):
         configure(text=around % f"{name}: []")
