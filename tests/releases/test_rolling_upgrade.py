@@ -29,7 +29,8 @@ from tests.releases.load import Caller, Load
 
 pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 
-PREVIOUS, PREVIOUS_LEVEL = "7773f4eb", LEVEL_1
+PREVIOUS = "7773f4eb"
+PREVIOUS_LEVEL = LEVEL_1
 ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 #: a server logs these when it cannot read what another one has sent, or what it has stored
