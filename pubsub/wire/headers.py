@@ -2,17 +2,26 @@
 
 The rules are those of nats-server and its clients: keys are case-sensitive, the first of several
 equal keys applies, and the status is in the first line. The blank line belongs to the block.
+
+A header begins after CR LF, and its key ends at the first colon. Its value ends at the next CR LF,
+or with the block, and whitespace around it does not count. Read values with these functions, and
+never compare a whole line: clients write ``Key:Value``, too. ``jetstream/native/headers.pyx`` and
+``stored_headers.pyx`` are their compiled twins.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
+from operator import itemgetter
 from typing import NamedTuple
 
 __all__ = [
     "HeaderBlock",
     "build_headers",
     "get_header",
+    "get_headers",
+    "get_of_each",
     "parse_headers",
 ]
 
@@ -91,3 +100,21 @@ def get_header(block: bytes, key: bytes) -> bytes | None:
     start += len(key) + 3
     end = block.find(b"\r\n", start)
     return block[start : end if end >= 0 else len(block)].strip()
+
+
+def get_headers(block: bytes, prefix: bytes) -> dict[bytes, bytes]:
+    """Return the result of :func:`get_header` for each key that begins with a prefix."""
+    found: dict[bytes, bytes] = {}
+    for rest in block.split(b"\r\n" + prefix)[1:]:
+        key, colon, value = rest.partition(b"\r\n")[0].partition(b":")
+        if colon:
+            found.setdefault(prefix + key, value.strip())
+    return found
+
+
+def get_of_each(blocks: Iterable[bytes], key: bytes) -> tuple[list[bool], list[bytes]]:
+    """Return whether each block has a header, and the results of :func:`get_header` for those that
+    do. There is no Python code for each block."""
+    header = re.compile(rb"(?s)\r\n%b:(.*?)(?:\r\n|\Z)" % re.escape(key))
+    found = [*map(header.search, blocks)]
+    return [*map(bool, found)], [*map(bytes.strip, map(itemgetter(1), filter(None, found)))]

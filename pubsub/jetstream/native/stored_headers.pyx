@@ -15,13 +15,15 @@ cdef enum:
 
 
 cdef inline const char* end_of_line(const char* at, const char* end) noexcept:
-    """The next CRLF; NULL if there is none."""
+    """The next CRLF; ``end`` if there is none."""
     while end - at >= 2:
         at = <const char*>memchr(at, c'\r', end - at - 1)
-        if at == NULL or at[1] == c'\n':
+        if at == NULL:
+            break
+        if at[1] == c'\n':
             return at
         at += 1
-    return NULL
+    return end
 
 
 cdef bytes value_of(Record* record, const char* name, Py_ssize_t length):
@@ -29,14 +31,12 @@ cdef bytes value_of(Record* record, const char* name, Py_ssize_t length):
     cdef const char* end = record.headers + record.hlen
     cdef const char* stop = end_of_line(record.headers, end)
     cdef const char* line
-    while stop != NULL:
+    while stop != end:
         line = stop + 2
         stop = end_of_line(line, end)
-        if stop == NULL or stop - line < length or memcmp(line, name, length) != 0:
+        if stop - line <= length or memcmp(line, name, length) != 0:
             continue
         line += length
-        if line == stop:
-            return None
         if line[0] == c':':
             line += 1
             while line < stop and is_space(line[0]):

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from pubsub.config.durations import parse_duration
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.wire.headers import get_headers
 
 __all__ = [
     "BATCH_COMMIT",
@@ -80,14 +81,7 @@ NO_EXPIRY = -1
 
 def read_headers(block: bytes) -> Mapping[bytes, bytes]:
     """The headers that begin with ``Nats-``, the first of each name; most messages have none."""
-    if b"\r\nNats-" not in block:
-        return {}
-    found: dict[bytes, bytes] = {}
-    for line in block.split(b"\r\n"):
-        if line.startswith(b"Nats-"):
-            name, _, value = line.partition(b":")
-            found.setdefault(name, value.strip())
-    return found
+    return get_headers(block, b"Nats-") if b"\r\nNats-" in block else {}
 
 
 def read_number(value: bytes) -> int:
@@ -142,7 +136,8 @@ def set_header(block: bytes, name: bytes, value: bytes) -> bytes:
     start += len(name) + 3
     if block[start : start + 1] == b" ":
         start += 1
-    return block[:start] + value + block[block.index(b"\r\n", start) :]
+    _, end, rest = block[start:].partition(b"\r\n")
+    return block[:start] + value + end + rest
 
 
 def add_headers(block: bytes, fields: Iterable[tuple[bytes, bytes]]) -> bytes:

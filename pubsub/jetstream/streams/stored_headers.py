@@ -5,16 +5,15 @@ A stream that starts finds its message ids, TTLs and positions in sources that w
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import compress
-from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.headers import get_of_each
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore
@@ -36,11 +35,8 @@ class HeaderValues(NamedTuple):
 def values_in(
     name: bytes, seqs: Sequence[int], times: Sequence[int], headers: Sequence[bytes]
 ) -> HeaderValues:
-    """Find the first header of a name, as :func:`~pubsub.jetstream.streams.headers.read_headers`
-    does, in the header blocks of some messages."""
-    header = re.compile(rb"(?s)\r\n%b(?::|(?=\r\n))(.*?)\r\n" % name)
-    found = [*map(header.search, headers)]
-    values = [*map(bytes.strip, map(itemgetter(1), filter(None, found)))]
+    """Find the first header of a name in the header blocks of some messages."""
+    found, values = get_of_each(headers, name)
     return HeaderValues(
         [*compress(compress(seqs, found), values)],
         [*compress(compress(times, found), values)],

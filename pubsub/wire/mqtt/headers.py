@@ -38,7 +38,7 @@ _MESSAGE_ID = b"Nats-Msg-Id"
 _OWN_ID = b"$MQTT."
 
 _EXPIRES = re.compile(rb"\r\nNmqtt-Expires: ?([0-9]{1,18})\r")
-_MESSAGE_IDS = re.compile(rb"\r\nNats-Msg-Id: ?([^\r]*)")
+_MESSAGE_IDS = re.compile(rb"\r\nNats-Msg-Id:([^\r]*)")
 _NAME = re.compile(rb"(?!Nmqtt-|Nats-|Content-Type\Z)[!-9;-~]+|Nats-Msg-Id")
 _VALUE = re.compile(rb"(?! )[^\x00-\x1f\x7f]*(?<! )")
 _BASE64 = re.compile(rb"[A-Za-z0-9+/]*={0,2}")
@@ -153,7 +153,7 @@ def retained_headers(headers: bytes, subject: bytes, is_empty: bool) -> bytes:
     """The block of a message in ``$MQTT_rmsgs``: with nats-server's headers."""
     # That stream must not drop the message as a duplicate of one on another topic.
     headers = _MESSAGE_IDS.sub(
-        lambda found: b"\r\nNmqtt-Property:%b=%b" % (_MESSAGE_ID, _quote(found[1])), headers
+        lambda found: b"\r\nNmqtt-Property:%b=%b" % (_MESSAGE_ID, _quote(found[1].strip())), headers
     )
     topic = to_topic(subject)
     named = b"Nmqtt-RTopic:%b\r\n" % topic if topic and _VALUE.fullmatch(topic) else b""

@@ -13,9 +13,10 @@ from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.streams import notes, stored_headers
 from pubsub.jetstream.streams.duplicates import IdColumns
 from pubsub.jetstream.streams.headers import MSG_ID, read_headers
-from pubsub.jetstream.streams.stored_headers import each_part
+from pubsub.jetstream.streams.stored_headers import each_part, values_in
 from pubsub.steps import complete
 from pubsub.store_interfaces import IStreamStore
+from pubsub.wire.headers import get_header
 from tests.jetstream.store.stores import CompressedFiles, EncryptedFiles, Files, use_small_blocks
 
 _LINES = [
@@ -76,6 +77,29 @@ def test_the_values_are_those_that_a_publication_had(
     for _ in range(20):
         seqs = range(*sorted(chance.sample(range(store.last_seq + 5), 2)))
         assert _read(store, seqs) == [row for seq, row in expected.items() if seq in seqs]
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_all_readers_agree_on_any_block(seed: int) -> None:
+    chance, files = Random(seed), Files()
+    words = [
+        b"\r\n" + MSG_ID,
+        b"\r\n" + MSG_ID + b":",
+        MSG_ID,
+        b"\r\n",
+        *b": |\t|\r|\n|a|b".split(b"|"),
+    ]
+    blocks = [b"".join(chance.choices(words, k=n % 8)) for n in range(500)]
+    store, seqs = files.create(), range(1, len(blocks) + 1)
+    expected = []
+    for seq, block in enumerate(blocks, 1):
+        store.append(seq, b"a", block, b": payload")
+        value = get_header(block, MSG_ID)
+        assert read_headers(block).get(MSG_ID) == value
+        expected += [(seq, seq, value)] if value else ()
+    files.reopen()
+    assert _read(files.streams["S"], seqs) == expected
+    assert [*zip(*values_in(MSG_ID, seqs, seqs, blocks), strict=True)] == expected
 
 
 def test_a_damaged_message_is_reported_and_costs_only_its_own_value() -> None:
