@@ -30,7 +30,7 @@ from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.files.unchanged import UnchangedArchive, UnchangedDisk
 from pubsub.jetstream.store.progress import from_ack_floor
-from pubsub.jetstream.store.server_records import RecordKind, client_consumers
+from pubsub.jetstream.store.server_records import OwnRecord, client_consumers
 from pubsub.parts.stores import store_extras
 from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
@@ -141,7 +141,7 @@ class StoppedServer:
                 kept.replace(from_ack_floor(kept.progress()))
         if stream.damage:
             notes.append(f"it is damaged: {stream.damage}")
-        RecordKind.CHOSEN.put(stream)
+        OwnRecord.CHOSEN.put(stream)
         self._clock.finish(stream.drop_position() if group else stream.commit())
         self._log.forget(group)
         count = len(client_consumers(stream))

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.interfaces import IInternalClient, ILinkHandler, IRouter, IStreamHook
+    from pubsub.jetstream.clock_watch import ClockWatch
     from pubsub.jetstream.interfaces import (
         IAdvisories,
         IStreamCatalog,
@@ -95,6 +96,7 @@ class JetStreamAccount:
         hook: Callable[[], IStreamHook | None],
         slices: Slices,
         faults: RateLimitedLog,
+        clock_watch: ClockWatch,
     ) -> None:
         self.name = name
         self.defer_to_thread = defer_to_thread
@@ -117,6 +119,7 @@ class JetStreamAccount:
         self._hook = hook
         self.slices = slices
         self.faults = faults
+        self.clock_watch = clock_watch
         self.usage = AccountUsage(limits)
         self.streams: dict[str, HostedStream] = {}
         #: their sorted names, and the number of their consumers by whether lists include them

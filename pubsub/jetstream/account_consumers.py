@@ -23,10 +23,11 @@ from pubsub.jetstream.consumers.rules import (
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
-from pubsub.jetstream.store.server_records import client_consumers
+from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord, client_consumers
 from pubsub.jetstream.streams.config import MEMORY, WORK_QUEUE
 from pubsub.plugin_objects import check_stored
 from pubsub.store_interfaces import IConsumerStore
+from pubsub.values.levels import LEVEL_2
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -59,11 +60,19 @@ class AccountConsumers:
 
         :raises ApiError: the configuration of a consumer cannot be read.
         """
+        activity = OwnRecord.ACTIVITY.each(hosted.stream.store)
         for name, (record, kept) in client_consumers(hosted.stream.store).items():
-            yield from self._resume(hosted, name, ConsumerRecord.decode(record), kept)
+            yield from self._resume(
+                hosted, name, ConsumerRecord.decode(record), kept, activity.get(name)
+            )
 
     def _resume(
-        self, hosted: HostedStream, name: str, record: ConsumerRecord, kept: IConsumerStore
+        self,
+        hosted: HostedStream,
+        name: str,
+        record: ConsumerRecord,
+        kept: IConsumerStore,
+        activity: KeptRecord | None,
     ) -> Steps[Consumer]:
         stream, config = hosted.stream.context, record.config
         if not config.is_stored and stream.replication is None:
@@ -73,6 +82,7 @@ class AccountConsumers:
             stored.destroy()
             stream.commits.changed()
         progress = Progress(kept)
+        progress.longest_delay = record.longest_delay
         yield from progress.recall(stream.clock.seconds, config.wait_after, stream.now)
         if check_marks(progress, config):
             stream.commits.changed()
@@ -81,6 +91,7 @@ class AccountConsumers:
             progress.skip_to(config.opt_start_seq)
         cursor = yield from Cursor.resume(config, stream, progress.next_seq, record.snapshot)
         consumer = self._host(hosted, name, record, kept, cursor, progress)
+        consumer.restore_activity(activity)
         if record.pin and stream.replication is not None:
             consumer.sender.pinned.restore(*record.pin)
             consumer.wake()
@@ -105,7 +116,7 @@ class AccountConsumers:
         # the stream may have stopped between its update and :meth:`follow_scaling`
         config = fit_replicas(record.config, hosted.stream.config)
         ended = partial(self._ended, hosted)
-        progress.skipped = record.skipped
+        progress.skipped, progress.longest_delay = record.skipped, record.longest_delay
         consumer = hosted.add_consumer(name, config, record.created, kept, ended, cursor, progress)
         if consumer.sender.push is not None:
             self._account.interest.add(config.deliver_subject, consumer)
@@ -137,7 +148,8 @@ class AccountConsumers:
         if known is not None:
             # its successor, whose creation was lost, too
             self._remove(hosted, known, with_stream=True)
-        back = yield from self._resume(hosted, name, record, stored[1])
+        activity = OwnRecord.ACTIVITY.get(hosted.stream.store, name)
+        back = yield from self._resume(hosted, name, record, stored[1], activity)
         (back.sender.push or back.sender.pulls).last_active += _RETRY
 
     def delete_all(self, hosted: HostedStream) -> Steps[None]:
@@ -204,7 +216,9 @@ class AccountConsumers:
         skipped = cursor.first - 1 if stream.store.first_seq < cursor.first else 0
         if stream.config.retention == WORK_QUEUE:
             skipped = max(skipped, cursor.snapshot)
-        record = ConsumerRecord(created, config, cursor.snapshot, skipped)
+        # a leader of an earlier release would not keep the longest delay up to date
+        delay = 0 if self._account.level >= LEVEL_2 else None
+        record = ConsumerRecord(created, config, cursor.snapshot, skipped, longest_delay=delay)
         kept: IConsumerStore
         if config.is_stored or stream.replication is not None:
             encoded = b"".join((yield from go_json_pieces(record.to_json())))

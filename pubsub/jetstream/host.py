@@ -121,10 +121,12 @@ class HostedStream:
         :param consumers: the steps that add its consumers.
         """
         stream = self.stream
+        stream.expiry.hold()
         with stream.retention.postponed():
             yield from stream.recall()
             yield from consumers
         stream.retention.recall()
+        stream.expiry.catch_up()
         yield from self.listen()
         yield from self.pullers.notify()
         # a crash may leave messages without the removal of those that they replaced

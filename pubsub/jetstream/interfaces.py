@@ -136,6 +136,7 @@ class IStreamAccount(Interface):
     faults = Attribute("RateLimitedLog: limits the log lines about all streams of the server")
     advisories = Attribute("IAdvisories")
     catalog = Attribute("IStreamCatalog")
+    clock_watch = Attribute("ClockWatch: that of the server")
     failed = Attribute("set[str]: the names of the streams in which a commit has failed")
     open_batches = Attribute("OpenBatches: those of all streams of the server")
 

@@ -18,6 +18,7 @@ from pubsub.jetstream.account import JetStreamAccount
 from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
+from pubsub.jetstream.clock_watch import ClockWatch
 from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.disk_watch import DiskWatch
 from pubsub.jetstream.limits import API_LEVEL
@@ -118,6 +119,7 @@ class JetStream:
         self._strict = strict
         self._hook = hook
         self._slices = Slices(server.clock)
+        self._clock_watch = ClockWatch(server.clock, now, self._slices)
         self._faults = RateLimitedLog(server.clock.seconds, "streams")
         self._is_open = False
         self._shards = shards
@@ -402,6 +404,7 @@ class JetStream:
             self._hook,
             self._slices,
             self._faults,
+            self._clock_watch,
         )
         if self._shards is not None and self._members is not None:
             from pubsub.jetstream.shards.account import ShardedCatalog

@@ -13,7 +13,7 @@ from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
 from pubsub.jetstream.store.memory import MemoryStream
-from pubsub.jetstream.store.server_records import RecordKind, all_records, client_consumers
+from pubsub.jetstream.store.server_records import OwnRecord, all_records, client_consumers
 from pubsub.store_interfaces import IBinaryRecordStore, StoreFailed
 from tests.jetstream.world import World, example_store
 
@@ -27,12 +27,12 @@ class BinaryPlugin(MemoryStream):
     pass
 
 
-@pytest.mark.parametrize("kind", [kind for kind in RecordKind if kind is not RecordKind.PULLS])
-def test_plugin_gets_json_unless_it_asks_for_bytes(kind: RecordKind) -> None:
+@pytest.mark.parametrize("kind", [kind for kind in OwnRecord if kind is not OwnRecord.PULLS])
+def test_plugin_gets_json_unless_it_asks_for_bytes(kind: OwnRecord) -> None:
     data = b'{"a":1}' if kind.is_json else b"\xff\x00"
     key = "1" if kind.prefix.endswith(".") else "" if kind.prefix else "later.kind"
     name = kind.prefix + key
-    assert RecordKind.of(name) is kind
+    assert OwnRecord.of(name) is kind
     for store in (each("S", b"{}", 0, 1) for each in (Plugin, BinaryPlugin, MemoryStream)):
         kind.put(store, b"{}", key)
         kind.put(store, data, key)
@@ -47,10 +47,10 @@ def test_plugin_gets_json_unless_it_asks_for_bytes(kind: RecordKind) -> None:
 def test_bare_record_of_an_earlier_release_is_read_and_one_of_a_later_is_refused() -> None:
     store = Plugin("S", b"{}", 0, 1)
     kept = store.add_consumer("server.rollup.7", b"{a}.>")
-    assert RecordKind.ROLLUP.each(store) == {"7": (b"{a}.>", kept)}
+    assert OwnRecord.ROLLUP.each(store) == {"7": (b"{a}.>", kept)}
     kept.update(b'{"version": 2, "data in base64": ""}')
     with pytest.raises(StoreFailed, match="newer version"):
-        RecordKind.ROLLUP.each(store)
+        OwnRecord.ROLLUP.each(store)
 
 
 def test_example_store_keeps_the_ids_of_removed_messages(tmp_path: Path) -> None:

@@ -138,6 +138,8 @@ class World:
     """
 
     server_name = "test"
+    #: seconds by which the time of day is wrong
+    skew = 0.0
     system_account = "SYS"
     backend: IRouterBackend = PythonBackend()
     files: Callable[[Clock], IStore] = staticmethod(lambda clock: MemoryStore())
@@ -194,7 +196,7 @@ class World:
     # time
 
     def now(self) -> int:
-        return START + round(self.clock.seconds() * _SECOND)
+        return START + round((self.clock.seconds() + self.skew) * _SECOND)
 
     def advance(self, seconds: float = 0.0) -> None:
         """Let time pass, and run everything that is due."""

@@ -178,8 +178,6 @@ CLUSTERED = [
         "a cluster of nats-server looks for the stream before it reads a request for a message",
         lambda d, s: s.request == "STREAM.MSG.GET" and not s.config
         and (d.ours, d.theirs) in _GET_ERRORS),
-    Row(r"last_active", "a new leader does not know when its consumers were last active",
-        lambda d, s: d.ours is MISSING and _has_stepped_down(d, s)),
     Row(r"answers[-\d]+", "a fast batch ends with its leader, so the next one does not confirm it",
         lambda d, s: s.request == "step_down" and d.ours is MISSING and "$FI" in str(d.theirs)),
     Row(r"answers[-\d.]+body\.msgs", "nor does such a batch slow the start of the next one",

@@ -298,7 +298,7 @@ def _get_message(request: ApiRequest) -> Steps[dict[str, Any]]:
     ):
         raise ApiError(errors.BAD_REQUEST)
     store = request.stream().stream.store
-    start = store.seq_at(body.start_time) if body.start_time else body.seq
+    start = request.stream().stream.context.seq_at(body.start_time) if body.start_time else body.seq
     if body.last_by_subj:
         selected = make_filter([body.last_by_subj])
         message = yield from last_message(store, selected, fetching=True)

@@ -48,7 +48,7 @@ from pubsub.jetstream.fields import parse_moment
 from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.names import MAX_NAME, is_valid_name
 from pubsub.jetstream.origins.identity import add_ancestor
-from pubsub.jetstream.store.server_records import InBackup, RecordKind, is_record
+from pubsub.jetstream.store.server_records import InBackup, OwnRecord, is_record
 from pubsub.jetstream.streams.config import INCOMPLETE
 from pubsub.router.subjects import is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
@@ -273,13 +273,13 @@ class StreamFiller:
         if not is_record(name) or len(name.encode()) > MAX_NAME or not name.isprintable():
             raise InvalidArchive(f"invalid name of a record: {name[:MAX_NAME]!r}")
         check_size(f"record {name}", len(data), LARGEST_JSON)
-        kind = RecordKind.of(name)
+        kind = OwnRecord.of(name)
         if kind.in_backup is InBackup.NO:
             # earlier releases saved all kinds
             return
         if kind.is_json:
             decode_bounded(f"record {name}", data)
-        if kind is not RecordKind.SOURCE and number > MAX_SEQ:
+        if kind is not OwnRecord.SOURCE and number > MAX_SEQ:
             raise InvalidArchive(f"record {name} has an invalid progress")
         kept = kind.add(store, data, name.removeprefix(kind.prefix))
         for count, at in enumerate(range(0, len(pending), 3), 1):

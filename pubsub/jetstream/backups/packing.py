@@ -34,7 +34,7 @@ from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.memory import MemoryConsumer
-from pubsub.jetstream.store.server_records import InBackup, RecordKind, all_records
+from pubsub.jetstream.store.server_records import InBackup, OwnRecord, all_records
 from pubsub.jetstream.streams.search import each_message
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
@@ -111,7 +111,7 @@ class _Records:
 
     def _find(self, wanted: InBackup) -> list[tuple[str, bytes, IConsumerStore]]:
         found = all_records(self._store).items()
-        return [(name, *each) for name, each in found if RecordKind.of(name).in_backup is wanted]
+        return [(name, *each) for name, each in found if OwnRecord.of(name).in_backup is wanted]
 
     def _pack(self, record: SavedRecord) -> Parts:
         self._packed.add(record.name)

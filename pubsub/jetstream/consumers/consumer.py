@@ -24,6 +24,7 @@ from zope.interface import implementer
 
 from pubsub.gojson import go_json
 from pubsub.jetstream.consumers.acks import Ack, AckKind, Delivery, read_ack, read_delivery
+from pubsub.jetstream.consumers.activity import StoredActivity
 from pubsub.jetstream.consumers.config import (
     ACK_ALL,
     ACK_EXPLICIT,
@@ -46,6 +47,8 @@ from pubsub.jetstream.consumers.subjects import AnswerSubjects
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
+from pubsub.jetstream.store.server_records import KeptRecord
+from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -128,6 +131,7 @@ class Consumer:
         pulls, push = self.sender.pulls, self.sender.push
         self._inactivity = Inactivity(config, stream, progress, pulls, push, wake)
         self._last_acked = 0
+        self._activity = StoredActivity(stream, name, None)
         self._closed = False
         #: whether the end of the pause has to be announced
         self._was_paused = self.sender.is_paused
@@ -139,6 +143,15 @@ class Consumer:
         self._removed.begin(cursor.selected)
         # clients subscribe to the deliver subject before they create the consumer
         self._plan(soon=config.is_push)
+
+    def restore_activity(self, record: KeptRecord | None) -> None:
+        """Go on with the times that an earlier leader has stored."""
+        self._activity = StoredActivity(self._stream, self.name, record)
+        if self._stream.replication is not None:
+            now = self._stream.now()
+            self.sender.last_delivered, self._last_acked = (
+                min(t, now) for t in self._activity.times
+            )
 
     def resume(self) -> Steps[None]:
         """Complete the start of a stored consumer, in steps."""
@@ -159,6 +172,8 @@ class Consumer:
         if self._closed:
             return
         stream, sender = self._stream, self.sender
+        if stream.replication is not None:
+            self._activity.update(sender.last_delivered, self._last_acked)
         if stream.filters.is_used or not self._waits:
             self._waits = sender.push.active if sender.push is not None else bool(sender.pulls)
             stream.filters.set_waiting(self, self._waits)
@@ -170,6 +185,7 @@ class Consumer:
             times.append(None if sender.unanswered and end is not None and end <= now else end)
         if self._was_paused or sender.is_paused:
             times.append(now + (self.config.pause_until - stream.now()) / _SECOND)
+            stream.account.clock_watch.add(self._tick)
         due = _NEVER
         for time in times:
             if time is not None and time < due:
@@ -213,6 +229,8 @@ class Consumer:
     def announce_pause(self) -> None:
         """Publish whether the consumer is paused now."""
         self._was_paused = self.sender.is_paused
+        if not self._was_paused:
+            self._stream.account.clock_watch.discard(self._tick)
         self._events.paused(self._was_paused, self.config.pause_until)
 
     def _limit_deliveries(self, seqs: Sequence[int]) -> None:
@@ -307,8 +325,16 @@ class Consumer:
                 and each[1] <= progress.consumer_seq
             ]
             self._events.refused(deliveries)
-            delay = ack.delay / _SECOND
+            delay, longest = ack.delay / _SECOND, progress.longest_delay
+            if deliveries and longest is not None and ack.delay > longest:
+                # doubled, so that growing delays seldom write the record
+                self._store_longest_delay(max(ack.delay, 2 * longest))
         self._postpone([each[0] for each in deliveries], delay)
+
+    def _store_longest_delay(self, delay: int) -> None:
+        self._progress.longest_delay = delay
+        self.store.update(go_json(self.record.to_json()))
+        self._stream.commits.touched()
 
     def postponed_all(self, groups: list[tuple[bytes, list[tuple[int, int, int]]]]) -> None:
         """Handle several ``-NAK`` or ``+WPI`` without confirmations.
@@ -339,6 +365,9 @@ class Consumer:
     def _finish(self, seqs: Sequence[int]) -> None:
         """Let the stream remove acknowledged messages."""
         self._last_acked = self._stream.now()
+        can_begin = self._progress.longest_delay is None and not self._progress.pending
+        if can_begin and self._stream.account.level >= LEVEL_2:
+            self._store_longest_delay(0)
         if seqs:
             self._stream.commits.touched()
         self._retention.acknowledged_all(seqs)
@@ -387,7 +416,7 @@ class Consumer:
         """
         start = seq or self._progress.floor[1] + 1
         if seq:
-            check_reset(self.config, seq, self._stream.store.seq_at)
+            check_reset(self.config, seq, self._stream.seq_at)
         self.sender.wait_for_answer()
         record = self.record
         yield from self.sender.move(Cursor.begin(self.config, self._stream, start))
@@ -477,7 +506,14 @@ class Consumer:
         snapshot, pinned = self.sender.cursor.snapshot, self.sender.pinned
         is_kept = pinned.id and self._stream.replication is not None
         pin = (pinned.id, pinned.since) if is_kept else None
-        return ConsumerRecord(self.created, self.config, snapshot, self._progress.skipped, pin)
+        return ConsumerRecord(
+            self.created,
+            self.config,
+            snapshot,
+            self._progress.skipped,
+            pin,
+            self._progress.longest_delay,
+        )
 
     def _store_pin(self) -> None:
         if self._stream.replication is not None:
@@ -609,11 +645,13 @@ class Consumer:
         if not (with_stream and self.config.is_stored):
             self.store.destroy()
         if not with_stream:
+            self._activity.destroy()
             self._stream.commits.changed()
             self._retention.release(self.sender.cursor.selected, first_kept)
 
     def _close(self) -> None:
         self._stream.remove_reader(self.name)
+        self._stream.account.clock_watch.discard(self._tick)
         self._closed = True
         self.sender.close()
         for part in (self._dead_letters, self._earlier, self._removed):

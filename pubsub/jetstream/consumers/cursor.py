@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.commits import Commits
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["Cursor", "Gaps", "first_sequence"]
 
@@ -40,13 +39,14 @@ _PARTS = 8
 _COUNTED = 4096
 
 
-def first_sequence(config: ConsumerConfig, store: IStreamStore) -> Steps[int]:
+def first_sequence(config: ConsumerConfig, stream: StreamContext) -> Steps[int]:
     """Return the first stream sequence that a new consumer delivers."""
+    store = stream.store
     policy, end = config.deliver_policy, int(store.last_seq) + 1
     if policy == BY_START_SEQUENCE:
         return max(config.opt_start_seq, int(store.first_seq))
     if policy == BY_START_TIME:
-        return store.seq_at(config.opt_start_time)
+        return stream.seq_at(config.opt_start_time)
     if policy == LAST:
         selected = make_filter(config.filters)
         if selected is not None:
@@ -149,7 +149,7 @@ class Cursor:
         """
         if config.deliver_policy == LAST_PER_SUBJECT:
             return (yield from cls._with_last(config, stream, start))
-        start = start or (yield from first_sequence(config, stream.store))
+        start = start or (yield from first_sequence(config, stream))
         return (yield from cls.at(config, stream, start))
 
     @classmethod

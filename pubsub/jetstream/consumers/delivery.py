@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.retention import Retention
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore, StoredMessage
+    from pubsub.store_interfaces import StoredMessage
 
 __all__ = ["DistantMessages", "OriginalPace", "Sender"]
 
@@ -109,7 +109,7 @@ class Sender:
             self.push = PushSubject(config, outlet, self._seconds, progress.last, answers)
         self._compiled = compiled_delivery(config, stream)
         self._backlog = BacklogPace(stream.outlet)
-        self._pace = OriginalPace(config, stream.store, self._seconds)
+        self._pace = OriginalPace(config, stream, self._seconds)
         self._distant = DistantMessages(stream, name, wake)
         self._ahead = ReadAhead(stream, weakly(self._deliver_read))
         self.last_delivered = self.unanswered = 0
@@ -175,6 +175,8 @@ class Sender:
                     self._end_keys()
             if self.is_paused:
                 self.pulls.at_end()
+            elif self._stream.expiring is not None:
+                self._stream.expiring[self._wake] = None
             elif not self.unanswered:
                 self._is_held = False
                 # earlier messages of the server have to be delivered first
@@ -248,7 +250,8 @@ class Sender:
         self.is_busy = True
         try:
             self._removed.update(self.cursor)
-            for message in () if self.unanswered or self.is_paused else messages:
+            waits = self.unanswered or self.is_paused or self._stream.expiring is not None
+            for message in () if waits else messages:
                 if self._is_full() or self._delay() or not self._send(message, False, left - 1):
                     break
                 left -= 1
@@ -562,10 +565,10 @@ class OriginalPace:
     """
 
     def __init__(
-        self, config: ConsumerConfig, store: IStreamStore, seconds: Callable[[], float]
+        self, config: ConsumerConfig, stream: StreamContext, seconds: Callable[[], float]
     ) -> None:
-        self.until = store.last_seq if config.replay_policy == ORIGINAL else 0
-        self._store = store
+        self.until = stream.store.last_seq if config.replay_policy == ORIGINAL else 0
+        self._stream = stream
         self._seconds = seconds
         #: the last message: when it was stored, and when it was delivered
         self._last: tuple[int, float] | None = None
@@ -589,7 +592,10 @@ class OriginalPace:
             self._last = None
             return 0.0
         stored, delivered = self._last
-        gap = (self._store.time_of(seq) - stored) / _SECOND
+        born, now = self._stream.timeline.born, self._stream.now()
+        gap = (
+            born(seq, self._stream.store.time_of(seq), now) - born(seq - 1, stored, now)
+        ) / _SECOND
         return delivered + gap - self._seconds()
 
 

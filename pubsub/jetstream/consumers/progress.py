@@ -139,6 +139,9 @@ class Progress:
     :ivar counts: the number of deliveries of each message that was delivered more than once.
     :ivar skipped: up to this stream sequence, the consumer may have passed messages that match its
         filters and were not acknowledged: at its start, at a reset, or with other filters.
+    :ivar longest_delay: no NAK has asked for more nanoseconds, so a stored time that is further
+        ahead comes from a wrong clock. ``None`` while pending messages may be from a backup or an
+        earlier release.
     :ivar marks: by sequence, the keys whose messages wait from there on.
     :ivar keys: sets the marks and the floor of a consumer that delivers in order per key.
     """
@@ -146,6 +149,7 @@ class Progress:
     def __init__(self, store: IConsumerStore, first_seq: int = 0) -> None:
         self._store = store
         self.skipped = 0
+        self.longest_delay: int | None = None
         self.next_seq = 0
         self.consumer_seq = 0
         self.floor = (0, 0)
@@ -255,13 +259,17 @@ class Progress:
                     self.marks[seq] = time
                     continue
                 last_time, last_count = time, deliveries
-                waited = 0 if now is None else now - time
+                waited = 0 if now is None else self._waited(time, now)
                 deadline = seconds - waited / _SECOND + min(wait_after(deliveries), _LONGEST)
                 group = groups.setdefault(deadline, [])
             pending[seq] = _Pending(consumer_seq, time, deadline)
             group.append(seq)
         for deadline, group in groups.items():
             heapq.heappush(self._deadlines, (deadline, group[0], group[::-1]))
+
+    def _waited(self, time: int, now: int) -> int:
+        """The nanoseconds since the time of a pending message; negative during a NAK's delay."""
+        return now - time if self.longest_delay is None else max(now - time, -self.longest_delay)
 
     # deliveries
 
@@ -395,7 +403,7 @@ class Progress:
                     continue
                 if known.time != time:
                     time = known.time
-                    deadline = seconds + (time - now) / _SECOND + wait - self._shift
+                    deadline = seconds - self._waited(time, now) / _SECOND + wait - self._shift
                     groups.append([])
                 known.deadline = deadline
                 groups[-1].append(seq)

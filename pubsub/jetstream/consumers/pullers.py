@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.status import status
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.steps import complete, for_each
 
 if TYPE_CHECKING:
@@ -82,16 +82,16 @@ class Pullers:
         stream = self._stream
         self._stored, subjects = {*self._latest}, b" ".join(self._latest)
         if self._record is None:
-            self._record = RecordKind.PULLS.put(stream.store, subjects)
+            self._record = OwnRecord.PULLS.put(stream.store, subjects)
         else:
-            RecordKind.PULLS.update(stream.store, self._record, subjects)
+            OwnRecord.PULLS.update(stream.store, self._record, subjects)
         stream.commits.touched()
 
     def hand_over(self) -> None:
         """Drop the waiting requests that the next leader will end."""
         stream = self._stream
         self._forget_ended()
-        if not self._latest and not RecordKind.PULLS.get(stream.store):
+        if not self._latest and not OwnRecord.PULLS.get(stream.store):
             return
         self._store()
         pulls = (latest.pull for latest in self._latest.values())
@@ -101,7 +101,7 @@ class Pullers:
     def notify(self) -> Steps[None]:
         """Tell the clients of the last leader, in steps. The consumers are subscribed by now."""
         stream = self._stream
-        known = RecordKind.PULLS.get(stream.store) if stream.replication is not None else None
+        known = OwnRecord.PULLS.get(stream.store) if stream.replication is not None else None
         replies = [each for each in known[0].split() if each not in self._latest] if known else ()
         yield from self._end(replies)
 

@@ -26,6 +26,8 @@ class ConsumerRecord(NamedTuple):
     skipped: int = 0
     #: the id of the pinned client, and since when it is pinned; only replicas keep that
     pin: tuple[str, int] | None = None
+    #: See :attr:`pubsub.jetstream.consumers.progress.Progress.longest_delay`.
+    longest_delay: int | None = None
 
     @classmethod
     def decode(cls, record: bytes) -> ConsumerRecord:
@@ -37,12 +39,26 @@ class ConsumerRecord(NamedTuple):
         config = ConsumerConfig.from_json(fields["config"], unknown=lambda name: None)
         snapshot, skipped = (fields.get(name, 0) for name in MARKS)
         pin = fields.get("pin")
-        return cls(fields["created"], config, snapshot, skipped, (pin[0], pin[1]) if pin else None)
+        return cls(
+            fields["created"],
+            config,
+            snapshot,
+            skipped,
+            (pin[0], pin[1]) if pin else None,
+            fields.get("longest_delay"),
+        )
 
     def to_json(self) -> dict[str, Any]:
         """The fields that are stored."""
         pin = {"pin": [*self.pin]} if self.pin else {}
-        return {"created": self.created, "config": self.config.to_json(), **self.marks(), **pin}
+        delay = {} if self.longest_delay is None else {"longest_delay": self.longest_delay}
+        return {
+            "created": self.created,
+            "config": self.config.to_json(),
+            **self.marks(),
+            **pin,
+            **delay,
+        }
 
     def marks(self) -> dict[str, int]:
         """The optional fields that are set."""

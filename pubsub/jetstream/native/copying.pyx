@@ -303,8 +303,12 @@ cdef class CompiledCopies:
             return False
         if not self.running:
             self.begin_run(left)
+            self.time = self.store.last_time
         record.seq = self.index.last_seq + 1 if self.head is not None else delivery.numbers[1]
         record.time = now if self.head is not None else delivery.numbers[3]
+        if self.head is None and record.time < self.time:
+            # the timeline of the stream has to know
+            return False
         counted = self.log.counted(&record)
         full = (
             (self.max_bytes >= 0 and <int64_t>(self.index.size + counted) > self.max_bytes)

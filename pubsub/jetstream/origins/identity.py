@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream.fields import render_moment
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.values.digests import short_hash
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ def identity_at(created: int) -> bytes:
 
 def _ancestors(store: IStreamStore) -> dict[str, int]:
     """The last shared sequence by identity, the oldest ancestor first."""
-    known = RecordKind.ANCESTORS.get(store)
+    known = OwnRecord.ANCESTORS.get(store)
     try:
         fields: Mapping[str, Any] = decode_object(known[0]) if known is not None else {}
     except InvalidJson:
@@ -56,7 +56,7 @@ def add_ancestor(store: IStreamStore, created: int | None) -> None:
     last = store.last_seq
     ancestors = {name: min(seq, last) for name, seq in _ancestors(store).items()}
     ancestors[_ANY if created is None else identity_at(created).decode()] = last
-    RecordKind.ANCESTORS.put(store, go_json(dict([*ancestors.items()][-_MOST:])))
+    OwnRecord.ANCESTORS.put(store, go_json(dict([*ancestors.items()][-_MOST:])))
 
 
 def shared_with(store: IStreamStore, identity: bytes) -> int | None:

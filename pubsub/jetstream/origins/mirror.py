@@ -13,6 +13,7 @@ from pubsub.jetstream.origins.interfaces import ICopier
 from pubsub.jetstream.origins.requests import OriginStart
 from pubsub.jetstream.origins.runs import CopiedRun, CopyRuns
 from pubsub.jetstream.origins.transforms import OriginTransforms
+from pubsub.jetstream.streams.timeline import Setback
 
 if TYPE_CHECKING:
     from pubsub.jetstream.origins.names import Delivered
@@ -94,6 +95,8 @@ class MirrorCopier:
         self._skip_to(delivered.seq - 1)
         if self._transforms:
             subject = self._transforms.convert(subject)
+        if delivered.time < (last := self._stream.store.last_time):
+            self._stream.set_back(Setback(self.seq, last, delivered.time))
         self._copies.store(subject, headers, payload, delivered.time)
 
     def copy_run(self, batch: Batch, consumer: bytes, consumer_seq: int, end: float) -> CopiedRun:
@@ -101,7 +104,8 @@ class MirrorCopier:
         return self._runs.copy(batch, consumer, consumer_seq, self.seq, end)
 
     def end_batch(self) -> None:
-        """Do nothing: the messages themselves contain the position."""
+        """Remove the messages that have arrived too late. The position needs no record."""
+        self._copies.expiry.catch_up_if_late()
 
     def forget_origin(self, shared: int = 0) -> None:
         """Go on after the last sequence, as nats-server does: none can be used twice."""

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.origins.names import read_source, source_keys
-from pubsub.jetstream.store.server_records import KeptRecord, RecordKind
+from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord
 from pubsub.jetstream.streams.headers import SOURCE
 from pubsub.jetstream.streams.stored_headers import each_part
 from pubsub.values.digests import short_hash
@@ -48,7 +48,7 @@ class StoredPosition:
     """The position in one source.
 
     :param index: the name of the source, see :func:`~pubsub.jetstream.origins.names.index_name`.
-    :param records: the result of ``RecordKind.SOURCE.each(store)``, if the caller has it.
+    :param records: the result of ``OwnRecord.SOURCE.each(store)``, if the caller has it.
     :ivar seq: the last sequence of the origin; 0 if nothing was copied yet.
     :ivar identity: the identity of the origin, ``""`` if it is unknown.
     :ivar since: the time before which messages of the origin are not copied, as they may have been
@@ -66,7 +66,7 @@ class StoredPosition:
         self.index = index
         self._store = store
         self._key = short_hash(index, _LENGTH).decode()
-        known = (RecordKind.SOURCE.each(store) if records is None else records).get(self._key)
+        known = (OwnRecord.SOURCE.each(store) if records is None else records).get(self._key)
         self.is_known = known is not None
         self._record: IConsumerStore | None = None
         self.seq, self.last, self.identity, self.since = 0, 0, "", 0
@@ -94,9 +94,9 @@ class StoredPosition:
                 {"source": self.index, "identity": self.identity, "since": self.since}
             )
             if self._record is None:
-                self._record = RecordKind.SOURCE.add(self._store, description, self._key)
+                self._record = OwnRecord.SOURCE.add(self._store, description, self._key)
             else:
-                RecordKind.SOURCE.update(self._store, self._record, description)
+                OwnRecord.SOURCE.update(self._store, self._record, description)
         self._record.passed(self.seq, last)
         self.last = last
         return True
@@ -137,7 +137,7 @@ class StoredPosition:
         """
         self.seq, self.identity = self._durable
         self._under_way.clear()
-        if not RecordKind.SOURCE.get(self._store, self._key):
+        if not OwnRecord.SOURCE.get(self._store, self._key):
             self._record = None
         elif self._stored != self._durable:
             self.store(self._store.last_seq)

@@ -59,7 +59,8 @@ class CopyRuns:
             self._prepare()
         if self._compiled is None:
             return CopiedRun(consumer_seq, seq)
-        now = self._stream.now()
+        # a mirror has the times of its origin
+        now = self._stream.now() if self._source is None else self._stream.stamp()
         return CopiedRun(*self._compiled.copy(batch, consumer, consumer_seq, seq, now, end))
 
     def _prepare(self) -> None:

@@ -64,7 +64,7 @@ class SourceCopier:
         # Earlier copies may have been among removed messages. nats-server does the same.
         may_have_copies = store.first_seq > 1 or bool(source.opt_start_time)
         if may_have_copies and not position.seq and not source.opt_start_seq:
-            position.since = store.last_time
+            position.since = min(store.last_time, self._stream.stamp())
         if position.since > source.opt_start_time and self._stream.may_log():
             self._log.info(
                 "Stream {account} > {stream}: the new source {origin} begins at {time}, the time of"
@@ -115,7 +115,7 @@ class SourceCopier:
                 headers = h.without_headers(headers, [h.SOURCE])
             headers = h.add_headers(headers, [(h.SOURCE, origin)])
             converted = self._transforms.convert(subject)
-            self._copies.store(converted, headers, payload, self._stream.now())
+            self._copies.store(converted, headers, payload, self._stream.stamp())
         self._position.seq = delivered.seq
 
     def copy_run(self, batch: Batch, consumer: bytes, consumer_seq: int, end: float) -> CopiedRun:

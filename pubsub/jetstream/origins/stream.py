@@ -13,7 +13,7 @@ from pubsub.jetstream.origins.positions import StoredPosition, recall_positions
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.requests import OriginRequests
 from pubsub.jetstream.origins.source import SourceCopier
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.steps import for_each
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ class StreamOrigins:
         yield from self._remove(removed)
         store = self._stream.store
         positions: dict[str, StoredPosition] = {}
-        records = RecordKind.SOURCE.each(store) if wanted else {}
+        records = OwnRecord.SOURCE.each(store) if wanted else {}
         for index in wanted:
             if index not in self._origins:
                 positions[index] = StoredPosition(index, store, records)

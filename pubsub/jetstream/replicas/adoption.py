@@ -43,7 +43,7 @@ from pubsub.jetstream.replicas.comparison import (
     take_consumers,
 )
 from pubsub.jetstream.replicas.home import stored_fields
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.levels import LEVEL_2
@@ -165,7 +165,7 @@ class Adoption:
     async def step(self, home: Home, copy: Copy) -> bool:
         """Take a step for a copy; return whether there was one."""
         record, me = home.record, self._meta.server
-        if home.replica is None and copy.store is not None and RecordKind.CHOSEN.get(copy.store):
+        if home.replica is None and copy.store is not None and OwnRecord.CHOSEN.get(copy.store):
             await self._choose(home, copy.store, record)
         elif record is not None and not record.created and copy.created and me in record.present:
             # its files could not be opened when it was offered
@@ -345,7 +345,7 @@ class Adoption:
             if record.created == copy.created and me in record.wanted:
                 taken = taken._replace(wanted=record.wanted)
         await self._put(taken)
-        RecordKind.CHOSEN.delete(store)
+        OwnRecord.CHOSEN.delete(store)
         await store.commit()
         home.warn("this server's copy was chosen, and is the stream from now on")
 

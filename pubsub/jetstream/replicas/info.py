@@ -10,10 +10,16 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.interfaces import server_of
 from pubsub.gojson import InvalidJson, omit_empty
+from pubsub.jetstream.consumers.activity import read_activity
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.fields import InvalidField, render_moment, render_progress
 from pubsub.jetstream.names import HASH_LENGTH
-from pubsub.jetstream.store.server_records import client_consumers
+from pubsub.jetstream.store.server_records import (
+    OwnRecord,
+    client_consumers,
+    find_stored,
+    is_record,
+)
 from pubsub.jetstream.streams.stream import describe_state
 from pubsub.values.digests import short_hash
 
@@ -165,20 +171,20 @@ def stream_info(replica: Replica, domain: str = "") -> dict[str, Any] | None:
 def consumer_info(replica: Replica, name: str) -> dict[str, Any] | None:
     """``ConsumerInfo`` in the same way. Only the leader counts what is left to deliver."""
     store = replica.store
-    known = None if store is None else client_consumers(store).get(name)
-    if known is None:
+    if store is None or is_record(name) or (known := find_stored(store, name)) is None:
         return None
     try:
         record, progress = ConsumerRecord.decode(known[0]), known[1].progress()
     except (InvalidField, InvalidJson):
         return None
+    delivered, acknowledged = read_activity(OwnRecord.ACTIVITY.get(store, name))
     return {
         "stream_name": replica.name,
         "name": name,
         "created": render_moment(record.created),
         "config": record.config.to_json(),
-        "delivered": render_progress(*progress.delivered, 0),
-        "ack_floor": render_progress(*progress.ack_floor, 0),
+        "delivered": render_progress(*progress.delivered, delivered),
+        "ack_floor": render_progress(*progress.ack_floor, acknowledged),
         "num_ack_pending": len(progress.pending),
         "num_redelivered": len(progress.redelivered),
         "num_waiting": 0,

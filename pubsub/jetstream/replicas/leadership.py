@@ -14,7 +14,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.consensus.interfaces import NotLeader
@@ -43,7 +42,6 @@ MOST_UNCOMMITTED = 8 * 1024 * 1024
 _RETRY = 0.05
 #: Seconds between two looks at the messages that wait. Some megabytes can arrive in that time.
 _LOOK = 0.01
-_SECOND = 1_000_000_000
 
 
 @implementer(IReplication)
@@ -53,8 +51,6 @@ class Leadership:
     :ivar group: confirms this leader. ``None`` while it is founded: then there is no other voter.
     :ivar notes: what the stream has left for the follower, as soon as it is unsubscribed.
     """
-
-    _log = Logger()
 
     def __init__(
         self,
@@ -77,26 +73,10 @@ class Leadership:
         #: fires when the account can run the stream again
         self._released: Deferred[None] = succeed(None)
         hosted.stream.replicate(self)
-        hosted.stream.context.now = self._now
-
-    def _now(self) -> int:
-        """The time, but never before that of the last message: an earlier leader had another
-        clock, and searches by time need them in order. A mirror has the times of its origin."""
-        now = self.account.now()
-        return now if self.hosted.stream.config.mirror else max(now, self._store.last_time)
 
     def start(self, notes: MessageNotes) -> Deferred[None]:
         """Start a stream that was just recovered. Requests about it wait until it has started."""
         stream = self.hosted.stream
-        ahead = (self._now() - self.account.now()) / _SECOND
-        if ahead >= 1:
-            self._log.warn(
-                "Stream {account} > {stream}: its last message is {ahead:.0f} s ahead of this "
-                "server's clock; new ones get the same time until then",
-                account=self.account.name,
-                stream=stream.name,
-                ahead=ahead,
-            )
         stream.adopt_notes(notes)
         return stream.context.work.run_request(self.account.resume, self.hosted)
 

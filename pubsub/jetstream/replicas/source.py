@@ -26,7 +26,7 @@ from pubsub.jetstream.replicas.pieces import (
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.stream import FileStream
-from pubsub.jetstream.store.server_records import RecordKind, is_record
+from pubsub.jetstream.store.server_records import OwnRecord, is_record
 from pubsub.steps import awaited
 from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 __all__ = ["DOUBTED", "PieceSource"]
 
 #: The beginning of the name of a record which says that a consumer's progress is damaged.
-DOUBTED = RecordKind.DOUBTED.prefix
+DOUBTED = OwnRecord.DOUBTED.prefix
 #: The bytes of messages that are left when the log is kept: they take a fraction of a second.
 _NEAR = 8 * 1024 * 1024
 #: The number of reads after which a piece ends, so that it is answered in time.

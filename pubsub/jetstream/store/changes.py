@@ -136,16 +136,21 @@ class Applier:
                 store.remove(seq, erase=True)
         elif kind == records.SKIPPED:
             self._pass(record.seq)
-            store.last_time = max(store.last_time, record.time)
+            self._set_time(record.seq, record.time)
         elif kind == records.STREAM:
             first_seq, last_time, config = records.unpack_stream(record.payload)
             self._pass(record.seq)
             self._raise_floor(first_seq)
-            store.last_time = max(store.last_time, last_time)
+            self._set_time(record.seq, last_time)
             store.update(config)
         elif kind not in (records.GROUP, records.SYNCED):
             # those two are about the leader's own files
             raise ValueError(f"its kind is {kind}")
+
+    def _set_time(self, seq: int, time: int) -> None:
+        """Take the time of the last sequence. It goes back if the leader's clock does."""
+        if time and seq >= self._store.last_seq:
+            self._store.last_time = time
 
     def _pass(self, seq: int) -> None:
         if seq > self._store.last_seq:

@@ -23,10 +23,11 @@ if TYPE_CHECKING:
 
 __all__ = [
     "InBackup",
-    "RecordKind",
+    "OwnRecord",
     "KeptRecord",
     "all_records",
     "client_consumers",
+    "find_stored",
     "is_built_in",
     "is_record",
 ]
@@ -51,7 +52,7 @@ class KeptRecord(NamedTuple):
     kept: IConsumerStore
 
 
-class RecordKind(Enum):
+class OwnRecord(Enum):
     """The table of all kinds. The name of a record is the prefix of its kind and a *key*, which is
     empty unless the prefix ends with a dot.
 
@@ -76,6 +77,10 @@ class RecordKind(Enum):
     SOURCE = "source.", 1, InBackup.AT_LAST_MESSAGE, True
     #: the streams from which this one was restored (``origins/identity.py``)
     ANCESTORS = "stream.ancestors", 1, InBackup.AT_LAST_MESSAGE, True
+    #: where the times of messages go back (``streams/timeline.py``)
+    SETBACKS = "server.setbacks", 1, InBackup.AT_LAST_MESSAGE, True
+    #: when a consumer was last active; the key is its name (``consumers/activity.py``)
+    ACTIVITY = "server.active.", 1, InBackup.NO, True
     #: the reply subjects of waiting pull requests (``consumers/pullers.py``)
     PULLS = "server.pulls", 1, InBackup.NO, False
     #: the ranges of the messages that all replicas have lost (``replicas/transfer.py``)
@@ -96,16 +101,16 @@ class RecordKind(Enum):
         )
 
     @staticmethod
-    def of(name: str) -> RecordKind:
+    def of(name: str) -> OwnRecord:
         """The kind of the record with a name."""
-        return _KINDS.get(name) or _KINDS.get(name[: name.rfind(".") + 1], RecordKind.UNKNOWN)
+        return _KINDS.get(name) or _KINDS.get(name[: name.rfind(".") + 1], OwnRecord.UNKNOWN)
 
     def get(self, store: IStreamStore, key: str = "") -> KeptRecord | None:
         """A record of this kind; ``None`` if the store does not have it.
 
         :raises StoreFailed: its envelope is invalid, or of a later version.
         """
-        found = store.consumers().get(self.prefix + key)
+        found = find_stored(store, self.prefix + key)
         return None if found is None else self.read(*found)
 
     def each(self, store: IStreamStore) -> dict[str, KeptRecord]:
@@ -117,7 +122,7 @@ class RecordKind(Enum):
         }
 
     def add(self, store: IStreamStore, data: bytes = b"{}", key: str = "") -> IConsumerStore:
-        """Store a record that does not exist. Unlike :meth:`put`, this lists no consumers."""
+        """Store a record that does not exist."""
         return store.add_consumer(self.prefix + key, self._config(store, data))
 
     def update(self, store: IStreamStore, kept: IConsumerStore, data: bytes) -> None:
@@ -146,7 +151,7 @@ class RecordKind(Enum):
     def read(self, config: bytes, kept: IConsumerStore) -> KeptRecord:
         """The record for an item of :meth:`~pubsub.store_interfaces.IStreamStore.consumers`."""
         # A list of reply subjects has spaces. Only replicas have it, and they are no plugins.
-        is_bare = self.is_json or self is RecordKind.PULLS
+        is_bare = self.is_json or self is OwnRecord.PULLS
         if is_bare or not config.startswith(b"{") or _DATA.encode() not in config:
             return KeptRecord(config, kept)
         try:
@@ -158,12 +163,20 @@ class RecordKind(Enum):
             raise StoreFailed(f"cannot read a record {self.prefix}: {error}") from None
 
 
-_KINDS = {kind.prefix: kind for kind in RecordKind}
+_KINDS = {kind.prefix: kind for kind in OwnRecord}
 
 
 def is_built_in(store: IStreamStore) -> bool:
     """Whether a store is one of this package, and not a plugin's subclass of one."""
     return type(store).__module__.startswith("pubsub.jetstream.store.")
+
+
+def find_stored(store: IStreamStore, name: str) -> tuple[bytes, IConsumerStore] | None:
+    """One item of ``store.consumers()``, without listing the others if the store can do that."""
+    if is_built_in(store) and (find := getattr(store, "consumer", None)):
+        kept = find(name)
+        return None if kept is None else (kept.config, kept)
+    return store.consumers().get(name)
 
 
 def is_record(name: str) -> bool:
@@ -174,7 +187,7 @@ def is_record(name: str) -> bool:
 def all_records(store: IStreamStore) -> dict[str, KeptRecord]:
     """The records of all kinds, by name."""
     found = store.consumers().items()
-    return {name: RecordKind.of(name).read(*each) for name, each in found if is_record(name)}
+    return {name: OwnRecord.of(name).read(*each) for name, each in found if is_record(name)}
 
 
 def client_consumers(store: IStreamStore) -> dict[str, tuple[bytes, IConsumerStore]]:

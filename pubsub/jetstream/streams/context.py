@@ -8,13 +8,17 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
+from twisted.logger import Logger
+
 from pubsub.gojson import omit_empty
 from pubsub.jetstream.streams.arrivals import Arrivals, by_subject
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.ids import MessageIds
 from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.selection import Selection
+from pubsub.jetstream.streams.timeline import SKEW, Setback, Timeline
 from pubsub.jetstream.streams.work import StreamWork
+from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -43,6 +47,8 @@ class StreamContext:
     :ivar config: the current configuration; each update assigns a new object.
     :ivar readers: the consumers, by name.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -84,6 +90,12 @@ class StreamContext:
         self.watchers: dict[Callable[[Sequence[int]], object], None] = {}
         #: the number of tasks in ``work`` that have removed only a part of their messages so far
         self.purges = self.rollups = 0
+        #: Not ``None`` while messages may exist whose time ran out long ago. Nothing is handed out
+        #: then: requests wait in ``work``, and consumers leave a function here that wakes them.
+        self.expiring: dict[Callable[[], object], None] | None = None
+        self.timeline = Timeline(store)
+        #: called when the timeline has a new setback; it must not change the stream
+        self.on_setback: Callable[[], object] = lambda: None
         self.ids = MessageIds(self)
         self.count()
 
@@ -136,6 +148,44 @@ class StreamContext:
         """Whether another line about this stream may be logged now. A client can cause one with
         each message."""
         return bool(self.account.faults.admits((self.account.name, self.config.name)))
+
+    def stamp(self) -> int:
+        """The time for a new message: that of the clock, unless it is only a little behind."""
+        now: int = self.now()
+        last: int = self.store.last_time or self.store.created
+        if now >= last or self.set_back(Setback(self.store.last_seq, last, now)):
+            return now
+        return last
+
+    def set_back(self, setback: Setback) -> bool:
+        """Record that the time has gone back; return False if it has to stand still instead."""
+        # a leader of an earlier release needs the times in order
+        is_mixed = self.replication is not None and self.account.level < LEVEL_2
+        if setback.high - setback.low <= SKEW or self.closed:
+            return False
+        if not is_mixed:
+            if not self.timeline.add(setback):
+                return True
+            self.commits.touched()
+            self.on_setback()
+        if self.may_log():
+            self._log.warn(
+                "Stream {account} > {stream}: its time at sequence {seq} is {ahead:.0f} s ahead of "
+                "{clock}; {effect}",
+                account=self.account.name,
+                stream=self.config.name,
+                seq=setback.seq,
+                ahead=(setback.high - setback.low) / 1e9,
+                clock="a later clock" if self.config.mirror else "this server's clock",
+                effect="new messages get that time until all servers are upgraded"
+                if is_mixed
+                else "one of the two is wrong, and the stream follows the clock",
+            )
+        return not is_mixed
+
+    def seq_at(self, time: int) -> int:
+        """The first message that was stored at or after a time, else ``last_seq + 1``."""
+        return self.timeline.seq_at(time, self.stamp())
 
     def count(self) -> None:
         """Report the change of the stored bytes to the account."""

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.origins.transforms import OriginTransforms
     from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.jetstream.streams.expiry import Expiry
     from pubsub.jetstream.streams.intake import Intake
 
 __all__ = ["Copies"]
@@ -28,7 +29,8 @@ _CARRIED_OUT = (b"Nats-Expected-", b"Nats-Batch-")
 class Copies:
     """Stores the copied messages of one stream."""
 
-    def __init__(self, stream: StreamContext, intake: Intake) -> None:
+    def __init__(self, stream: StreamContext, intake: Intake, expiry: Expiry) -> None:
+        self.expiry = expiry
         self._stream = stream
         self._intake = intake
 

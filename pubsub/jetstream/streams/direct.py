@@ -144,7 +144,7 @@ class DirectGet:
         stream, key, seq = self._stream, subject, 0
         if body:
             key, seq = (b"", 0) if subject else _read_simple(body)
-        if stream.rollups or stream.closed:
+        if stream.rollups or stream.closed or stream.expiring is not None:
             return False
         if key:
             if len(key) > _SHORT or not key.isascii() or b"*" in key or b">" in key:
@@ -256,13 +256,14 @@ class DirectGet:
             yield message.payload, headers
 
     def _wait_for_removals(self, subject: bytes = b"") -> Steps[None]:
-        """Wait for the purges and rollups that have begun.
+        """Wait for the purges and rollups that have begun, and for overdue expiry.
 
         :param subject: the one whose last message is requested. A purge removes that message after
             the others, so a key does not have to wait: it has its value, or none.
         """
         stream = self._stream
-        if stream.rollups or (stream.purges and (not subject or has_wildcard(subject))):
+        is_purged = stream.purges and (not subject or has_wildcard(subject))
+        if stream.rollups or is_purged or stream.expiring is not None:
             yield self._stream.work.run(tuple)
 
     def _one(self, request: GetRequest) -> Steps[StoredMessage | None]:
@@ -277,7 +278,7 @@ class DirectGet:
         return store.load(request.seq)
 
     def _start(self, request: GetRequest) -> int:
-        return self._stream.store.seq_at(request.start_time) if request.start_time else request.seq
+        return self._stream.seq_at(request.start_time) if request.start_time else request.seq
 
     def _batch(self, request: GetRequest) -> Found:
         """Several messages in order, then a status with the number of remaining ones."""
@@ -403,7 +404,10 @@ class DirectGet:
     def _last_of_each(self, request: GetRequest) -> Found:
         """The last message of each subject, up to an optional sequence or time."""
         store, limit = self._stream.store, request.up_to_seq or _NO_LIMIT
-        if request.up_to_time and (end := store.seq_at(request.up_to_time)) <= store.last_seq:
+        if (
+            request.up_to_time
+            and (end := self._stream.seq_at(request.up_to_time)) <= store.last_seq
+        ):
             limit = end - 1
         lasts = yield from self._lasts(request.multi_last, limit)
         found = [seq for seq in lasts if seq >= request.seq]

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pubsub.router.large_dicts import BytesDict
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.streams.timeline import Timeline
     from pubsub.steps import Steps
 
 __all__ = ["Duplicates", "IdColumns"]
@@ -41,12 +42,14 @@ class Duplicates:
     :param window: how long to keep an id, in nanoseconds.
     :ivar last: the id of the last message, ``b""`` if it had none.
     :ivar expired: the time up to which ids have left an earlier, shorter window.
+    :ivar timeline: gives the ages of the ids if the clock has gone back.
     """
 
     def __init__(self, window: int) -> None:
         self.window = window
         self.last = b""
         self.expired = -1
+        self.timeline: Timeline | None = None
         #: the sequence of the last use of each id; it is in the columns, at or after ``_start``
         self._known: BytesDict[bytes, int] = BytesDict()
         #: Columns with one row for each use of an id, by ascending sequence. Compiled code appends
@@ -63,7 +66,11 @@ class Duplicates:
         self.forget(now)
         seq = self._known.get(message_id, 0)
         oldest = max(now - self.window, self.expired)
-        return seq if seq and self._times[bisect_left(self._seqs, seq)] > oldest else 0
+        return seq if seq and self._born(bisect_left(self._seqs, seq), now) > oldest else 0
+
+    def _born(self, row: int, now: int) -> int:
+        time = self._times[row]
+        return self.timeline.born(self._seqs[row], time, now) if self.timeline else time
 
     def add(self, message_id: bytes, seq: int, now: int) -> None:
         """Add the id of a stored message, which follows all earlier ones."""
@@ -85,6 +92,7 @@ class Duplicates:
         """Add the ids of later messages."""
         self.add_all(later.between(0, _END))
         self.last, self.expired = later.last, later.expired
+        self.timeline = later.timeline
 
     def between(self, first: int, end: int, most: int = _END) -> IdColumns:
         """The ids of the messages from the sequence ``first`` up to the one before ``end``.
@@ -130,9 +138,16 @@ class Duplicates:
     def forget(self, now: int) -> None:
         """Remove ids that are older than the window: more than were added since the last call."""
         known, seqs, times, ids = self._known, self._seqs, self._times, self._ids
+        if self.expired > now:
+            # the window was changed while the clock was ahead
+            self.expired = -1
+        setbacks = self.timeline.setbacks if self.timeline else ()
+        doubted = max(each.high for each in setbacks) if setbacks else -1
         oldest, row = max(now - self.window, self.expired), self._start
         end = min(len(ids), row + _MOST + max(0, len(ids) - self._length))
-        while row < end and times[row] <= oldest:
+        while (
+            row < end and (times[row] if times[row] > doubted else self._born(row, now)) <= oldest
+        ):
             if known.get(ids[row]) == seqs[row]:
                 del known[ids[row]]
             ids[row] = b""

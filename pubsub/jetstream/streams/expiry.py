@@ -1,17 +1,26 @@
-"""Removes expired messages: by ``max_age`` of the stream, or by ``Nats-TTL`` of the message."""
+"""Removes expired messages: by ``max_age`` of the stream, or by ``Nats-TTL`` of the message.
+
+A timer does that, a fraction of a second late. Messages can be overdue for much longer after a
+start, an update, or their way to a mirror. Then the stream *catches up*, and hands nothing out
+meanwhile. Ages come from the :mod:`~pubsub.jetstream.streams.timeline`.
+"""
 
 from __future__ import annotations
 
 import heapq
 from bisect import bisect_left
 from collections.abc import Callable
+from itertools import repeat
 from typing import TYPE_CHECKING
 
 from pubsub.config.durations import format_duration
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.context import BY_LIMITS
 from pubsub.jetstream.streams.notes import MessageTtls
+from pubsub.jetstream.streams.stored_headers import read_part
+from pubsub.jetstream.streams.timeline import SKEW
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -30,6 +39,13 @@ _LONGEST = 24 * 3600.0
 _BEHIND = 0.005
 #: The maximum number of messages to remove in one turn of the reactor.
 _AT_ONCE = 500
+#: Nanoseconds after its end from which on a message is not left to the timer.
+_LATE = _SECOND // 2
+#: The same if the timer is at work: a burst of messages should not stop the readers.
+_FAR_BEHIND = 5 * _SECOND
+#: Seconds until the timer follows a clock that was set. One that is ahead by mistake would remove
+#: messages, so it gets time to be corrected.
+_DOUBT = 60.0
 
 #: stores a marker in place of the last message of a subject: subject, headers
 Mark = Callable[[bytes, bytes], object]
@@ -46,32 +62,118 @@ class Expiry:
         self._mark = mark
         self._timer: IDelayedCall | None = None
         self.ttls = MessageTtls()
-        #: all earlier messages are removed or kept
-        self._aging = 0
+        #: by the start of a span: all its messages before this one are removed or kept
+        self._aging: dict[int, int] = {}
+        #: the messages with times in the future, whose TTLs have to be read again
+        self._ahead: list[range] = []
+        #: whether the clock was behind the stream when the timer was set
+        self._was_behind = False
+        self._is_catching_up = self._closed = False
         #: the end of the stream's backlog of removals after the last ones that expired
         self._noticed = 0
 
     def recall(self) -> Steps[None]:
         """Find the messages with a TTL in the store, in steps."""
         self.free()
-        self._aging = 0
+        self._aging = {}
         self.ttls = MessageTtls.of(self._stream.config, self._stream.store)
-        yield from self.read()
+        self._find_ahead()
+        while not self._closed and self._read_some():
+            yield
+        self.plan()
 
-    def read(self) -> Steps[None]:
-        """Read the TTLs that are only in the store, in steps, and set the timer."""
-        stream = self._stream
-        while self.ttls.unread and not stream.closed:
-            first = self.ttls.ends[:1]
+    def _find_ahead(self) -> None:
+        if self._stream.config.allow_msg_ttl:
+            self._ahead = [*filter(None, self._stream.timeline.ahead(self._stream.now()))]
+
+    def _read_some(self) -> bool:
+        """Read some TTLs from the store; return False if all are known."""
+        stream, first = self._stream, self.ttls.ends[:1]
+        if self.ttls.unread:
             self.ttls.read_some(stream.store)
-            if self.ttls.ends[:1] != first:
-                self._hasten()
-            self.plan()
-            yield
-        while not stream.closed and self._first_aging() in self.ttls.kept:
-            yield
-        if not stream.closed:
-            self.plan()
+        elif self._ahead:
+            found, rest = read_part(stream.store, h.TTL, self._ahead.pop(), strict=False)
+            self._ahead += filter(None, [rest])
+            born = map(stream.timeline.born, found.seqs, found.times, repeat(stream.now()))
+            self.ttls.add_headers(found._replace(times=[*born]))
+        else:
+            return False
+        if self.ttls.ends[:1] != first:
+            self._hasten()
+        return True
+
+    # catching up
+
+    def hold(self) -> None:
+        """Hand nothing out until :meth:`catch_up` has ended."""
+        stream = self._stream
+        if stream.expiring is None and (stream.config.max_age or stream.config.allow_msg_ttl):
+            stream.expiring = {}
+
+    def catch_up(self) -> None:
+        """Remove all expired messages: a few at once, and the others before the next request."""
+        self.hold()
+        if self._stream.expiring is None or self._is_catching_up or self._closed:
+            return
+        self._is_catching_up = True
+        steps = self._catch_up()
+        for _ in steps:
+            self._stream.work.run_next(lambda: steps)
+            break
+
+    def catch_up_if_late(self, late: int = _LATE) -> None:
+        """Do that if a message has been expired for so many nanoseconds."""
+        if self.ttls.ends or self._stream.config.max_age:
+            now = self._stream.now()
+            if 0 < self._next_end(now) <= now - late:
+                self.catch_up()
+
+    def _catch_up(self) -> Steps[None]:
+        stream, begun = self._stream, self._stream.commits.begun
+        try:
+            self._check_clock()
+            self._find_ahead()
+            while not self._closed and self._read_some():
+                yield
+            # the time stands still, so that this ends however fast other messages expire
+            now = stream.now()
+            while not (self._closed or stream.commits.failure_since(begun)):
+                now = min(now, stream.now())
+                self._remove_some(now)
+                if not 0 < self._next_end(now) <= now:
+                    break
+                yield from stream.notices.pause()
+        finally:
+            waiting, stream.expiring, self._is_catching_up = stream.expiring, None, False
+        self.plan()
+        for wake in waiting or ():
+            stream.account.slices.call(wake)
+
+    # the clock
+
+    def _check_clock(self) -> None:
+        """Notice a setback, even if no message is stored."""
+        stream = self._stream
+        if setback := stream.timeline.unrecorded(stream.stamp()):
+            stream.set_back(setback)
+
+    def set_back(self) -> None:
+        """The timeline has a new setback, so some messages end earlier."""
+        self._find_ahead()
+        self._ring_within(_SHORTEST)
+
+    def _clock_set(self) -> None:
+        if self._timer is not None:
+            self._check_clock()
+            self._ring_within(0 if self._was_behind else _DOUBT)
+            self._stream.account.clock_watch.add(self._clock_set)
+
+    def _ring_within(self, seconds: float) -> None:
+        timer = self._timer
+        if timer is not None and timer.getTime() > self._stream.clock.seconds() + seconds:
+            timer.reset(seconds)
+
+    # the timer
 
     def prolonged(self, headers: bytes, ttl: int) -> tuple[bytes, int]:
         """Return the headers and the TTL with which to store a message that has a TTL.
@@ -104,76 +206,107 @@ class Expiry:
         """Set the timer for the next message that expires."""
         if self._timer is not None or not (self.ttls.ends or self._stream.config.max_age):
             return
-        ends = self._next_end()
-        if ends:
-            seconds = min(max((ends - self._stream.now()) / _SECOND, _SHORTEST), _LONGEST)
-            self._timer = self._stream.clock.callLater(seconds, self._expire)
+        stream, now = self._stream, self._stream.now()
+        if not self._closed and (ends := self._next_end(now)):
+            seconds = min(max((ends - now) / _SECOND, _SHORTEST), _LONGEST)
+            self._timer = stream.clock.callLater(seconds, self._expire)
+            self._was_behind = stream.store.last_time > now + SKEW or stream.timeline.is_ahead(now)
+            stream.account.clock_watch.add(self._clock_set)
 
-    def _next_end(self) -> int:
+    def _born(self, seq: int, now: int) -> int:
+        return self._stream.timeline.born(seq, self._stream.store.time_of(seq), now)
+
+    def _next_end(self, now: int) -> int:
         """When the next message expires; 0 for never."""
         ends = [self.ttls.ends[0][0]] if self.ttls.ends else []
-        age = self._stream.config.max_age
-        seq = self._first_aging() if age else 0
-        if seq:
-            ends.append(self._stream.store.time_of(seq) + age)
-        elif age and ends:
-            # a new message does not move the timer
-            ends.append(self._stream.now() + age)
+        if age := self._stream.config.max_age:
+            ends += [self._born(span.start, now) + age for span in self._aging_spans(now)]
+            if ends:
+                # a new message does not move the timer
+                ends.append(now + age)
         return min(ends, default=0)
 
-    def _first_aging(self) -> int:
-        """The oldest message that ``max_age`` can remove; 0 if there is none.
+    def _aging_spans(self, now: int) -> list[range]:
+        """The spans of the timeline, each from its oldest message that ``max_age`` can remove.
 
-        After many kept messages, the result is one of these, and the next call continues there.
+        After many kept messages, that is one of these, and the next call continues there.
         """
-        store = self._stream.store
-        seq = store.next_seq(None, max(store.first_seq, self._aging))
-        for _ in range(_AT_ONCE):
-            if seq not in self.ttls.kept:
-                break
-            seq = store.next_seq(None, seq + 1)
-        self._aging = seq or store.last_seq + 1
-        return seq
+        store, before, self._aging = self._stream.store, self._aging, {}
+        found = []
+        for span in self._stream.timeline.spans(now):
+            seq = store.next_seq(None, max(store.first_seq, before.get(span.start, span.start)))
+            for _ in range(_AT_ONCE):
+                if seq not in self.ttls.kept:
+                    break
+                seq = store.next_seq(None, seq + 1)
+            self._aging[span.start] = seq or store.last_seq + 1
+            if 0 < seq < span.stop:
+                found.append(range(seq, span.stop))
+        return found
 
     def _expire(self) -> None:
-        self._timer = None
-        now, notices = self._stream.now(), self._stream.notices
-        if not notices.has_passed(self._noticed):
-            self._timer = self._stream.clock.callLater(_BEHIND, self._expire)
+        self.stop()
+        stream = self._stream
+        if stream.expiring is not None:
+            # catching up ends with a plan
             return
-        left = _AT_ONCE if notices.defers(1) else _AT_ONCE // (1 + len(self._stream.readers))
-        while left and self.ttls.ends and self.ttls.ends[0][0] <= now:
-            self._remove(heapq.heappop(self.ttls.ends)[1])
-            left -= 1
-        if left and self._stream.config.max_age:
-            left -= self._expire_oldest(now, left)
-        self._stream.count()
-        self._noticed = notices.end
-        if left:
-            self.plan()
-        else:
+        if not stream.notices.has_passed(self._noticed):
+            self._timer = stream.clock.callLater(_BEHIND, self._expire)
+            return
+        self._check_clock()
+        has_read = self._read_some()
+        if self._remove_some(stream.now()) or has_read:
             # storing a marker has set the timer
             self.stop()
-            self._timer = self._stream.clock.callLater(0, self._expire)
+            self._timer = stream.clock.callLater(0, self._expire)
+            # a full disk may refuse each removal, and has to stay readable
+            if not stream.commits.failure_since(stream.commits.durable):
+                self.catch_up_if_late(_FAR_BEHIND)
+        else:
+            self.plan()
 
-    def _expire_oldest(self, now: int, most: int) -> int:
-        """Remove messages that are older than ``max_age``; return ``most`` if there may be more."""
-        store, seq = self._stream.store, self._first_aging()
-        end = store.seq_at(now - self._stream.config.max_age + 1) if seq else 0
+    def _remove_some(self, now: int) -> bool:
+        """Remove expired messages for one turn; return whether there may be more."""
+        stream = self._stream
+        left = _AT_ONCE if stream.notices.defers(1) else _AT_ONCE // (1 + len(stream.readers)) or 1
+        while left and self.ttls.ends and self.ttls.ends[0][0] <= now:
+            seq = heapq.heappop(self.ttls.ends)[1]
+            if stream.timeline.setbacks and (end := self._end_of(seq, now)) > now:
+                heapq.heappush(self.ttls.ends, (end, seq))
+            else:
+                self._remove(seq)
+            left -= 1
+        spans = self._aging_spans(now) if stream.config.max_age else ()
+        has_more = not left or any(self._expire_oldest(span, now, left) for span in spans)
+        stream.count()
+        self._noticed = stream.notices.end
+        return has_more
+
+    def _end_of(self, seq: int, now: int) -> int:
+        """When a TTL ends by the present clock; 0 if the message cannot be read."""
+        ttl = get_header(self._headers(seq), h.TTL) or b""
+        return self._born(seq, now) + h.read_ttl(ttl) if h.is_ttl(ttl) else 0
+
+    def _expire_oldest(self, span: range, now: int, most: int) -> bool:
+        """Remove messages that are older than ``max_age``; return whether there may be more."""
+        stream, seq, oldest = self._stream, span.start, now - self._stream.config.max_age
+        if self._born(seq, now) > oldest:
+            return False
+        end = max(stream.timeline.born_after(span, oldest, now), seq + 1)
         kept, unread = self.ttls.kept, self.ttls.unread
         if unread:
             # some of these may have to be kept
             end = min(end, unread.start)
         if seq >= end:
-            return 0
-        found, _ = store.search(None, seq, most)
+            return False
+        found, _ = stream.store.search(None, seq, most)
         expired = [each for each in found[: bisect_left(found, end)] if each not in kept]
-        if self._stream.config.subject_delete_marker_ttl:
+        if stream.config.subject_delete_marker_ttl:
             for each in expired:
                 self._remove(each)
         else:
-            self._stream.remove_all(expired, BY_LIMITS)
-        return most
+            stream.remove_all(expired, BY_LIMITS)
+        return True
 
     def _remove(self, seq: int) -> None:
         stream = self._stream
@@ -203,6 +336,13 @@ class Expiry:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None
+        self._stream.account.clock_watch.discard(self._clock_set)
+
+    def close(self) -> None:
+        """Stop for good."""
+        self._closed = True
+        self.stop()
+        self.free()
 
     def free(self) -> None:
         """Forget the messages with a TTL, and free the memory in steps."""
@@ -212,4 +352,5 @@ class Expiry:
 
 def _is_marker(headers: bytes) -> bool:
     """Whether a message is itself a marker for a deleted subject."""
-    return b"\r\nNats-Marker-Reason:" in headers or b"\r\nKV-Operation: PURGE" in headers
+    is_purge = get_header(headers, b"KV-Operation") == b"PURGE"
+    return is_purge or bool(get_header(headers, h.MARKER_REASON))

@@ -23,7 +23,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.memory import MemoryStream
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.duplicates import IdColumns
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 __all__ = ["IdRecords", "has_had_ids", "ids_after"]
 
-_IDS = RecordKind.IDS
+_IDS = OwnRecord.IDS
 _VERSION = _IDS.version
 _HEAD = struct.Struct("<BIIQQ")
 #: The bytes from which on a record is not joined with others. One is at most four times as large,
@@ -102,7 +102,7 @@ def _decode(pages: bytes, after: int = -1) -> Iterator[IdColumns]:
 
 def has_had_ids(store: IStreamStore) -> bool:
     """Whether messages with ids were published to a stream."""
-    return RecordKind.HAS_IDS.get(store) is not None
+    return OwnRecord.HAS_IDS.get(store) is not None
 
 
 def ids_after(records: Iterable[tuple[str, bytes]], seq: int) -> Iterator[IdColumns]:
@@ -179,7 +179,7 @@ class IdRecords:
 
     def begin(self) -> None:
         """Record that messages of the stream have ids."""
-        RecordKind.HAS_IDS.add(self._stream.store)
+        OwnRecord.HAS_IDS.add(self._stream.store)
         self._stream.commits.touched()
         self.exist = True
 
@@ -265,9 +265,12 @@ class IdRecords:
     def _expire(self) -> None:
         """Delete the records whose ids have left the window, but keep that of the last message."""
         stream, self._timer = self._stream, None
-        oldest, last = stream.now() - stream.config.duplicate_window, stream.store.last_seq
+        now, born = stream.now(), stream.timeline.born
+        oldest, last = now - stream.config.duplicate_window, stream.store.last_seq
         expired = [
-            n for n, each in self._records.items() if each.time <= oldest and each.seq < last
+            n
+            for n, each in self._records.items()
+            if born(each.seq, each.time, now) <= oldest and each.seq < last
         ]
         for number in expired[:_AT_ONCE]:
             self._delete(number)

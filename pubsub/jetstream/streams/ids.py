@@ -73,7 +73,7 @@ class MessageIds:
         self._records.flush()
         self.recent = Duplicates(stream.config.duplicate_window)
         self._unread = self._unread_last = stream.store.last_seq
-        self._first_unread, self._unread_at = 0, stream.now()
+        self._first_unread, self._unread_at = 0, max(stream.now(), stream.store.last_time)
         self._load_records()
 
     def adopt(self, notes: MessageNotes) -> None:
@@ -117,6 +117,7 @@ class MessageIds:
         if not self._records.exist:
             self._records.begin()
             self._stream.watchers[self._removing] = None
+        self.recent.timeline = self._stream.timeline
         return self.recent
 
     def last(self) -> bytes:
@@ -141,7 +142,8 @@ class MessageIds:
 
     def _first_to_read(self) -> int:
         if not self._first_unread:
-            self._first_unread = self._stream.store.seq_at(self._stream.now() - self.recent.window)
+            now = self._stream.now()
+            self._first_unread = self._stream.timeline.seq_at(now - self.recent.window, now)
         return self._first_unread
 
     def read(self) -> Steps[None]:

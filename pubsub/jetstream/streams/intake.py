@@ -171,7 +171,7 @@ class Intake:
         :param end: when to stop, in seconds of the reactor's clock.
         :return: the work to do first if messages have to wait for it.
         """
-        stream, now = self._stream, self._stream.now()
+        stream, now = self._stream, self._stream.stamp()
         if stream.closed:
             while batch:
                 batch.popleft()
@@ -253,7 +253,7 @@ class Intake:
         self.held = None
         if not stream.closed:
             answers, before = Answers(stream.outlet), stream.store.last_seq
-            answer = self._answer(*held[1:], stream.now())
+            answer = self._answer(*held[1:], stream.stamp())
             if held.reply and answer:
                 answers.add(held.reply, answer)
             if stream.store.last_seq != before:
@@ -454,7 +454,11 @@ class Intake:
 
         :raises ApiError: the message exceeds a limit.
         """
-        subject, given, now = self.transformed(subject), h.read_headers(headers), self._stream.now()
+        subject, given, now = (
+            self.transformed(subject),
+            h.read_headers(headers),
+            self._stream.stamp(),
+        )
         interest = self.checks.limits(subject, headers, payload, given)
         return self.keep(subject, headers, payload, now, given, interest=interest)
 

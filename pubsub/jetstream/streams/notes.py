@@ -10,7 +10,7 @@ import heapq
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain, compress, pairwise
+from itertools import chain, compress, pairwise, repeat
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeVar
 
@@ -19,6 +19,7 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
 from pubsub.jetstream.streams.id_records import has_had_ids, ids_after
 from pubsub.jetstream.streams.stored_headers import each_part, read_part, values_in
+from pubsub.jetstream.streams.timeline import SKEW, Timeline
 from pubsub.router.large_dicts import SequenceDict
 
 if TYPE_CHECKING:
@@ -93,6 +94,7 @@ class MessageNotes:
     def __init__(self, config: StreamConfig, store: IStreamStore, now: int) -> None:
         self.config, self.last_seq = config, store.last_seq
         self.ids = Duplicates(config.duplicate_window)
+        self._last_time = store.last_time
         self.unread, self.unread_at = store.last_seq, max(now, store.last_time)
         self.ttls = MessageTtls.of(config, store)
 
@@ -125,6 +127,10 @@ class MessageNotes:
     def applied(self, store: IStreamStore) -> None:
         """An entry was applied, and its messages are noted."""
         ends, added, self.last_seq = self.ttls.ends, store.last_seq - self.last_seq, store.last_seq
+        if store.last_time < self._last_time - SKEW:
+            # ids with times in the future would keep all later ones in memory
+            self.ids.timeline = Timeline(store)
+        self._last_time = store.last_time
         # some more than were added: all of them could take too long
         for _ in range(2 * added + _FEW) if ends else ():
             if not ends or store.subject_of(ends[0][1]):
@@ -139,7 +145,8 @@ class MessageNotes:
             return ids_after([(name, each.data) for name, each in all_records(store).items()], 0)
 
         if self.unread and self.config.mirror is None and has_had_ids(store):
-            seqs = range(store.seq_at(now() - self.ids.window), self.unread + 1)
+            timeline = self.ids.timeline = Timeline(store)
+            seqs = range(timeline.seq_at(now() - self.ids.window, now()), self.unread + 1)
             stored = yield from read_ids(store, seqs, self.ids.window, pages, now)
             stored.extend(self.ids)
             self.ids, self.unread = stored, 0
@@ -185,16 +192,21 @@ def read_ids(
     :param pages: returns the ids in the records.
     """
     spans: dict[int, list[IdColumns]] = {}
+    timeline = Timeline(store)
+
+    def add(seqs: Sequence[int], times: Sequence[int], ids: Sequence[bytes]) -> None:
+        if timeline.setbacks:
+            # a clock that was behind must not put ids out of the window
+            times = [*map(max, times, map(timeline.born, seqs, times, repeat(now())))]
+        _divide(IdColumns(array("Q", seqs), array("Q", times), ids), spans)
+
     for found in each_part(store, h.MSG_ID, seqs):
-        _divide(IdColumns(array("Q", found.seqs), array("Q", found.times), found.values), spans)
+        add(*found)
         yield
     # only now, since messages may have been removed in the meantime
     for page in pages():
         end = bisect_left(page.seqs, seqs.stop)
-        _divide(
-            IdColumns(array("Q", page.seqs[:end]), array("Q", page.times[:end]), page.ids[:end]),
-            spans,
-        )
+        add(page.seqs[:end], page.times[:end], page.ids[:end])
         yield
     stored, oldest = Duplicates(window), max(now() - window, 0)
     for number in sorted(spans):

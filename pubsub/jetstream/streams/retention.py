@@ -19,7 +19,7 @@ from pubsub.jetstream.store.changes import existing
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.store.memory import MemoryStream
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.config import INTEREST, LIMITS, NEW
 from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
 from pubsub.jetstream.streams.removal import remove_selected
@@ -401,12 +401,12 @@ class Retention:
     def _begin_release(self) -> None:
         stream = self._stream
         if self._record is None and stream.replication is not None:
-            self._record = RecordKind.RELEASING.add(stream.store, b"")
+            self._record = OwnRecord.RELEASING.add(stream.store, b"")
             stream.commits.touched()
 
     def recall(self) -> None:
         """Go on with a removal of unneeded messages that an earlier leader has begun."""
-        if known := RecordKind.RELEASING.get(self._stream.store):
+        if known := OwnRecord.RELEASING.get(self._stream.store):
             self._record = known[1]
             self._stream.work.run(self.remove_unneeded)
 

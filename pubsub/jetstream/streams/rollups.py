@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.removal import remove_selected
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ class Rollups:
 
     def begin(self, subject: bytes, seq: int) -> None:
         """Remove the messages before a sequence whose subjects match, in steps."""
-        RecordKind.ROLLUP.add(self._stream.store, subject, str(seq))
+        OwnRecord.ROLLUP.add(self._stream.store, subject, str(seq))
         self._stream.commits.changed()
         self._used = True
         self._plan()
@@ -59,7 +59,7 @@ class Rollups:
         stream = self._stream
         # the commit of a message may be under way
         failed = stream.commits.failed_last
-        for number, (subject, record) in RecordKind.ROLLUP.each(stream.store).items():
+        for number, (subject, record) in OwnRecord.ROLLUP.each(stream.store).items():
             if not number.isdecimal():
                 continue
             self._used = True

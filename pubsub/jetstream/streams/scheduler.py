@@ -6,13 +6,16 @@ message. The last delivery is the message up to which the record has all schedul
 only later ones. A crash may lose the last times, but keep the messages; these contain the next time
 of their schedule.
 
-Times that pass while the server is down lead to one message after the start.
+Times that pass while the server is down lead to one message after the start. If the clock goes
+back, repeating schedules go on from there. Their new times are only in memory until they publish,
+since the clock may return.
 """
 
 from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Container, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.logger import Logger
@@ -23,11 +26,12 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamObserver
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
 from pubsub.jetstream.streams.search import each_message
+from pubsub.jetstream.streams.timeline import SKEW
 from pubsub.router.large_dicts import BytesDict, SequenceDict
 from pubsub.steps import current_items, empty
 from pubsub.store_interfaces import StoreFailed
@@ -56,6 +60,9 @@ _NO_SPACE = (errors.INSUFFICIENT_RESOURCES, errors.ACCOUNT_RESOURCES_EXCEEDED)
 _MANY = 10_000
 #: The number of schedules that are read from the record between two steps.
 _READ = 256
+#: Nanoseconds by which the clock may go back without repeating a time of day that has had its
+#: message. The clock of a new leader may differ by so much.
+_SAME_TIME = 60 * _SECOND
 
 #: stores a message of a schedule: subject, headers, payload
 Publish = Callable[[bytes, bytes, bytes], object]
@@ -67,6 +74,8 @@ class _Schedule(NamedTuple):
     subject: bytes
     #: when to publish the next message
     time: int
+    #: the time from before the clock went back; 0 if it has not
+    planned: int = 0
 
 
 @implementer(IStreamObserver)
@@ -147,8 +156,8 @@ class Scheduler:
         self._mark()
         self.plan()
 
-    def _add(self, seq: int, subject: bytes, time: int) -> None:
-        self._schedules[seq] = _Schedule(subject, time)
+    def _add(self, seq: int, subject: bytes, time: int, planned: int = 0) -> None:
+        self._schedules[seq] = _Schedule(subject, time, planned)
         self._seqs[subject] = seq
         heapq.heappush(self._times, (time, seq))
         if len(self._times) > 2 * len(self._schedules) + _MANY:
@@ -195,7 +204,7 @@ class Scheduler:
     def _kept(self) -> IConsumerStore:
         """The record in the store."""
         if self._record is None:
-            self._record = RecordKind.SCHEDULES.put(self._stream.store)
+            self._record = OwnRecord.SCHEDULES.put(self._stream.store)
         return self._record
 
     def _mark(self) -> None:
@@ -221,7 +230,7 @@ class Scheduler:
         self._record = None
         if not stream.config.allow_msg_schedules:
             return
-        known, start = RecordKind.SCHEDULES.get(store), store.first_seq
+        known, start = OwnRecord.SCHEDULES.get(store), store.first_seq
         if known is not None:
             self._record = known[1]
             progress = known[1].progress()
@@ -242,9 +251,43 @@ class Scheduler:
                 self._recalled = message.seq
                 self.stored(message.seq, message.subject, given, message.time)
         self._recalled = 0
+        if stream.timeline.is_ahead(stream.stamp()):
+            self.set_back()
         self.plan()
 
     # the time
+
+    def set_back(self) -> None:
+        """The clock has gone back: bring the repeating schedules forward, in steps."""
+        if self._schedules:
+            self._stream.account.slices.run(self._follow_all(self._schedules))
+
+    def _follow_all(self, schedules: Mapping[int, _Schedule]) -> Steps[None]:
+        for seq, known in current_items(schedules):
+            if schedules is not self._schedules:
+                return
+            if known.time > (now := self._stream.now()):
+                self._follow(seq, known, now)
+                self.plan()
+            yield
+
+    def _follow(self, seq: int, known: _Schedule, now: int) -> None:
+        """Let a repeating schedule wait no longer than it would if it began now."""
+        time = planned = known.planned or known.time
+        # the attempt to publish reports these
+        with suppress(StoreFailed, ApiError):
+            message = self._stream.store.load(seq)
+            given = h.read_headers(message.headers) if message is not None else {}
+            later = now + (SKEW if given.get(h.SCHEDULE, b"").startswith(b"@every") else _SAME_TIME)
+            first, latest = next_firing(given, now, now), next_firing(given, later, later)
+            if first and latest and first.repeats and latest.time < planned:
+                time = first.time if known.time <= now else min(first.time, known.time)
+        if time != known.time or time <= now:
+            self._add(seq, known.subject, time, planned if time < planned else 0)
+
+    def _clock_set(self) -> None:
+        if self._timer is not None:
+            self._timer.reset(0)
 
     def plan(self) -> None:
         """Set the timer for the next message."""
@@ -256,12 +299,14 @@ class Scheduler:
             self._timer = self._stream.clock.callLater(seconds, self._run)
         elif self._timer.getTime() > self._stream.clock.seconds() + seconds:
             self._timer.reset(seconds)
+        self._stream.account.clock_watch.add(self._clock_set)
 
     def _run(self) -> None:
         """Publish the messages that are due."""
         self._timer = None
         stream = self._stream
-        now, before = stream.now(), stream.store.last_seq
+        stream.account.clock_watch.discard(self._clock_set)
+        now, before = stream.stamp(), stream.store.last_seq
         end = stream.clock.seconds() + TURN
         while self._times and self._times[0][0] <= now:
             if stream.clock.seconds() >= end:
@@ -269,7 +314,12 @@ class Scheduler:
                 break
             time, seq = heapq.heappop(self._times)
             known = self._schedules.get(seq)
-            if known is not None and known.time == time:
+            if known is None or known.time != time:
+                continue
+            if known.planned and now - time > 2 * SKEW:
+                # the clock has jumped over a time that only its setback had brought about
+                self._follow(seq, known, now)
+            else:
                 self._fire(seq, known, now)
         if stream.store.last_seq != before:
             stream.appended()
@@ -336,6 +386,7 @@ class Scheduler:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None
+        self._stream.account.clock_watch.discard(self._clock_set)
         for items in (self._schedules, self._seqs, self._times):
             self._stream.account.slices.empty(items)
         self._schedules, self._seqs, self._times = SequenceDict(), BytesDict(), []

@@ -74,10 +74,11 @@ class Stream:
         #: called when the store has lost changes
         self.on_lost: Callable[[], object] = lambda: None
         self.retention = Retention(self.context)
-        self._expiry = Expiry(self.context, self._mark)
-        self._intake = Intake(self.context, self.retention, self._expiry)
+        self.expiry = Expiry(self.context, self._mark)
+        self._intake = Intake(self.context, self.retention, self.expiry)
         #: stores the messages of mirrors and sources
-        self.copies = Copies(self.context, self._intake)
+        self.copies = Copies(self.context, self._intake, self.expiry)
+        self.context.on_setback = self._set_back
         #: returns the state of the mirror or the sources, as the info contains it
         self.describe_origins: Callable[[], Mapping[str, Any]] = dict
 
@@ -124,7 +125,7 @@ class Stream:
     def _mark(self, subject: bytes, headers: bytes) -> None:
         """Store a marker, which the server itself creates."""
         try:
-            self._intake.store(subject, headers, b"", self.context.now())
+            self._intake.store(subject, headers, b"", self.context.stamp())
         except ApiError as error:
             if self.context.may_log():
                 self._log.warn(
@@ -237,23 +238,25 @@ class Stream:
         yield from self.retention.apply_limits()
         if before.retention != config.retention:
             yield from self.retention.remove_unneeded()
-        self._expiry.stop()
+        self.expiry.stop()
         if config.allow_msg_ttl and not before.allow_msg_ttl:
-            yield from self._expiry.recall()
+            yield from self.expiry.recall()
         if config.allow_msg_schedules and not before.allow_msg_schedules:
             yield from self._intake.scheduler.recall()
-        self._expiry.plan()
+        self.expiry.catch_up()
         self.context.count()
 
     def recall(self) -> Steps[None]:
         """Read what the parts of the stream have to know about existing messages, in steps."""
         yield from self.retention.rollups.recall()
+        # a leader has the notes of a follower, and publishers do not wait for what these lack
         if self.context.replication is None:
-            yield from self._expiry.recall()
-        else:
-            # it has the notes of a follower, and publishers do not wait for what these lack
-            self.context.account.slices.run(self._expiry.read())
+            yield from self.expiry.recall()
         yield from self._intake.scheduler.recall()
+
+    def _set_back(self) -> None:
+        self.expiry.set_back()
+        self._intake.scheduler.set_back()
 
     # replication
 
@@ -266,14 +269,14 @@ class Stream:
     def adopt_notes(self, notes: MessageNotes) -> None:
         """Begin with what a follower has noted, before :meth:`recall`."""
         self.context.ids.adopt(notes)
-        self._expiry.ttls = notes.ttls
+        self.expiry.ttls = notes.ttls
 
     def leave_notes(self) -> MessageNotes:
         """Return the notes for a follower. The stream is unsubscribed, and has to stop next."""
         notes = MessageNotes(self.config, self.store, self.context.now())
         self.context.ids.leave(notes)
-        self._expiry.stop()
-        notes.ttls, self._expiry.ttls = self._expiry.ttls, MessageTtls()
+        notes.ttls, self.expiry.ttls = self.expiry.ttls, MessageTtls()
+        self.expiry.close()
         return notes
 
     def _lost(self, failure: StoreFailed) -> None:
@@ -288,11 +291,12 @@ class Stream:
         self.context.account.failed.add(self.name)
         if not self.context.commits.broken:
             self.context.visible = self.store.last_seq
+        self.context.timeline.load()
         self._intake.revert(failure)
         self.retention.rollups.revert()
         # expired messages exist again; removing them at once would fail again, in each turn
-        self._expiry.stop()
-        self.context.work.run(self._expiry.recall)
+        self.expiry.stop()
+        self.context.work.run(self.expiry.recall)
         self.context.count()
         self.context.notices.reverted(self.store.subject_of)
         self.on_lost()
@@ -322,8 +326,7 @@ class Stream:
         self.context.close()
 
     def _stop(self) -> None:
-        self._expiry.stop()
-        self._expiry.free()
+        self.expiry.close()
         self._intake.stop()
         self.retention.rollups.stop()
 

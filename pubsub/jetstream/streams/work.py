@@ -54,6 +54,13 @@ class StreamWork:
         self._add((work, arguments, done.callback, done.errback, False))
         return done
 
+    def run_next(self, work: Callable[[], Any]) -> None:
+        """The same as :meth:`run`, but before the work that has not started yet."""
+        was_busy = self._busy
+        self.run(work)
+        if was_busy:
+            self._waiting.rotate()
+
     def run_request(self, work: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """The same as :meth:`run` for the request of a client, which needs an answer."""
         done: Deferred[Any] = Deferred()

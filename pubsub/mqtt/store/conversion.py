@@ -138,7 +138,7 @@ class _Conversion:
         headers = to_headers(2, bool(flags & 1), {}, 0)
         state.records.together()
         if found := {queue: None for table in state.queues.index.match(subject) for queue in table}:
-            seq = state.queues.store(state.stream.now(), subject, headers, message.payload)
+            seq = state.queues.store(state.stream.stamp(), subject, headers, message.payload)
             state.queues.counts[seq] = len(found)
             state.queues.add(seq, found)
         session.held = {*(session.held or ()), int(packet_id)}

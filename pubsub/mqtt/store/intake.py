@@ -64,7 +64,7 @@ class SessionIntake:
     def begin(self) -> None:
         """Read what is the same for all messages of a step."""
         stream = self._stream
-        self._now, self._is_in_doubt = stream.now(), stream.commits.is_in_doubt
+        self._now, self._is_in_doubt = stream.stamp(), stream.commits.is_in_doubt
         self._space = self._state.free_space()
 
     def receive_run(self, batch: Batch) -> bool:

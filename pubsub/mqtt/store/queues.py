@@ -125,7 +125,7 @@ class Queues:
         """Store a message for one session, whatever its filters are."""
         subject, headers, payload, flags, identifier = message
         name = b"d.%b.%d.%d.%b" % (session.name, flags, identifier, subject)
-        seq = self._stream.store.append(self._stream.now(), name, headers, payload)
+        seq = self._stream.store.append(self._stream.stamp(), name, headers, payload)
         self.counts[seq] = 1
         self.add(seq, (session,))
 

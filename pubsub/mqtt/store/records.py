@@ -245,7 +245,7 @@ class Records:
     def replace(self, seq: int, subject: bytes, data: bytes) -> int:
         """Write a record in place of another, or of none for 0; return its sequence."""
         self._replaced.append(seq)
-        return int(self._stream.store.append(self._stream.now(), subject, b"", data))
+        return int(self._stream.store.append(self._stream.stamp(), subject, b"", data))
 
     def _remove(self, seqs: list[int], *, awaited: bool) -> None:
         stream = self._stream

@@ -33,13 +33,14 @@ class Sweeper:
         self._expiry = expiry
         self._next_seq = 1
         self._earliest = inf
-        self._rested = stream.now() / 1e9 + _PAUSE
+        self._rested = stream.clock.seconds() + _PAUSE
         self._is_busy = False
 
     def sweep(self) -> Steps[None]:
         """Do what is due, in steps. Call this once a second."""
         store, now = self._stream.store, self._stream.now() / 1e9
-        if self._is_busy or now < self._rested:
+        began = self._stream.clock.seconds()
+        if self._is_busy or began < self._rested:
             return
         first, last = self._next_seq, store.last_seq
         if self._earliest <= now:
@@ -54,7 +55,7 @@ class Sweeper:
                     break
         finally:
             self._is_busy = False
-        self._next_seq, self._rested = last + 1, now + _PAUSE + read * _PAUSE_EACH
+        self._next_seq, self._rested = last + 1, began + _PAUSE + read * _PAUSE_EACH
 
     def _check(self, now: float, messages: list[StoredMessage]) -> None:
         for message in messages:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from tests.jetstream.catalog.kit import health, route
 from tests.jetstream.clustered.looking import (
     clustered,
@@ -125,7 +125,7 @@ def _choose(cluster: Cluster, machine: Machine) -> None:
     assert home.copy is not None
     assert home.copy.store is not None
     with machine.process.entered():
-        RecordKind.CHOSEN.put(home.copy.store)
+        OwnRecord.CHOSEN.put(home.copy.store)
     machine.stop()
     cluster.until(lambda: not machine.is_up)
     machine.start()

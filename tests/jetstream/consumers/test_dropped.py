@@ -64,7 +64,9 @@ def test_strong_references_would_leave_one(monkeypatch: pytest.MonkeyPatch) -> N
     assert _left_behind(World(), {})["Consumer"] == 1
 
 
-def test_messages_that_were_delivered_together_share_a_deadline_after_a_restart() -> None:
+def test_messages_that_were_delivered_together_share_a_deadline_after_a_restart(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     server = Full()
     world = server.world
     world.stream()
@@ -75,6 +77,8 @@ def test_messages_that_were_delivered_together_share_a_deadline_after_a_restart(
         assert len(world.pull({"batch": 10})) == 10
         world.advance(1)
     world.close()
+    # the time of day goes on
+    monkeypatch.setattr(World, "skew", world.clock.seconds())
     world = server.start()
     world.advance()
     restarted = world.jetstream.accounts["A"].streams["S"].consumers["c"]

@@ -9,6 +9,7 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.consumers.config import INSTANT, ORIGINAL, ConsumerConfig
 from pubsub.jetstream.consumers.delivery import OriginalPace
+from pubsub.jetstream.streams.timeline import Timeline
 
 _SECOND = 10**9
 
@@ -17,7 +18,9 @@ def pace(clock: Clock, policy: str = ORIGINAL) -> OriginalPace:
     """The pace for three messages that were stored after 0, 2 and 7 seconds."""
     times = {1: 0, 2: 2 * _SECOND, 3: 7 * _SECOND}
     store = SimpleNamespace(last_seq=3, time_of=times.__getitem__)
-    return OriginalPace(ConsumerConfig(replay_policy=policy), cast(Any, store), clock.seconds)
+    store.consumers = dict
+    stream = SimpleNamespace(store=store, timeline=Timeline(cast(Any, store)), now=int)
+    return OriginalPace(ConsumerConfig(replay_policy=policy), cast(Any, stream), clock.seconds)
 
 
 def test_next_message_waits_as_long_as_it_was_stored_later() -> None:

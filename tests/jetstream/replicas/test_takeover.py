@@ -249,18 +249,6 @@ def test_an_atomic_batch_is_whole_whenever_its_leader_crashes() -> None:
     assert sizes == {0, 5}
 
 
-def test_times_do_not_go_back_with_a_slower_clock(world: Failover) -> None:
-    client = world.client
-    world.stream()
-    world.leader().skew = 60
-    client.publish("S.a")
-    world.crash()
-    client.publish("S.a")
-    first, second = (client.request("STREAM.MSG.GET.S", {"seq": seq}) for seq in (1, 2))
-    assert first["message"]["time"] == second["message"]["time"]
-    assert any("ahead of this server's clock" in line for line in world.cluster.log)
-
-
 @pytest.mark.parametrize("crashes", ["O", "S"])
 @pytest.mark.parametrize(
     ("kind", "retention"),

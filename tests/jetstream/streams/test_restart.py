@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
 from pubsub.jetstream.store import memory
+from pubsub.jetstream.store.server_records import all_records
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.streams import id_records, ids
 from pubsub.jetstream.streams.duplicates import IdColumns
@@ -193,7 +194,7 @@ def test_the_store_of_a_plugin_gets_an_id_before_the_removal_of_its_message(
 
     class PluginStream(memory.MemoryStream):
         def remove(self, seq: int, erase: bool = False) -> bytes:
-            recorded.append(any(b"invoice-1" in data for data, _ in self.consumers().values()))
+            recorded.append(any(b"invoice-1" in data for data, _ in all_records(self).values()))
             return super().remove(seq, erase)
 
     monkeypatch.setattr(memory, "MemoryStream", PluginStream)

@@ -39,7 +39,7 @@ from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposal, Proposals, end_unknown
 from pubsub.jetstream.store.replicated import ReplicatedStream
-from pubsub.jetstream.store.server_records import RecordKind
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
 
 if COMPILED:
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 __all__ = ["LOST", "FileStream"]
 
 #: The record with the ranges of the messages that all replicas have lost.
-LOST = RecordKind.LOST.prefix
+LOST = OwnRecord.LOST.prefix
 #: The number of removed bytes after which space is reclaimed.
 RECLAIM_AFTER = 64 * 1024
 #: The number of bytes after which a new segment begins on a full disk. There, the entries of
