@@ -97,6 +97,13 @@ groups:
         annotations:
           summary: "Publishers to streams of {{ $labels.instance }} wait {{ $value | humanizeDuration }} for the disk"
 
+      - alert: DiskHangs
+        expr: pubsub_store_disk_slow == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs, or is far slower than the others"
+
       - alert: StorageFull
         expr: gnatsd_varz_jetstream_stats_storage / gnatsd_varz_jetstream_config_max_storage > 0.8
         for: 5m

@@ -104,7 +104,7 @@ class DiskWatch:
             self._compare(others)
             meta.host.rate_disk(self.is_slow, self._streams.age >= _HANGING)
             is_of_interest = self.is_slow or max([self.pace, *others]) >= _HARMLESS / 2
-            if is_of_interest and not meta.log.is_busy:
+            if is_of_interest and others and not meta.log.is_busy:
                 meta.log.probe()
         if before < _HANGING <= self.age:
             self._log.error("JetStream: {problem}", problem=self.problems()[0].text)

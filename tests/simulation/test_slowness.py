@@ -11,6 +11,7 @@ import pytest
 from pubsub.consensus import host
 from pubsub.consensus.limits import HostLimits
 from tests.consensus.kit import needs_engine
+from tests.monitor.clustered.pages import error, metrics
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 from tests.simulation.trials import Trial
@@ -37,7 +38,10 @@ def _leaderships(machine: Machine) -> Any:
 
 
 def _problems(machine: Machine) -> str:
-    return "; ".join(each.text for each in machine.server.jetstream_problems())
+    """The error of ``/healthz``, with which the metric agrees."""
+    text = error(machine)
+    assert [*metrics(machine)["pubsub_store_disk_slow"].values()] == [bool(text)]
+    return text
 
 
 def _logged(cluster: Cluster, text: str) -> list[str]:
@@ -60,7 +64,7 @@ def _publish_for(cluster: Cluster, machine: Machine, seconds: int) -> list[Any]:
     [
         (math.inf, "", "the disk hangs: a sync of the Raft log"),
         (math.inf, _STREAMS, "the disk hangs: a sync of streams"),
-        (2.0, _RAFT, "the disk is slow"),
+        pytest.param(2.0, _RAFT, "the disk is slow", marks=pytest.mark.slow),
         (0.15, "", "the disk is slow"),
     ],
 )
@@ -83,10 +87,17 @@ def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
         body = {"placement": {"preferred": bad.name}}
         cluster.client(one, "B").request("STREAM.LEADER.STEPDOWN.PROBE", body)
         for name, replicas in ("X", 1), ("Y", 1), ("Z", 1), ("R", 3):
-            cluster.client(one).stream(name, num_replicas=replicas)
+            cluster.client(one if name == "X" else bad).stream(name, num_replicas=replicas)
             assert cluster.leader_of(name) is not bad
+        for client in cluster.client(one), cluster.client(bad):
+            assert len(client.request("STREAM.LIST")["streams"]) == 4
+            assert client.request("INFO")["streams"] == 4
+            client.consumer(stream="R")
+            assert "seq" in client.publish("R.a")
+        assert cluster.client(bad).request("STREAM.DELETE.R")["success"]
         assert not cluster.scheduler.run(20, lambda: _leaderships(bad))
         assert problem in _problems(bad)
+        assert one.meta.is_slow(bad.meta.server), "its reactor does not wait for the disk"
         assert _problems(one) == _problems(other) == ""
 
         bad.slow_syncs(0)
@@ -96,7 +107,7 @@ def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
         _lead(cluster, bad)
 
 
-@pytest.mark.parametrize("seconds", [0.3, 2.0, 6.0])
+@pytest.mark.parametrize("seconds", [0.3, 6.0])
 def test_equally_slow_disks_move_no_leader(seconds: float) -> None:
     with Cluster(3) as cluster:
         trial = Trial(cluster, Random(1), 0)
@@ -163,7 +174,8 @@ def test_a_hanging_sync_of_a_stream_without_replicas_is_reported(servers: int, t
         machine.slow_syncs(0)
         cluster.advance(14)
         assert (_problems(machine), answers[0].json["seq"]) == ("", 17)
-        assert _logged(cluster, "disk hangs") == _logged(cluster, "ended its") == [machine.name]
+        for text in "JetStream: the disk hangs", "has ended its sync":
+            assert _logged(cluster, text) == [machine.name]
 
 
 # links

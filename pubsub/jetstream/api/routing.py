@@ -290,6 +290,9 @@ class RequestRouter:
             return partial(_refuse, errors.CLUSTER_NOT_AVAIL)
         if not self._homes.is_open or not meta.leader:
             return 0
+        if meta.is_slow(meta.server) and not meta.is_slow(meta.leader) and not passage.hops:
+            # this server's catalog waits for its disk
+            return meta.leader
         # lists and sums do that themselves
         if name and not passage.is_refreshed:
             self._refresh(passage, name)
@@ -310,7 +313,7 @@ class RequestRouter:
             candidates = []
         else:
             staying = [server for server in record.wanted if server in record.present]
-            others = (*staying, *record.present, *record.wanted)
+            others = sorted((*staying, *record.present, *record.wanted), key=meta.is_slow)
             candidates = [server for server in others if server != meta.server]
         return next(filter(meta.is_online, candidates), 0)
 

@@ -233,6 +233,10 @@ class MetaGroup:
         """Whether a server has been heard lately."""
         return server in self.reports
 
+    def is_slow(self, server: int) -> bool:
+        """Whether the disk of a server hangs, or is far slower than the others."""
+        return server in self.reports and self.reports[server].is_slow
+
     def name_of(self, server: int) -> str:
         """The name of a server; ``""`` if it is no member."""
         record = self.catalog.servers.get(server)
