@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.error import DNSLookupError
 from twisted.internet.task import deferLater
 
+from pubsub.cluster.routes.protocol import Target
 from pubsub.config.options import RouteUrl
 from pubsub.parts import routes
 from tests.cluster.network import Network
@@ -166,3 +167,17 @@ def test_server_does_not_take_its_own_address_for_the_cluster(name, serves):
         machine.start()
         cluster.advance(10)
         assert any("leads only to this server" in line for line in cluster.log) != serves
+
+
+def test_server_that_was_announced_before_it_was_listed_is_dialled_again():
+    network, dns = Network(), [A]
+    node, _ = member(network, A, dns), member(network, B, dns, ())
+    for account in ("", "$SYS"):
+        node.members.solicit(Target(RouteUrl(B, 6222), False, account))
+    network.settle()
+    dns.append(B)
+    network.settle(6)
+    (route,) = node.members.dedicated["$SYS"].values()
+    route.transport.abortConnection()
+    network.settle(2)
+    assert is_mesh(network)
