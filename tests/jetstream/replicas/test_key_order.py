@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pubsub.jetstream.consumers.key_rule import LIMIT
-from tests.jetstream.replicas.failover import STORAGES, failover, seq_of
+from tests.jetstream.replicas.failover import SECOND, STORAGES, failover, seq_of
 
 
 @pytest.mark.parametrize("storage", STORAGES)
@@ -28,3 +28,27 @@ def test_next_leader_knows_which_messages_wait(storage: str) -> None:
         world.cluster.until(lambda: len(got) == 2)
         assert [*map(seq_of, got)] == [5, 2]
         assert world.state()["messages"] == 3
+
+
+def test_a_delivery_that_a_partition_has_delayed_shows_by_its_sequence() -> None:
+    """No server can call it back, so the how-to lets workers skip it."""
+    with failover() as world:
+        client, cluster = world.client, world.cluster
+        world.stream()
+        client.consumer(metadata={LIMIT: "1"}, deliver_subject="work", ack_wait=SECOND)
+        seen = client.listen("work")
+        for _ in range(3):
+            client.publish("S.a")
+        cluster.until(seen.copy)
+        old = world.leader()
+        world.state()
+        cluster.partition(old)
+        cluster.client(old).connection.publish(seen[0].reply, b"-NAK")
+        for count in 2, 3, 4:
+            cluster.until(lambda: len(seen) == count)  # noqa: B023
+            world.confirm(seen[-1])
+        cluster.heal()
+        cluster.advance(1)
+        assert [*map(seq_of, seen)] == [1, 1, 2, 3, 1]
+        world.confirm(seen[-1])
+        assert world.consumer_info()["ack_floor"]["stream_seq"] == 3
