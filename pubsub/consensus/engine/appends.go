@@ -160,9 +160,22 @@ func (f *follower) isAheadOfVoters() bool {
 		len(entries) > 0 && entries[len(entries)-1].GetIndex() > g.appliedChange
 }
 
+// extendProbe saves a new group a round trip. Its founder enters joint consensus and proposes the
+// end of it in one turn, but Raft has made its only probe between the two.
+func (f *follower) extendProbe(m *pb.Message) {
+	g, count := f.group, uint64(len(m.Entries))
+	if count > 0 && m.GetIndex()+count+1 == g.lastChange && g.isJoint() && !f.learner &&
+		f.progress().State == tracker.StateProbe {
+		if end, err := g.store.Entries(g.lastChange, g.lastChange+1, messageSize); err == nil {
+			m.Entries = slices.Concat(m.Entries, end)
+		}
+	}
+}
+
 func (f *follower) emitAppend() {
 	g, next := f.group, f.queue[0]
 	m, count, size := next.message, 0, uint64(0)
+	f.extendProbe(m)
 	for count < len(m.Entries) && (count == 0 || size+bodySize(m.Entries[count]) <= appendSize) {
 		size += bodySize(m.Entries[count])
 		count++

@@ -71,17 +71,19 @@ func (h *host) tick() {
 			}
 		}
 	}
+	for _, g := range h.ticking {
+		if !g.asleep {
+			g.guarded(g.tick)
+		}
+	}
+	// After the tick, so that a turn has its whole length: the replica before this one may learn of
+	// a closed connection a tick later.
 	count := min(len(h.alarmed), wakesPerTick)
 	for _, g := range h.alarmed[:count] {
 		g.alarmed = false
 		g.guarded(g.rouse)
 	}
 	h.alarmed = slices.Delete(h.alarmed, 0, count)
-	for _, g := range h.ticking {
-		if !g.asleep {
-			g.guarded(g.tick)
-		}
-	}
 	h.ticking = slices.DeleteFunc(h.ticking, func(g *group) bool {
 		g.ticking = !g.closed && !g.asleep
 		return !g.ticking
