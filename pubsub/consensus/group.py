@@ -68,7 +68,7 @@ class RaftGroup:
         #: of the present opening in the engine
         self.handle = 0
         self.is_closed = False
-        self.membership = Membership(host, self)
+        self.membership = Membership(host, self, entries.log)
         self.compaction = LogCompaction(host, self, entries, machine)
         entries.open(host.budget, durable)
 
@@ -181,9 +181,9 @@ class RaftGroup:
             if replica != self.replica
         ]
 
-    def want(self, servers: Collection[int]) -> None:
+    def want(self, servers: Collection[int], reserved: Collection[int] = ()) -> None:
         """Set the servers that should have the voters."""
-        self.membership.want(servers)
+        self.membership.want(servers, reserved)
         self.review_soon()
 
     def propose(self, body: bytes) -> None:

@@ -145,12 +145,13 @@ class RaftHost:
         machine: IStateMachine,
         store: Callable[[Position], Deferred[object]],
         durable: bool = True,
+        replica: int = 0,
     ) -> Deferred[IGroup]:
         """Begin a new group whose only voter is this replica."""
 
         async def found() -> IGroup:
             log = self._prepare(group, durable)
-            entries = GroupLog.begin(log, group, self._draw_id(), 1, 1)
+            entries = GroupLog.begin(log, group, replica or self.draw_id(self.server), 1, 1)
             log.recovered[group] = entries.describe()
             position = Position(1, 1, Members((entries.replica,)).encode())
             # A machine with a position whose log is missing could never get a leader.
@@ -183,9 +184,15 @@ class RaftHost:
                 )
                 entries = None
         if entries is None:
-            entries = GroupLog.begin(log, group, self._draw_id(), index, term)
+            entries = GroupLog.begin(log, group, self.draw_id(self.server), index, term)
         opened = self.groups[group] = RaftGroup(self, entries, machine, applied, durable)
         return opened
+
+    def reserve(self, group: int, replica: int, durable: bool = True) -> Deferred[None]:
+        """Begin a replica in the log, without opening it."""
+        log = self._prepare(group, durable)
+        log.recovered[group] = GroupLog.begin(log, group, replica, 0, 0).describe()
+        return log.sync()
 
     def closed_groups(self) -> Collection[int]:
         """The groups in the log that are not open."""
@@ -271,9 +278,10 @@ class RaftHost:
         The log reports its own failures, and the next start tries again."""
         log.erase(group).addErrback(lambda failure: failure.trap(LogFailed) and None)
 
-    def _draw_id(self) -> int:
+    def draw_id(self, server: int) -> int:
+        """A new id for a replica on a server."""
         # Raft reserves the two highest numbers.
-        return self.server << 32 | self.random.randrange(1, (1 << 32) - 2)
+        return server << 32 | self.random.randrange(1, (1 << 32) - 2)
 
     # What groups and peers call
 

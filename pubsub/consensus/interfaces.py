@@ -221,9 +221,13 @@ class IGroup(Interface):
     def followers() -> Sequence[Follower]:
         """Describe the other members."""
 
-    def want(servers: Collection[int]) -> None:
+    def want(servers: Collection[int], reserved: Collection[int] = ()) -> None:
         """Set the servers that should have the voters. A replica that is no member asks them to
-        add it. The leader adds learners, and exchanges voters when those are current."""
+        add it. The leader adds learners, and exchanges voters when those are current.
+
+        :param reserved: ids that servers will pass to :meth:`IHost.reserve`. They can become voters
+            before that.
+        """
 
     def propose(body: bytes) -> None:
         """Propose an entry, which is not empty. While ``leads`` stays true, all proposals reach
@@ -236,6 +240,9 @@ class IGroup(Interface):
     def read() -> Deferred[None]:
         """Fires when this replica has applied everything that was committed before the call; on
         followers, too. Fails with NotLeader if the leader changes or there is none."""
+
+    def successor(servers: Collection[int] = ()) -> int:
+        """The voter that should lead next, on these servers if any; 0 if none can."""
 
     def transfer(server: int = 0) -> Deferred[bool]:
         """Hand the leadership to a current voter, by default the best one; the result tells
@@ -304,10 +311,21 @@ class IHost(Interface):
         machine: IStateMachine,
         store: Callable[[Position], Deferred[object]],
         durable: bool = True,
+        replica: int = 0,
     ) -> Deferred[IGroup]:
         """Begin a new group whose only voter is this replica, with the machine's present state.
 
         :param store: makes the machine's first position durable.
+        :param replica: its id, if that is drawn already.
+        """
+
+    def draw_id(server: int) -> int:
+        """A new id for a replica on a server."""
+
+    def reserve(group: int, replica: int, durable: bool = True) -> Deferred[None]:
+        """Begin a replica in the log, which :meth:`open` continues; fires when that is durable.
+
+        :param replica: an id that was never opened. Otherwise acknowledged entries can be lost.
         """
 
     def open(

@@ -8,6 +8,10 @@
 4. Those learners are removed. When that is committed, each possible leader knows that their votes
    are not needed any more, and only then may they end.
 
+Two voters of three wanted ones could not do without either. So the last places are filled early,
+with learners that are behind or with ids that the caller has reserved, as long as most voters are
+current. The replicas of a new group, which lack nothing, skip step 2 together.
+
 A leader that is not wanted hands over first. An announcement may be older than its replica's end,
 so it never removes anything: such a learner does not become current, and is removed for that.
 """
@@ -20,12 +24,15 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pubsub.consensus.frames import MEMBERSHIP, RecordKind
-from pubsub.consensus.interfaces import server_of
+from pubsub.consensus.interfaces import LogFailed, Position, server_of
 from pubsub.consensus.library import Command, Condition
 
 if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
     from pubsub.consensus.group import RaftGroup
     from pubsub.consensus.host import RaftHost
+    from pubsub.consensus.interfaces import IRaftLog
 
 #: the sizes of the four lists of :class:`Members`, whose ids follow
 _COUNTS: Final = struct.Struct("<4H")
@@ -41,6 +48,10 @@ _RETRY_TICKS: Final = 10
 _RESIGN_TICKS: Final = 3 * _RETRY_TICKS
 #: An announcement is forgotten when it is not repeated.
 _APPLICANT_TICKS: Final = 3 * _RETRY_TICKS
+#: the ticks that the first announcement in a new group waits for the others
+_GATHER_TICKS: Final = 3
+#: The index and the term of the entry with which a founder begins to lead.
+FIRST_ENTRY: Final = 2
 
 
 class Members(NamedTuple):
@@ -95,6 +106,12 @@ def decode_members(data: bytes) -> Members:
     return Members(*(tuple(next(ids) for _ in range(count)) for count in counts))
 
 
+def first_position(founder: int) -> Position:
+    """The position of a group whose founder leads, and has proposed nothing. Another machine that
+    has the founder's first state can begin there."""
+    return Position(FIRST_ENTRY, FIRST_ENTRY, Members((founder,)).encode())
+
+
 class FollowerProgress(NamedTuple):
     """What a leader knows of another member."""
 
@@ -121,8 +138,12 @@ def next_change(
     progress: Mapping[int, FollowerProgress],
     wanted: Collection[int],
     applicants: Collection[int],
+    away: Collection[int],
 ) -> list[tuple[int, int]]:
-    """The kinds and replicas of the next change, outside joint consensus; none to wait."""
+    """The kinds and replicas of the next change, outside joint consensus; none to wait.
+
+    :param away: the reserved ids, and the members that are out of reach.
+    """
     # A replica that has the last change was alive when any other replica of its server was added.
     current = {key for key, each in progress.items() if each.is_current and each.has_last_change}
     current.add(leader)
@@ -137,8 +158,10 @@ def next_change(
                 return [(_REMOVE, ended[0])]
 
     voters = _next_voters(members, leader, current, wanted)
+    behind = [each for each in members.learners if not progress[each].is_absent]
+    voters = _completed(voters, current, wanted, behind, away)
     if voters != set(members.voters) and 2 * len(voters & current) > len(voters):
-        promoted = [(_VOTER, each) for each in members.learners if each in voters]
+        promoted = [(_VOTER, each) for each in sorted(voters) if each not in members.voters]
         return promoted + [(_LEARNER, each) for each in members.voters if each not in voters]
 
     for replica in members.learners:
@@ -163,15 +186,47 @@ def _next_voters(
     return {*by_server.values(), *spare[:vacant], leader}
 
 
+def _completed(
+    voters: set[int],
+    current: set[int],
+    wanted: Collection[int],
+    behind: Collection[int],
+    away: Collection[int],
+) -> set[int]:
+    """Give all wanted servers a voter, although some are not current; or change nothing."""
+    kept = {each for each in voters if server_of(each) in wanted or each not in away}
+    vacant = {*wanted} - {*map(server_of, kept)}
+    found = {server_of(each): each for each in (*away, *behind) if server_of(each) in vacant}
+    complete = kept | {*found.values()}
+    if len(complete) != len(wanted) or 2 * len(complete & current) <= len(complete):
+        return voters
+    # One more beside an even number needs no larger quorum. Others in reach can catch up first.
+    is_free = voters < complete and len(complete) // 2 == len(voters) // 2
+    return complete if is_free or all(each in away for each in found.values()) else voters
+
+
+class _Applicant(NamedTuple):
+    """An announcement, and its tick."""
+
+    replica: int
+    applied: int
+    tick: int
+
+
 class Membership:
     """One replica's part in the procedure."""
 
-    def __init__(self, host: RaftHost, group: RaftGroup) -> None:
-        self._host, self._group = host, group
+    def __init__(self, host: RaftHost, group: RaftGroup, log: IRaftLog) -> None:
+        self._host, self._group, self._log = host, group, log
+        #: whether the log has this replica's id durably, and whether it is being synced for that
+        self._is_logged, self._is_logging = not group.is_durable, False
         #: Without any, the members stay as they are.
         self.wanted: frozenset[int] = frozenset()
-        #: the last announced replica of each server, and the tick of that
-        self._applicants: dict[int, tuple[int, int]] = {}
+        #: by server: the id that it will take, and its last announcement
+        self._reserved: dict[int, int] = {}
+        self._applicants: dict[int, _Applicant] = {}
+        #: the tick until which a new group waits for all announcements; 0 before the first
+        self._gathering = 0
         #: the members that were last seen
         self._known: list[int] = []
         #: the highest index at which a leader has said that this replica is no member
@@ -194,8 +249,9 @@ class Membership:
             and (self._group.replica in members.voters or self._host.server not in self.wanted)
         )
 
-    def want(self, servers: Collection[int]) -> None:
-        """Set the servers that should have the voters."""
+    def want(self, servers: Collection[int], reserved: Collection[int]) -> None:
+        """Set the servers that should have the voters, and the ids that some of them will take."""
+        self._reserved = {server_of(each): each for each in reserved if server_of(each) in servers}
         if (wanted := frozenset(servers)) != self.wanted:
             self.wanted, self._interval, self._invitation_due = wanted, 0, 0
             self._host.watch(wanted)
@@ -207,13 +263,14 @@ class Membership:
             if replica == group.replica:
                 self._dismissed = max(self._dismissed, index)
         elif kind == RecordKind.INVITATION:
-            self._send(server, RecordKind.ANNOUNCEMENT, group.replica)
+            if self._may_announce():
+                self._send(server, RecordKind.ANNOUNCEMENT, group.replica)
         elif replica in group.members.replicas:
             # A replica without a state does not know whom to tell that it is open again.
             if group.is_elected:
                 group.wake()
         elif server_of(replica) == server:
-            self._applicants[server] = replica, self._host.ticks
+            self._applicants[server] = _Applicant(replica, index, self._host.ticks)
             if group.is_elected and self.wanted and server not in self.wanted:
                 self._send(server, RecordKind.DISMISSAL, replica)
 
@@ -238,10 +295,29 @@ class Membership:
         if group.is_elected and self.wanted:
             self._lead()
 
+    def _may_announce(self) -> bool:
+        """An announced id may become a voter at once, so no crash must end it any more."""
+
+        def synced(_: None) -> None:
+            self._is_logged = True
+            self._group.review_soon()
+
+        def failed(failure: Failure) -> None:
+            failure.trap(LogFailed)
+            self._is_logging = False
+            self._group.remind(_RETRY_TICKS)
+
+        if not (self._is_logged or self._is_logging):
+            self._is_logging = True
+            self._log.sync().addCallbacks(synced, failed)
+        return self._is_logged
+
     def _announce(self) -> None:
         host, group = self._host, self._group
         # A member is usually in an election, or one of thousands that lack a quorum.
         is_member = group.replica in self._known
+        if not (is_member or self._may_announce()):
+            return
         if not self._interval:
             self._interval = _RETRY_TICKS if is_member else 1
             self._due = host.ticks + self._interval - 1
@@ -255,9 +331,10 @@ class Membership:
     def _lead(self) -> None:
         host, group = self._host, self._group
         self._applicants = {
-            server: (replica, tick)
-            for server, (replica, tick) in self._applicants.items()
-            if host.ticks - tick < _APPLICANT_TICKS and replica not in self._known
+            server: each
+            for server, each in self._applicants.items()
+            if host.ticks - each.tick < _APPLICANT_TICKS and each.replica not in self._known
+            if self._reserved.get(server, each.replica) == each.replica
         }
         if self.is_settled and not self._applicants:
             return
@@ -266,19 +343,48 @@ class Membership:
         # The engine is ahead while a change is being applied.
         if members.outgoing or sorted([*progress, group.replica]) != self._known:
             return
-        if host.server not in self.wanted:
-            if group.successor(self.wanted):
-                self._resign()
-                return
-            if host.ticks >= self._invitation_due:
-                self._invitation_due = host.ticks + _RETRY_TICKS // 2
-                for server in sorted(self.wanted):
-                    self._send(server, RecordKind.INVITATION, group.replica)
-            group.remind(self._invitation_due - host.ticks)
-        applicants = [replica for replica, _ in self._applicants.values()]
-        if changes := next_change(members, group.replica, progress, self.wanted, applicants):
+        is_wanted, is_new = host.server in self.wanted, group.applied.index == FIRST_ENTRY
+        if not is_wanted and group.successor(self.wanted):
+            self._resign()
+            return
+        # The first announcements may have come before the founder had opened the group.
+        if is_new or not is_wanted:
+            self._invite()
+        changes = self._first_voters() if is_new and is_wanted else None
+        if changes is None:
+            applicants = [each.replica for each in self._applicants.values()]
+            away = [each for each in self._known if host.silence(server_of(each)) is None]
+            away += self._reserved.values()
+            changes = next_change(members, group.replica, progress, self.wanted, applicants, away)
+        if changes:
             data = b"".join(_CHANGE.pack(*change) for change in changes)
             host.command(Command.CHANGE, group.handle, group.term, group.applied.index, data=data)
+
+    def _invite(self) -> None:
+        ticks = self._host.ticks
+        if ticks >= self._invitation_due:
+            self._invitation_due = ticks + _RETRY_TICKS // 2
+            for server in sorted(self.wanted):
+                self._send(server, RecordKind.INVITATION, self._group.replica)
+        self._group.remind(self._invitation_due - ticks)
+
+    def _first_voters(self) -> list[tuple[int, int]] | None:
+        """The one change that completes a new group; none to wait, ``None`` if there is none."""
+        ready = {
+            server: each.replica
+            for server, each in self._applicants.items()
+            if server in self.wanted and each.applied == FIRST_ENTRY
+        }
+        if not ready:
+            return None
+        voters = {**self._reserved, **ready}
+        if len(voters) + 1 == len(self.wanted) < 2 * (len(ready) + 1):
+            return [(_VOTER, each) for each in sorted(voters.values())]
+        self._gathering = self._gathering or self._host.ticks + _GATHER_TICKS
+        if self._host.ticks >= self._gathering:
+            return None
+        self._group.remind(self._gathering - self._host.ticks)
+        return []
 
     def _resign(self) -> None:
         """Let the machine end its work first, so that no proposal's outcome becomes unknown."""

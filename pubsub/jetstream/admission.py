@@ -131,6 +131,25 @@ class StreamAdmission:
 
         :raises ApiError: the stream cannot be created, or not by this server.
         """
+        from pubsub.jetstream.catalog.replicated import MayBeStale, Misdirected
+
+        account = self._account
+        assert account.homes is not None
+        # The catalog checks a new record itself, so this server's may be behind. It has to be
+        # current only for a refusal, and for what a stream takes from its origins.
+        if passage.is_refreshed or not (requested.mirror or requested.sources):
+            try:
+                return (yield from self._begin_in_cluster(requested, passage, pedantic))
+            except ApiError as error:
+                if isinstance(error, Misdirected) and error.server:
+                    return account.homes.redirect(error.server)
+                if passage.is_refreshed:
+                    raise
+        raise MayBeStale
+
+    def _begin_in_cluster(
+        self, requested: StreamConfig, passage: Passage, pedantic: bool
+    ) -> Steps[Deferred[HostedStream]]:
         account = self._account
         assert account.homes is not None
         limits = account.limits, account.server_limits

@@ -29,7 +29,7 @@ from pubsub.steps import for_each
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.consumers.config import ConsumerConfig
@@ -152,8 +152,8 @@ class HostedStream:
             _leave(self._client, self._mirror_sids)
         yield from self.origins.configure()
 
-    def entrances(self) -> list[tuple[bytes, bytes]]:
-        """The subjects and queue groups of its subscriptions for messages and direct gets."""
+    def entrances(self) -> Iterator[tuple[bytes, bytes]]:
+        """The subjects and queue groups of its subscriptions for messages, gets and pulls."""
         found = [(each.subject, each.queue) for each in self._sink.link.subscriptions()]
         found += [(each, b"") for each in self.service.subjects] if self.service else ()
         if self._direct_sids:
@@ -161,7 +161,10 @@ class HostedStream:
             found += [
                 (each, b"" if self._answers_alone else self._group) for each in (head, head + b".>")
             ]
-        return found
+        yield from found
+        for name in [*self._sids]:
+            if self._sids.get(name):
+                yield f"$JS.API.CONSUMER.MSG.NEXT.{self.stream.name}.{name}".encode(), b""
 
     def _has_silent_replica(self) -> bool:
         """Whether an earlier leader may be dead. It would stay in the queue group until its route

@@ -227,6 +227,10 @@ class IStreamHomes(Interface):
             first one.
         """
 
+    def redirect(server: int) -> Deferred[Any]:
+        """Fails with the error that sends a request to the first server of its stream, when that
+        has answered. If it has frozen, the error lets the stream be placed again."""
+
     def check_quota(account: JetStreamAccount, config: StreamConfig) -> None:
         """Check that the limits of an account allow another stream, as far as this server knows.
 

@@ -140,8 +140,13 @@ class Replication:
             replicates=options.jetstream.backend == "file",
         )
         report = Report(usage.stored[FILE], usage.stored[MEMORY], self._is_leaving)
-        disk = self._service.disk
-        return record, report._replace(is_slow=disk.is_slow, sync_micros=round(disk.pace * 1e6))
+        disk, cluster = self._service.disk, self._service.cluster
+        return record, report._replace(
+            is_slow=disk.is_slow,
+            sync_micros=round(disk.pace * 1e6),
+            leaders=len(cluster.homes.balance) if cluster is not None else 0,
+            balances=options.jetstream.balance_leaders,
+        )
 
     def unreached(self) -> Sequence[str]:
         """The routes, gateways and servers from which an announcement may still come."""

@@ -17,6 +17,7 @@ __all__ = ["LEVEL", "LEVEL_1", "LEVEL_2"]
 #: The releases that announce no level.
 LEVEL_1: Final = 1
 #: The catalog has its level.
+#: Records of streams have ``founder``, ``reserved`` and ``chosen_term``.
 LEVEL_2: Final = 2
 #: That of this release.
 LEVEL: Final = LEVEL_2

@@ -85,6 +85,7 @@ class Quorums:
         hooks.after(RaftLog, "__init__", self._opened)
         hooks.around(RaftLog, "sync", self._sync)
         hooks.before(GroupLog, "begin", self._begun)
+        hooks.after(RaftGroup, "__init__", lambda group, *_: self._ids.add(group.replica))
         hooks.before(RaftPeer, "send_urgent", self._sent)
         hooks.before(RaftGroup, "handle_event", self._event)
         hooks.before(RaftGroup, "append", self._appended)
@@ -115,7 +116,6 @@ class Quorums:
 
     def _begun(self, log: Any, group: int, replica: int, *_: Any) -> None:
         require(replica not in self._ids, 7, f"replica {replica:x} returns without its log")
-        self._ids.add(replica)
 
     def _sent(self, peer: RaftPeer, kind: int, data: bytes) -> None:
         responses = messages(data, (APPEND_RESPONSE, VOTE_RESPONSE))

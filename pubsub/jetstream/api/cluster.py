@@ -97,6 +97,8 @@ def _step_down(request: ApiRequest) -> dict[str, Any] | Deferred[dict[str, Any]]
     def answer(has_succeeded: bool) -> dict[str, Any]:
         if not has_succeeded:
             raise ApiError(errors.CLUSTER_NO_PEERS, _NO_SUCCESSOR)
+        if successor and (home := homes.find(replica.account_name, replica.name)) is not None:
+            home.note_choice()
         return _SUCCESS
 
     # the answer cannot wait for a stream that stops

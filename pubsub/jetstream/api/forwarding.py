@@ -57,6 +57,8 @@ class Passage:
     #: whether this server's catalog has been current since it has the request
     is_refreshed: bool = False
     is_refreshing: bool = False
+    #: whether a creation may be tried before that
+    may_be_stale: bool = True
 
 
 def _key(account: str, message: InternalMessage) -> int:

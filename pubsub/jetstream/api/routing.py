@@ -32,7 +32,7 @@ from pubsub.jetstream.api.dispatcher import find_row
 from pubsub.jetstream.api.forwarding import Forwarding, Passage
 from pubsub.jetstream.api.requests import NO_PAGE
 from pubsub.jetstream.api.streams import with_versions
-from pubsub.jetstream.catalog.replicated import Misdirected
+from pubsub.jetstream.catalog.replicated import MayBeStale, Misdirected
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.replicas.replica import NO_QUORUM
@@ -293,8 +293,9 @@ class RequestRouter:
         if meta.is_slow(meta.server) and not meta.is_slow(meta.leader) and not passage.hops:
             # this server's catalog waits for its disk
             return meta.leader
+        is_new = row.type == "stream_create" and record is None and meta.is_current
         # lists and sums do that themselves
-        if name and not passage.is_refreshed:
+        if name and not passage.is_refreshed and not (is_new and passage.may_be_stale):
             self._refresh(passage, name)
             return 0
         if record is None:
@@ -345,6 +346,10 @@ class RequestRouter:
             return False
         if isinstance(error, Unavailable):
             return error.is_uncertain or self._meta.leaderless < NO_QUORUM
+        passage.may_be_stale = False
+        if isinstance(error, MayBeStale):
+            self._hold((passage.account, request.names[0]), passage)
+            return True
         if isinstance(error, Misdirected) and error.server:
             cluster, passage.cluster = passage.cluster, None
             if self._forwarding.send(passage, error.server):

@@ -82,6 +82,7 @@ class Backup:
         self._late = self._clock.seconds() + _SUBSCRIPTION
         self._acks = f"$JS.SNAPSHOT.ACK.{hosted.stream.name}.{random_name()}"
         self._sid = client.subscribe(f"{self._acks}.>".encode(), self._acknowledged)
+        self._stream.backups += 1
         self._begin()
 
     def _begin(self) -> None:
@@ -140,6 +141,7 @@ class Backup:
 
     def _end(self, code: int, text: str) -> None:
         """End the backup, and send the final status to the client."""
+        self._stream.backups -= 1
         self._client.unsubscribe(self._sid)
         self._timer = None
         self._client.publish(self._target, b"", headers=status(code, text))

@@ -94,6 +94,9 @@ class Report(NamedTuple):
     #: see :class:`~pubsub.jetstream.disk_watch.DiskWatch`; the time of a sync is 0 if it is unknown
     is_slow: bool = False
     sync_micros: int = 0
+    #: the number of replicated streams that it leads, and whether it evens that out with others
+    leaders: int = 0
+    balances: bool = False
 
 
 class Stored(NamedTuple):
@@ -236,6 +239,11 @@ class MetaGroup:
     def is_slow(self, server: int) -> bool:
         """Whether the disk of a server hangs, or is far slower than the others."""
         return server in self.reports and self.reports[server].is_slow
+
+    def is_in_reach(self, server: int) -> bool:
+        """Whether it is online, and its heartbeats arrive. Those show a frozen server sooner."""
+        host = self.host
+        return self.is_online(server) and host is not None and host.silence(server) is not None
 
     def name_of(self, server: int) -> str:
         """The name of a server; ``""`` if it is no member."""
@@ -387,9 +395,8 @@ class MetaGroup:
         if config.storage == MEMORY:
             most, used = server.max_memory, report.memory
         available = UNLIMITED if most < 0 else most - max(used, reserved)
-        return Candidate(
-            server, not report.is_leaving, available, streams, replicated, report.is_slow
-        )
+        is_online = self.is_in_reach(key) and not report.is_leaving
+        return Candidate(server, is_online, available, streams, replicated, report.is_slow)
 
     def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:
         """Return the record with another wanted server in the place of one.
@@ -449,6 +456,9 @@ class MetaGroup:
             self.catalog.level = min(record.level for record in servers)
         self.membership, self.position = membership, None
         self.catalog.writers.clear()
+        for each in [each for each in self.catalog.streams() if each.reserved]:
+            # a lost entry may have said that these ids are in use
+            self.catalog.accounts[each.account].records[each.name] = each._replace(reserved=())
         self.catalog.changed = self._stream_changed
 
         def store(position: Position) -> Deferred[Any]:

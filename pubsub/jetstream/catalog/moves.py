@@ -31,6 +31,7 @@ __all__ = [
     "cancelled",
     "check_change",
     "check_room",
+    "fits",
     "is_unmovable",
     "moved",
     "replaced",
@@ -119,9 +120,7 @@ def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int])
     """Choose servers for a new placement. Those that fit it stay, and need not copy anything."""
     known = meta.catalog.servers
     keep = [
-        key
-        for key in servers
-        if key in known and _fits(config.placement or Placement(), known[key])
+        key for key in servers if key in known and fits(config.placement or Placement(), known[key])
     ]
     if keep:
         # another cluster may have enough suitable servers
@@ -130,7 +129,7 @@ def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int])
     return meta.place(config, meta.cluster, moves=True)
 
 
-def _fits(placement: Placement, server: ServerRecord) -> bool:
+def fits(placement: Placement, server: ServerRecord) -> bool:
     """Whether a server has the cluster and the tags of a placement."""
     return placement.cluster in ("", server.cluster) and all(
         (tag.removeprefix("!").lower() in server.tags) != tag.startswith("!")

@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from pubsub.jetstream.catalog.records import ServerRecord
     from pubsub.jetstream.streams.config import StreamConfig
 
-__all__ = ["Candidate", "choose_servers"]
+__all__ = ["EXCLUDED", "Candidate", "choose_servers"]
 
 #: A server with this tag takes no new streams.
-_EXCLUDED = "!jetstream"
+EXCLUDED = "!jetstream"
 #: Servers with this part of the most available space count as equal, since the default limits of
 #: equal machines differ a little.
 _ALIKE = 0.9
@@ -123,7 +123,7 @@ class _Choice:
 
     def _is_suitable(self, candidate: Candidate) -> bool:
         server, config = candidate.record, self._config
-        if server.evacuating or _EXCLUDED in server.tags:
+        if server.evacuating or EXCLUDED in server.tags:
             return self._exclude(_EXCLUDE_TAG)
         for tag in self._tags:
             name = tag.removeprefix("!")

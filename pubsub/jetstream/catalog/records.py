@@ -71,6 +71,13 @@ class StreamRecord(NamedTuple):
     consumers: str = ""
     #: by server, the consumers of ``copies`` until one of them is the stream; from level 2 on
     offered: tuple[tuple[int, str], ...] = ()
+    #: while it is ``founding``: the id of the first replica of its group
+    founder: int = 0
+    #: The ids that servers are still to take, each with an index at which its server had no member;
+    #: see :mod:`~pubsub.jetstream.replicas.reservations`.
+    reserved: tuple[tuple[int, int], ...] = ()
+    #: the last term of its group whose leader an operator has chosen
+    chosen_term: int = 0
 
     @property
     def servers(self) -> tuple[int, ...]:

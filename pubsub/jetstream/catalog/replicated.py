@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.stream import Stream
     from pubsub.steps import Steps
 
-__all__ = ["Misdirected", "ReplicatedCatalog"]
+__all__ = ["MayBeStale", "Misdirected", "ReplicatedCatalog"]
 
 #: Each conflict is a change of the same stream or of its servers; these do not come endlessly.
 _ATTEMPTS = 16
@@ -47,6 +47,10 @@ class Misdirected(ApiError):
     def __init__(self, server: int = 0) -> None:
         super().__init__(errors.CLUSTER_NOT_AVAIL)
         self.server = server
+
+
+class MayBeStale(Misdirected):
+    """A creation has to be tried again on this server, when its catalog is up to date."""
 
 
 @implementer(IStreamCatalog)

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, en
 from twisted.internet.task import LoopingCall, deferLater
 from zope.interface import implementer
 
+from pubsub.consensus.interfaces import ConsensusError
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.quota import Quota, Share
@@ -21,6 +22,7 @@ from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamHomes
 from pubsub.jetstream.replicas.adoption import Adoption
+from pubsub.jetstream.replicas.balance import LeaderBalance
 from pubsub.jetstream.replicas.creation import FOUNDING, StreamCreation
 from pubsub.jetstream.replicas.home import Home
 from pubsub.jetstream.replicas.scrub import Scrub
@@ -76,6 +78,7 @@ class Assignments:
         self.is_closed = self._was_current = False
         self._scrub: Scrub | None = None
         self._site = site
+        self.balance = LeaderBalance(meta, site.clock)
         self.slices = site.slices
         self._fetch = fetch
         #: by account and name
@@ -183,6 +186,8 @@ class Assignments:
         self.clock.callLater(0, self.slices.call, lambda: self._wake((account, name)))
 
     def _replica_changed(self, replica: Replica) -> None:
+        if replica is self.replica(replica.account_name, replica.name):
+            self.balance.note(replica)
         self._wake((replica.account_name, replica.name))
 
     def _wake_all(self) -> None:
@@ -213,6 +218,7 @@ class Assignments:
         if due:
             self.slices.run(self._wake_each([(home.account, home.name) for home in due]))
         self._meta_changed()
+        self.balance.check()
         if self.meta.leads:
             self._undo_abandoned()
         host = self.meta.host
@@ -262,11 +268,28 @@ class Assignments:
         shares.check(Quota.of(account.limits, config), None, share)
 
     def _first(self, servers: Sequence[int]) -> int:
-        """Choose the server that creates a stream; 0 if none can. That is at random, so that a
-        burst of new streams does not have one leader."""
-        reports = self.meta.reports
-        staying = [key for key in servers if key in reports and not reports[key].is_leaving]
-        return secrets.choice(staying or [0])
+        """Choose the server that creates a stream; 0 if none can. This one saves two round trips,
+        but a burst of new streams must not have one leader."""
+        meta, reports = self.meta, self.meta.reports
+        able = [key for key in servers if meta.is_in_reach(key) and not reports[key].is_leaving]
+        able = [key for key in able if not reports[key].is_slow] or able
+        if meta.server in able:
+            own = len(self.balance) + _CREATIONS - self._creating.tokens
+            if all(own <= reports[key].leaders + 1 for key in able if key != meta.server):
+                return meta.server
+        return secrets.choice(able or [0])
+
+    def redirect(self, server: int) -> Deferred[Any]:
+        """Let a request go to a server as soon as that has answered, or else be placed again."""
+
+        async def probe() -> None:
+            with suppress(ConsensusError):
+                if self.meta.group is not None:
+                    await self.meta.group.request(server, b"")
+                    raise Misdirected(server)
+            raise Misdirected
+
+        return ensureDeferred(probe())
 
     def check_subjects(self, account: str, config: StreamConfig) -> Steps[None]:
         """Check that no other stream has the subjects of a new one."""

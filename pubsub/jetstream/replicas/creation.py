@@ -1,7 +1,8 @@
 """Adds a stream to a cluster, on the server that is chosen to be its first.
 
 The record comes first, and names this server as ``founding``. It takes the name and the subjects,
-but the stream does not run. Then come the store, the group and its members. The last write clears
+but the stream does not run. It also names the group and its founder, so all servers create their
+stores at the same time, and one change of members makes them voters. The last write clears
 ``founding``. If anything ends before that, the record is deleted: by this server's
 :class:`~pubsub.jetstream.replicas.home.Home`, or by the meta leader if this server is lost.
 
@@ -15,14 +16,17 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.interfaces import ConsensusError, server_of
+from pubsub.consensus.members import FIRST_ENTRY
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.replicated import Misdirected
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.replicas.home import stored_fields
+from pubsub.jetstream.replicas.home import draw_group, stored_fields
+from pubsub.jetstream.replicas.reservations import reservations, reserve, unrepresented
 from pubsub.jetstream.unserved import UnservedStream
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -97,17 +101,31 @@ class StreamCreation:
             raise
 
     async def _create(self) -> None:
-        home, record, meta = self._home, self._record, self._meta
-        await meta.write(record._replace(founding=meta.server), self._quota)
+        home, record, meta = self._home, self._first_record(), self._meta
+        servers = {**meta.catalog.servers}
+        await meta.write(record, self._quota)
+        if any(servers.get(key) != meta.catalog.servers.get(key) for key in record.wanted):
+            # they were chosen from a catalog that was behind, and one may be evacuated
+            raise Conflict
         storage, _, first_seq = stored_fields(record.config)
         await home.create_store(storage, record.config, record.created, first_seq).commit()
-        home.first_members = self._able(None)
-        if len(record.wanted) > 1 and home.copy is not None:
-            await home.found(home.copy)
+        home.first_members = self._able(self._latest())
+        if record.group and home.copy is not None:
+            await home.found(home.copy, record.group, record.founder)
         if home.replica is not None:
-            await meta.write(self._latest()._replace(group=home.replica.group_id))
             await self._gather(home.replica)
-        await meta.write(self._latest()._replace(founding=0, present=home.first_members))
+        await meta.write(self._latest()._replace(founding=0, founder=0, present=home.first_members))
+
+    def _first_record(self) -> StreamRecord:
+        meta = self._meta
+        record = self._record._replace(founding=meta.server)
+        if len(record.wanted) == 1:
+            return record
+        founder = self._homes.site().host.draw_id(meta.server) if meta.level >= LEVEL_2 else 0
+        away = [key for key in record.wanted if key not in self._able(record)]
+        return reserve(
+            meta, record._replace(group=draw_group(), founder=founder), away, FIRST_ENTRY
+        )
 
     def _latest(self) -> StreamRecord:
         """The record in the catalog.
@@ -119,16 +137,18 @@ class StreamCreation:
             raise Conflict
         return record
 
-    def _able(self, slow: Replica | None) -> tuple[int, ...]:
-        """The wanted servers that are online.
+    def _able(self, record: StreamRecord, slow: Replica | None = None) -> tuple[int, ...]:
+        """The wanted servers that are in reach, and have been so far.
 
         :param slow: a replica whose followers had enough time. Those that are not current are left
-            out, if the others are a majority.
+            out, if the others are a majority. Before that time, those with slow disks are.
         """
-        meta, wanted = self._meta, self._latest().wanted
-        online = tuple(key for key in wanted if key == meta.server or meta.is_online(key))
+        meta, wanted, away = self._meta, record.wanted, reservations(record)
+        online = tuple(key for key in wanted if meta.is_in_reach(key) and key not in away)
         followers = slow.group.followers() if slow is not None and slow.group is not None else ()
         current = {meta.server, *(server_of(each.replica) for each in followers if each.is_current)}
+        if slow is None:
+            current.update(key for key in online if not meta.reports[key].is_slow)
         able = tuple(key for key in online if key in current)
         return able if 2 * len(able) > len(wanted) else online
 
@@ -140,11 +160,22 @@ class StreamCreation:
         home, clock = self._home, self._homes.clock
         began = clock.seconds()
         while (waited := clock.seconds() - began) < FOUNDING and not self._homes.is_closed:
-            home.first_members = self._able(replica if waited >= _SLOW else None)
-            if 2 * len(home.first_members) <= len(self._latest().wanted):
+            record, group = self._latest(), replica.group
+            home.first_members = self._able(record, replica if waited >= _SLOW else None)
+            if 2 * len(home.first_members) <= len(record.wanted):
                 break
+            if group is not None and replica.leads:
+                late = [
+                    key for key in unrepresented(record, group) if key not in home.first_members
+                ]
+                if (changed := reserve(self._meta, record, late, group.applied.index)) != record:
+                    await self._meta.write(changed)
             home.steer()
-            if replica.servers == home.first_members and replica.is_settled and replica.leader:
+            if (
+                {*home.first_members} <= {*replica.servers}
+                and replica.is_settled
+                and replica.leader
+            ):
                 return
             await home.changed()
         raise ApiError(errors.CLUSTER_NO_PEERS, "no suitable peers for placement, peer offline")

@@ -14,6 +14,7 @@ the copy's group, on other servers         deletes the copy
 ``founding`` by this server, and no        deletes the record: the stream was never served
 creation is under way
 no group, and other servers are wanted     founds a group on its single stream, and records that
+a reserved id for this server              puts it into its Raft log, and ends the reservation
 a group                                    joins it; its leader records when the members are the
                                            wanted ones, and ends the group if one is left
 no group, and only this server is wanted   runs the single stream
@@ -26,6 +27,8 @@ stream in the place of one that clients have written to, unless that was in memo
 After a restart, this server's catalog may be behind. Replicas run all the same, as their groups
 decide what is committed. Single streams wait for a short time, and everything else until the
 catalog is current.
+
+This is one file because each step relies on the conditions that the steps before it have excluded.
 """
 
 from __future__ import annotations
@@ -38,7 +41,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred
 from twisted.logger import Logger
 
-from pubsub.consensus.interfaces import ConsensusError
+from pubsub.consensus.interfaces import ConsensusError, server_of
+from pubsub.consensus.members import first_position
 from pubsub.gojson import decode_object
 from pubsub.jetstream.catalog.records import Confirm, Delete
 from pubsub.jetstream.catalog.replicated import Misdirected, ReplicatedCatalog
@@ -48,20 +52,23 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.replicas.durables import DurableConsumers, restore_consumers
 from pubsub.jetstream.replicas.info import advise
 from pubsub.jetstream.replicas.replica import Replica
+from pubsub.jetstream.replicas.reservations import reservations, reserve, unrepresented
 from pubsub.jetstream.singles import group_of
 from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.unserved import UnservedStream
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
+    from pubsub.consensus.interfaces import IGroup
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["Copy", "Home", "stored_fields"]
+__all__ = ["Copy", "Home", "draw_group", "stored_fields"]
 
 _T = TypeVar("_T")
 
@@ -90,6 +97,11 @@ class Copy(NamedTuple):
     storage: str
     #: ``None`` also while a replica has none
     store: IStreamStore | None
+
+
+def draw_group() -> int:
+    """Return the id for a new group."""
+    return secrets.randbits(63) + 1
 
 
 def stored_fields(config: bytes) -> tuple[str, int, int]:
@@ -130,6 +142,8 @@ class Home:
         #: held for each step, and for a creation
         self._lock = DeferredLock()
         self._is_due = self._is_correcting = self._is_in_doubt = self._was_deleted = False
+        #: the group and the term of the last leader that an operator has chosen through this server
+        self._choice = 0, 0
         #: the creation that waits for a change
         self._waiting: Deferred[None] | None = None
 
@@ -302,7 +316,7 @@ class Home:
         if copy.created != record.created:
             listed = [each[:2] for each in record.copies]
             return not record.offline or (self._me, copy.created) not in listed
-        if record.offline:
+        if record.offline or record.founding == self._me:
             return False
         return copy.group != record.group if record.group else self._me not in record.present
 
@@ -361,7 +375,7 @@ class Home:
         if replica is None:
             single = await self._singles.take(self.account, self.name)
             return cast("IReplicatedStream | None", single.store)
-        self.replica = None
+        self._drop_replica()
         store: IReplicatedStream | None = await replica.leave()
         return store
 
@@ -369,7 +383,7 @@ class Home:
         replica, account = self.replica, self._homes.accounts.get(self.account)
         self.is_released, self.leftover, self.former_group = False, "", 0
         if replica is not None:
-            self.replica = None
+            self._drop_replica()
             await replica.destroy(deleted)
         elif account is not None and self.name in account.streams:
             work = account.streams[self.name].stream.context.work
@@ -390,6 +404,17 @@ class Home:
         self.replica = Replica(site, self.account, self.name, storage, created, group)
         self.steer()
         return self.replica
+
+    def _drop_replica(self) -> None:
+        if self.replica is not None:
+            self._homes.balance.forget(self.replica)
+        self.replica = None
+
+    def note_choice(self) -> None:
+        """An operator has chosen the present leader, so the balance has to leave it alone."""
+        if self.replica is not None and self.replica.group is not None:
+            self._choice = self.replica.group_id, self.replica.group.term
+            self.wake()
 
     async def _reopen(self, copy: Copy) -> bool:
         if self._meta.host is None:
@@ -413,8 +438,12 @@ class Home:
         replica.serve(account, founding=bool(record.founding or record.offline or not is_own))
         # an older catalog would undo a change of members, and others may join a recorded group only
         if self._meta.is_current and record.group == replica.group_id:
-            wanted = self.first_members if record.founding == self._me else record.wanted
-            replica.want(wanted, self._desired(record))
+            wanted, reserved = record.wanted, [each for each, _ in record.reserved]
+            if record.founding == self._me:
+                voters = replica.group.members.voters if replica.group is not None else ()
+                first = {*self.first_members, *map(server_of, (*voters, *reserved))}
+                wanted = tuple(server for server in wanted if server in first)
+            replica.want(wanted, self._desired(record), reserved)
 
     def _desired(self, record: StreamRecord) -> dict[str, Any] | None:
         """What ``cluster.desired`` shows of a change of servers."""
@@ -430,25 +459,74 @@ class Home:
     async def _replicate(self, record: StreamRecord) -> bool:
         """Take a step for a stream with a group."""
         replica = self.replica
+        if self._me in reservations(record) and self._me in record.wanted:
+            # only its founder changes the record of a new stream
+            return not record.founding and await self._take_id(record)
         if replica is None:
-            if self._me not in record.wanted:
-                return False
-            single = self._singles.find(self.account, self.name)
-            unopened = (await self._singles.take(self.account, self.name)).reason if single else ""
-            storage = stored_fields(record.config)[0]
-            self._new_replica(storage, record.created, record.group).open(None, unopened)
+            return self._me in record.wanted and await self._join(record)
+        group, term = self._choice
+        if group == record.group and term > record.chosen_term and self._meta.level >= LEVEL_2:
+            await self._meta.write(record._replace(chosen_term=term))
             return True
         self._correct(record)
         if not replica.leader or (replica.leader == self._me and replica.recovery.former):
             return await self._inherit(replica, record)
-        if record.founding or not replica.leads or not replica.is_settled:
+        if record.founding or not replica.leads or replica.group is None:
             return False
-        settled = record._replace(present=record.wanted, origin=None)
-        if record.wanted == (self._me,):
-            settled = settled._replace(group=0)
-        if settled == record:
+        changed = self._with_members(record, replica.group)
+        if changed == record:
             return False
-        await self._meta.write(settled)
+        await self._meta.write(changed)
+        return True
+
+    def _with_members(self, record: StreamRecord, group: IGroup) -> StreamRecord:
+        """Return the record as the leader of its group would have it."""
+        if missing := unrepresented(record, group):
+            self.wake_later()
+            away = [server for server in missing if not self._meta.is_in_reach(server)]
+            return reserve(self._meta, record, away, group.applied.index)
+        if not group.is_settled or reservations(record).keys() & record.wanted:
+            return record
+        added = {*record.wanted} - {*record.present}
+        if added and any(
+            server_of(f.replica) in added and not f.is_current for f in group.followers()
+        ):
+            # it votes already, but the servers that it replaces keep their copies so long
+            self.wake_later()
+            return record
+        settled = record._replace(present=record.wanted, origin=None, reserved=())
+        return settled._replace(group=0) if record.wanted == (self._me,) else settled
+
+    async def _take_id(self, record: StreamRecord) -> bool:
+        """Take a step towards the id that is reserved for this server."""
+        others, replica = reservations(record), self.replica
+        own, index = others.pop(self._me)
+        if replica is None:
+            is_durable = stored_fields(record.config)[0] == FILE
+            await self._homes.site().host.reserve(record.group, own, is_durable)
+        elif replica.group is None or replica.group.log_range[1] <= index:
+            # it was removed, or never added
+            await self._destroy(deleted=False)
+            return True
+        await self._meta.write(record._replace(reserved=(*others.values(),)))
+        return True
+
+    async def _join(self, record: StreamRecord) -> bool:
+        """Open a replica. That of a new stream has nothing to copy, so it makes its own store."""
+        storage, _, first_seq = stored_fields(record.config)
+        single = self._singles.find(self.account, self.name)
+        is_new = record.founder and record.group not in self._homes.site().host.closed_groups()
+        if is_new and single is None:
+            made = self.create_store(storage, record.config, record.created, first_seq)
+            store = cast("IReplicatedStream", made)
+            try:
+                await store.set_position(record.group, first_position(record.founder))
+            except StoreFailed:
+                await self._destroy(deleted=False)
+                raise
+            return True
+        unopened = (await self._singles.take(self.account, self.name)).reason if single else ""
+        self._new_replica(storage, record.created, record.group).open(None, unopened)
         return True
 
     async def _inherit(self, replica: Replica, record: StreamRecord) -> bool:
@@ -482,7 +560,7 @@ class Home:
         if self.offline:
             return False
         if not stays and IReplicatedStream.providedBy(copy.store):
-            await self.found(copy)
+            await self.found(copy, draw_group())
             return True
         if stays and record.origin is not None:
             await self._meta.write(record._replace(origin=None))
@@ -490,22 +568,22 @@ class Home:
         self._correct(record)
         return False
 
-    async def found(self, copy: Copy) -> None:
-        """Make the single stream the only voter of a new group."""
+    async def found(self, copy: Copy, group: int, founder: int = 0) -> None:
+        """Make the single stream the only voter of a new group, with this id or a new one."""
         account = self._homes.accounts.get(self.account)
         if account is None or self.name not in account.streams:
             await self.take()
         self.is_released = False
-        replica = self._new_replica(copy.storage, copy.created, secrets.randbits(63) + 1)
+        replica = self._new_replica(copy.storage, copy.created, group)
         try:
-            await replica.found(cast("IReplicatedStream", copy.store))
+            await replica.found(cast("IReplicatedStream", copy.store), founder)
         except Exception:
             self._keep_single(copy.storage, copy.store)
             raise
 
     def _keep_single(self, storage: str, store: IStreamStore | None) -> None:
         """Take a store back from a replica that has ended."""
-        self.replica = None
+        self._drop_replica()
         if self._singles.find(self.account, self.name) is None:
             self._singles.of(self.account).add(UnservedStream(self.name, storage, store))
         else:
@@ -515,7 +593,9 @@ class Home:
         """Record a group that this server has founded, or end one that the catalog has ended."""
         is_stranded = bool(replica.recovery.former)
         if replica.leads and not is_stranded and record.wanted != (self._me,):
-            await self._meta.write(record._replace(group=replica.group_id))
+            await self._meta.write(
+                record._replace(group=replica.group_id, reserved=(), chosen_term=0)
+            )
             return True
         if is_stranded or not replica.leads:
             # Its Raft log may have entries that the store lacks, until it has been elected.

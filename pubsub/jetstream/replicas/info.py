@@ -63,7 +63,8 @@ def _members(replica: Replica) -> dict[int, dict[str, Any]]:
         # a voter stands for its server, which may have a successor among the learners
         for each in sorted(group.followers(), key=lambda each: each.is_voter):
             is_current = each.is_current or each.replica == group.leader
-            states[server_of(each.replica)] = is_current, each.lag, not each.is_voter
+            is_pending = not each.is_voter or each.replica in replica.reserved
+            states[server_of(each.replica)] = is_current, each.lag, is_pending
         is_current = bool(group.is_current) and not replica.problem
         states[site.host.server] = is_current, 0, not group.members.has_vote(group.replica)
     members = {}
@@ -123,13 +124,15 @@ def cluster_info(replica: Replica) -> dict[str, Any]:
 def _status(replica: Replica, members: dict[int, dict[str, Any]]) -> dict[str, str]:
     """What a change of members waits for."""
     wanted = [members[server] for server in replica.servers]
+    # the last new member votes before it has caught up
+    awaited = [each for each in wanted if "pending" in each] or wanted
     if not replica.leader:
         kind, text = "quorum", "waiting for a leader"
-    elif replica.is_settled:
+    elif replica.is_settled and all(each["current"] for each in wanted):
         kind, text = "meta", "reporting membership to meta leader"
-    elif offline := [each["name"] for each in wanted if "offline" in each and "pending" in each]:
+    elif offline := [each["name"] for each in awaited if "offline" in each]:
         kind, text = "quorum", f"waiting for {', '.join(sorted(offline))} to come online"
-    elif any("pending" in each and not each["current"] for each in wanted):
+    elif not all(each["current"] for each in awaited):
         kind, text = "catchup", "waiting for desired peers to catch up"
     else:
         kind, text = "membership", "waiting for membership change to commit"

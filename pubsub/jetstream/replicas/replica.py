@@ -103,6 +103,7 @@ class Replica:
     :ivar group: ``None`` while it is closed.
     :ivar store: ``None`` while it is reopened, and before a first catch-up.
     :ivar servers: the keys of the servers that should have the replicas.
+    :ivar reserved: the ids that some of them are still to take.
     :ivar is_removed: whether the group has removed this replica.
     """
 
@@ -124,6 +125,7 @@ class Replica:
         self.group: IGroup | None = None
         self.store: IReplicatedStream | None = None
         self.servers: Collection[int] = ()
+        self.reserved: Collection[int] = ()
         self.desired: Mapping[str, Any] | None = None
         self.reopening = self.is_removed = False
         stores = cast("IReplicatingStore", site.stores[storage])
@@ -220,9 +222,12 @@ class Replica:
 
     # the beginning
 
-    def found(self, store: IReplicatedStream) -> Deferred[None]:
+    def found(self, store: IReplicatedStream, replica: int = 0) -> Deferred[None]:
         """Begin a group whose only voter has this store. If the account of :meth:`serve` runs the
-        stream, it goes on; and it stays a single one if the Deferred fails."""
+        stream, it goes on; and it stays a single one if the Deferred fails.
+
+        :param replica: the id of this replica, if that is drawn already.
+        """
 
         def declare(position: Position) -> Deferred[Any]:
             self._first_term = position.term + 1
@@ -245,7 +250,9 @@ class Replica:
             return self._leave_group(store).addBoth(lambda _: failure)
 
         durable = self.storage == FILE
-        founded: Deferred[IGroup] = self.site.host.found(self.group_id, self, declare, durable)
+        founded: Deferred[IGroup] = self.site.host.found(
+            self.group_id, self, declare, durable, replica
+        )
         return founded.addCallbacks(self._join, failed)
 
     def open(self, store: IReplicatedStream | None, unopened: str = "") -> None:
@@ -269,7 +276,7 @@ class Replica:
         self.group = group
         self._switches, self._proposed = (False, False), 0
         if self.servers:
-            group.want(self.servers)
+            group.want(self.servers, self.reserved)
         self.recovery.check()
         if self.store is not None and self.store.erased_at:
             # the server may have stopped before it could overwrite the entry
@@ -290,18 +297,23 @@ class Replica:
         self.account, self._is_founding = account, founding
         self._update()
 
-    def want(self, servers: Collection[int], desired: Mapping[str, Any] | None = None) -> None:
+    def want(
+        self,
+        servers: Collection[int],
+        desired: Mapping[str, Any] | None = None,
+        reserved: Collection[int] = (),
+    ) -> None:
         """Set the servers that should have the replicas.
 
         :param desired: ``created``, and optionally ``name`` and ``origin``, of a change that is
             under way; for :meth:`cluster_info`.
         """
         grows = len(self.servers) <= 1 < len(servers)
-        self.servers, self.desired = servers, desired
+        self.servers, self.desired, self.reserved = servers, desired, reserved
         if grows and self._leadership is not None:
             self.site.slices.run(info.advise_all(self, "LEADER_ELECTED"))
         if self.group is not None:
-            self.group.want(servers)
+            self.group.want(servers, reserved)
         elif self.is_removed:
             self._later(_RETRY, self._begin_again)
 

@@ -16,11 +16,12 @@ from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.store_interfaces import StoreProblem
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.jetstream.usage import Usage
 
-__all__ = ["Room"]
+__all__ = ["Room", "has_room"]
 
 #: The part of its limit that a successor may have used. A leader stops a little below the limit,
 #: and a report is a moment old.
@@ -79,11 +80,17 @@ class Room:
         meta = self._homes.meta
         for each in replica.group.followers() if replica.group and replica.hosted else ():
             key = server_of(each.replica)
-            server, report = meta.catalog.servers.get(key), meta.reports.get(key)
-            if each.is_voter and each.is_current and server and report and not report.is_leaving:
-                most, used = server.max_file, report.file
-                if replica.storage == MEMORY:
-                    most, used = server.max_memory, report.memory
-                if most < 0 or used < most * _ROOMY:
-                    return key
+            if each.is_voter and each.is_current and has_room(meta, key, replica.storage):
+                return key
         return 0
+
+
+def has_room(meta: MetaGroup, key: int, storage: str) -> bool:
+    """Whether a server stays, and could take new messages as a leader."""
+    server, report = meta.catalog.servers.get(key), meta.reports.get(key)
+    if server is None or report is None or report.is_leaving:
+        return False
+    most, used = server.max_file, report.file
+    if storage == MEMORY:
+        most, used = server.max_memory, report.memory
+    return most < 0 or used < most * _ROOMY

@@ -96,6 +96,8 @@ class StreamContext:
         self.timeline = Timeline(store)
         #: called when the timeline has a new setback; it must not change the stream
         self.on_setback: Callable[[], object] = lambda: None
+        #: the number of backups that are being sent
+        self.backups = 0
         self.ids = MessageIds(self)
         self.count()
 

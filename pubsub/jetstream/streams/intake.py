@@ -82,6 +82,8 @@ class Intake:
         self.held: _Held | None = None
         #: the start of the answer for a stored message; the sequence and a brace follow
         self.ack = b""
+        #: when messages were last stored of which none gets an answer
+        self.unanswered_at = float("-inf")
         self.traces = StreamTraces()
         #: returns the waiting messages that exceed a number of bytes
         self.collect: Callable[[int], Batch] = lambda most: deque()
@@ -209,6 +211,8 @@ class Intake:
         yield partial(self._stream.show, last, begun), lambda failure: None
         if answers and not self._stream.config.no_ack:
             yield answers.send, partial(self._refuse, answers)
+        else:
+            self.unanswered_at = self._stream.clock.seconds()
 
     def _answer_now(self, answers: Any, seq: int) -> bool:
         """Send answers ahead of the two calls of :meth:`_confirmations`; return whether these

@@ -117,6 +117,12 @@ class Stream:
         """Set the function that returns the waiting messages above a number of bytes."""
         self._intake.collect = collect
 
+    def has_fragile_input(self, seconds: float) -> bool:
+        """Whether a batch is open, or publishers that would not notice a loss were active within
+        so many seconds."""
+        intake, since = self._intake, self.context.clock.seconds() - seconds
+        return bool(intake.atomic_batches or intake.fast_batches or intake.unanswered_at > since)
+
     @property
     def traces(self) -> StreamTraces:
         """The traces of messages that were not processed yet."""

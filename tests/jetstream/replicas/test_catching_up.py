@@ -67,10 +67,14 @@ def start_copying(cluster: Cluster, machine: Machine) -> None:
     cluster.until(lambda: replica_of(machine) and "%" in replica_of(machine).problem)
 
 
-def test_replica_of_a_new_stream_needs_one_request(
+def test_replica_of_a_new_stream_needs_no_request_and_that_of_an_empty_one_one(
     cluster: Cluster, requests: list[PieceRequest]
 ) -> None:
-    cluster.client().stream()
+    client = cluster.client()
+    client.stream()
+    assert requests == []
+    config = client.stream("T", num_replicas=1)["config"]
+    client.request("STREAM.UPDATE.T", {**config, "num_replicas": 3})
     assert [each.kind for each in requests] == [PieceKind.STATE] * 2
 
 

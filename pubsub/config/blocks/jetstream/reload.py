@@ -30,6 +30,7 @@ LIMITS = frozenset(
         "backup_format",
         "max_ha_assets",
         "unique_tag",
+        "balance_leaders",
         "max_buffered_size",
     ]
 )

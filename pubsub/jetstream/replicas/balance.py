@@ -1,0 +1,192 @@
+"""Evens out the numbers of replicated streams that the servers of a cluster lead.
+
+Each server reports its number, and only gives leaderships away: one at a time, to a follower that
+has at least two fewer. Each such step makes the numbers more even, so the steps come to an end.
+
+Nobody has asked for these hand-overs, so they must cost clients no more than a repeated request.
+A stream stays while a hand-over would lose or end something.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections import OrderedDict
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from pubsub.jetstream.catalog.moves import fits
+from pubsub.jetstream.catalog.placement import EXCLUDED
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.replicas.room import has_room
+from pubsub.jetstream.streams.config import Placement
+from pubsub.steps import awaited
+from pubsub.values.levels import LEVEL_2
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.replicas.replica import Replica
+    from pubsub.steps import Steps
+
+__all__ = ["LeaderBalance"]
+
+#: Seconds without a hand-over after a server has come or gone, as a rolling restart may go on; and
+#: for which a new leader keeps its stream.
+_CALM = 10.0
+#: The least seconds between two hand-overs: by then, the successor has reported its new number. Up
+#: to a second more keeps servers from choosing the same one at the same time again and again.
+_PAUSE = 1.5
+#: Seconds that a stream waits for the acknowledgements of its deliveries, and between two looks.
+_RESTING, _GLANCE = 0.5, 0.005
+#: Seconds until a stream is tried again that has not come to rest, as that delays its deliveries.
+_AGAIN = 300.0
+#: Seconds after a message without a reply subject for which further ones are expected.
+_UNANSWERED = 600.0
+#: The most streams that one check looks at. The next one goes on behind them.
+_LOOKS = 32
+
+
+class LeaderBalance:
+    """The replicas that lead on this server."""
+
+    _log = Logger()
+
+    def __init__(self, meta: MetaGroup, clock: IReactorTime) -> None:
+        self._meta, self._clock = meta, clock
+        #: in the order in which they are looked at, with the time until which each one stays
+        self._leading: OrderedDict[Replica, float] = OrderedDict()
+        #: those that took part at the last check
+        self._servers: set[int] = set()
+        self._due = 0.0
+        self._is_busy = False
+
+    def __len__(self) -> int:
+        return len(self._leading)
+
+    def note(self, replica: Replica) -> None:
+        """A replica may have begun or ceased to lead."""
+        if replica.leads:
+            self._leading.setdefault(replica, self._clock.seconds() + _CALM)
+        else:
+            self._leading.pop(replica, None)
+
+    def forget(self, replica: Replica) -> None:
+        """A replica is about to end."""
+        self._leading.pop(replica, None)
+
+    def check(self) -> None:
+        """Begin a hand-over, if one is due."""
+        now, counts = self._clock.seconds(), self._counts()
+        if counts.keys() != self._servers:
+            self._servers, self._due = {*counts}, now + _CALM
+        if (
+            self._is_busy
+            or now < self._due
+            or len(self) < min(counts.values(), default=len(self)) + 2
+        ):
+            return
+        self._due = now + _PAUSE
+        found = []
+        for _ in range(min(len(self), _LOOKS)):
+            replica, until = next(iter(self._leading.items()))
+            self._leading.move_to_end(replica)
+            if (
+                until <= now
+                and replica.store is not None
+                and (server := self._successor(replica, counts))
+            ):
+                found.append((counts[server], replica.store.last_time, replica))
+        if found:
+            # the stream that has been idle for longest disturbs least
+            self._hand_over(min(found, key=lambda each: each[:2])[2])
+
+    def _counts(self) -> dict[int, int]:
+        """The numbers of the servers that take part; none unless this one does."""
+        meta, servers = self._meta, self._meta.catalog.servers
+        # only then the choices of operators are known
+        if not meta.is_current or meta.level < LEVEL_2:
+            return {}
+        counts = {
+            key: report.leaders
+            for key, report in meta.reports.items()
+            if report.balances and not (report.is_leaving or report.is_slow)
+            if key in servers and servers[key].cluster == meta.cluster and meta.is_in_reach(key)
+        }
+        return counts if meta.server in counts else {}
+
+    def _successor(self, replica: Replica, counts: Mapping[int, int]) -> int:
+        """The server that should lead a stream instead of this one; 0 if there is none."""
+        meta, group, hosted = self._meta, replica.group, replica.hosted
+        record = meta.catalog.find(replica.account_name, replica.name)
+        if group is None or hosted is None or record is None or not _is_interruptible(hosted):
+            return 0
+        if record.origin is not None or not group.is_settled or record.chosen_term == group.term:
+            return 0
+        placement, most = hosted.stream.config.placement or Placement(), len(self) - 2
+        lighter = [key for key in record.wanted if key in counts and counts[key] <= most]
+        for key in sorted(lighter, key=counts.__getitem__):
+            server = meta.catalog.servers[key]
+            is_suitable = (
+                fits(placement, server) and EXCLUDED not in server.tags and not server.evacuating
+            )
+            if is_suitable and has_room(meta, key, replica.storage) and group.successor([key]):
+                return key
+        return 0
+
+    def _hand_over(self, replica: Replica) -> None:
+        def step_down() -> Deferred[bool]:
+            server = self._successor(replica, self._counts())
+            if not server:
+                return succeed(False)
+            self._log.info(
+                "Stream {account} > {stream} is handed over to {server}, which leads fewer streams",
+                account=replica.account_name,
+                stream=replica.name,
+                server=self._meta.name_of(server),
+            )
+            return replica.step_down(server)
+
+        def ended(result: object) -> object:
+            self._is_busy = False
+            self._due = max(self._due, self._clock.seconds() + _PAUSE + secrets.randbits(10) / 1024)
+            return result
+
+        assert replica.hosted is not None, "it has a successor"
+        self._is_busy, self._leading[replica] = True, self._clock.seconds() + _AGAIN
+        replica.site.slices.begin(_when_at_rest(replica.hosted, step_down)).addBoth(ended)
+
+
+def _is_interruptible(hosted: HostedStream) -> bool:
+    """False while a change of leader would end a backup or a batch, disturb MQTT sessions, or lose
+    messages whose publishers wait for no answer."""
+    stream = hosted.stream
+    return not (hosted.service or stream.context.backups or stream.has_fragile_input(_UNANSWERED))
+
+
+def _when_at_rest(hosted: HostedStream, step_down: Callable[[], Deferred[bool]]) -> Steps[None]:
+    """Deliver nothing more, and step down if all deliveries are acknowledged soon. An
+    acknowledgement between two leaders would be lost, and its message be delivered again."""
+    context, consumers = hosted.stream.context, [*hosted.consumers.values()]
+    end = context.clock.seconds() + _RESTING
+    for consumer in consumers:
+        consumer.sender.unanswered += 1
+    for consumer in consumers:
+        while consumer.awaits_acks and context.clock.seconds() < end:
+            yield deferLater(context.clock, _GLANCE)
+        yield
+    if context.clock.seconds() < end:
+        # after the requests that are under way
+        with suppress(ApiError):
+            yield from awaited(context.work.run_request(step_down))
+    for consumer in consumers:
+        consumer.sender.unanswered -= 1
+        if not context.closed:
+            consumer.wake()
+        yield

@@ -1,0 +1,193 @@
+"""Leaders even out by themselves, unless that would harm a client or overrule an operator."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from pubsub.jetstream.consumers.consumer import Consumer
+from pubsub.jetstream.replicas import balance
+from pubsub.jetstream.replicas.replica import Replica
+from tests.jetstream.catalog.kit import reload
+from tests.jetstream.clustered.looking import clustered
+from tests.jetstream.clustered.test_creating import prefer
+from tests.jetstream.replicas.failover import seq_of
+from tests.jetstream.world import Received
+from tests.simulation.client import Client
+from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
+
+slow = pytest.mark.slow
+
+
+def counts(cluster: Cluster) -> list[int]:
+    return [len(each.server.jetstream.accounts["A"].streams) for each in cluster]
+
+
+def crowd(cluster: Cluster, names: str, **config: Any) -> Client:
+    """Let n1 lead some streams, of which it may give one away after two seconds."""
+    cluster.patch.setattr(balance, "_CALM", 2.0)
+    prefer(cluster, cluster["n1"])
+    for name in names:
+        cluster.client().stream(name, **config)
+    return cluster.client("n2")
+
+
+def configure(machine: Machine, old: str, new: str) -> None:
+    machine.config = machine.config.replace(old, new)
+    reload(machine)
+
+
+@slow
+def test_leaders_even_out_after_a_rolling_restart_and_then_stay() -> None:
+    with Cluster(5) as cluster:
+        for number in range(20):
+            cluster.client().stream(f"S{number}")
+        for machine in cluster:
+            machine.stop()
+            cluster.until(lambda: not machine.is_up)  # noqa: B023
+            machine.start()
+            cluster.settle()
+            cluster.advance(1)
+        assert min(counts(cluster)) == 0
+        cluster.advance(40)
+        assert {*counts(cluster)} <= {3, 4, 5}
+        elections = cluster.client().listen("$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.>")
+        cluster.advance(20)
+        assert elections == cluster.failures == []
+
+
+@pytest.mark.parametrize("waits", [True, pytest.param(False, marks=slow)])
+def test_no_request_is_lost_as_a_stream_waits_for_acknowledgements(
+    cluster: Cluster, waits: bool
+) -> None:
+    if not waits:
+        cluster.patch.setattr(Consumer, "awaits_acks", False)
+    client = crowd(cluster, "ST")
+    without_replies(client, "T")
+    client.consumer(deliver_subject="work")
+    client.consumer("idle", filter_subject="S.none")
+    delivered, publishes, pulls = [], [], []
+
+    def work(message: Received) -> None:
+        delivered.append(seq_of(message))
+        cluster.scheduler.after(0.02, client.connection.publish, message.reply)
+
+    client.connection.subscribe("work", work)
+    check, own = balance.LeaderBalance.check, clustered(cluster["n1"]).homes.balance
+    cluster.patch.setattr(balance.LeaderBalance, "check", lambda self: None)
+    check(own)
+    cluster.advance(2.5)
+    for number in range(200):
+        if number == 60:
+            cluster["n1"].process.arrive(check, own)
+        publishes.append(client.begin("S.a"))
+        pulls.append(client.begin("$JS.API.CONSUMER.MSG.NEXT.S.idle", b'{"no_wait":true}'))
+        cluster.advance(0.0005)
+    cluster.advance(1)
+    assert cluster.leader_of("S") is not cluster["n1"]
+    assert all(publishes)
+    assert all(pulls)
+    assert delivered == [each.json["seq"] for (each,) in publishes if each.payload]
+    assert (client.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 0) == waits
+
+
+def chosen(client: Client, name: str) -> None:
+    for server in "n2", "n1":
+        body = {"placement": {"preferred": server}}
+        assert client.request(f"STREAM.LEADER.STEPDOWN.{name}", body)["success"]
+
+
+def without_replies(client: Client, name: str) -> None:
+    client.connection.publish(f"{name}.a")
+
+
+def in_a_batch(client: Client, name: str) -> None:
+    client.send(f"{name}.a", b"", ["Nats-Batch-Id: b", "Nats-Batch-Sequence: 1"])
+
+
+def in_a_backup(client: Client, name: str) -> None:
+    client.publish(f"{name}.a", client.machine.process.entropy.randbytes(8192))
+    client.listen(f"backup{name}")
+    body = {"deliver_subject": f"backup{name}", "chunk_size": 1024, "window_size": 1024}
+    assert "error" not in client.request(f"STREAM.SNAPSHOT.{name}", body)
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        chosen,
+        *(pytest.param(each, marks=slow) for each in (without_replies, in_a_batch, in_a_backup)),
+    ],
+)
+def test_a_stream_stays(cluster: Cluster, use: Callable[[Client, str], None]) -> None:
+    client = crowd(cluster, "STU", allow_atomic=True)
+    for name in "ST":
+        use(client, name)
+    client.publish("U.a")
+    cluster.advance(4.5)
+    assert [name for name in "STU" if cluster.serving(name) == [cluster["n1"]]] == ["S", "T"]
+
+
+@slow
+def test_a_stream_whose_worker_takes_long_stays_and_goes_on(cluster: Cluster) -> None:
+    client = crowd(cluster, "ST")
+    without_replies(client, "T")
+    client.consumer()
+    for seq in 1, 2:
+        client.publish("S.a")
+        assert [*map(seq_of, client.pull())] == [seq]
+        cluster.advance(4)
+    assert counts(cluster) == [2, 0, 0]
+
+
+def test_a_reload_switches_it_off_and_on(cluster: Cluster) -> None:
+    crowd(cluster, "ST")
+    configure(cluster["n1"], "store_dir", "balance_leaders: false, store_dir")
+    cluster.advance(5)
+    assert counts(cluster) == [2, 0, 0]
+    configure(cluster["n1"], "balance_leaders: false", "balance_leaders: true")
+    cluster.advance(5)
+    assert sorted(counts(cluster)) == [0, 1, 1]
+
+
+def behind(machine: Machine) -> None:
+    for replica in clustered(machine).homes.replicas():
+        machine.process.arrive(replica.group.pause, True)
+
+
+_UNSUITABLE: dict[str, Callable[[Machine], object]] = {
+    "behind": behind,
+    "frozen": Machine.pause,
+    "lame duck": lambda it: it.stop(gently=True),
+    "slow disk": Machine.slow_syncs,
+    "off": lambda it: configure(it, "store_dir", "balance_leaders: false, store_dir"),
+    "tag": lambda it: configure(it, "system_account", "server_tags: [hdd], system_account"),
+}
+
+
+@slow
+@pytest.mark.parametrize("why", _UNSUITABLE)
+def test_an_unsuitable_server_is_not_even_tried(cluster: Cluster, why: str) -> None:
+    crowd(cluster, "STUV", placement={"tags": ["!hdd"]})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(balance, "_LOOKS", 0)
+        _UNSUITABLE[why](cluster["n3"])
+        cluster.client().publish("S.a")
+        cluster.advance(10)
+    cluster.advance(15)
+    assert sum("is handed over to n2" in line for line in cluster.log) == 2
+    assert not any("is handed over to n3" in line for line in cluster.log)
+
+
+@slow
+def test_a_check_looks_at_few_streams_however_many_must_stay(cluster: Cluster) -> None:
+    looks: list[Replica] = []
+    cluster.patch.setattr(balance, "_LOOKS", 2)
+    cluster.patch.setattr(balance.LeaderBalance, "_successor", lambda _, it, __: looks.append(it))
+    crowd(cluster, "STUVWX")
+    assert len(cluster.until(looks.copy)) <= 2
+    cluster.advance(8)
+    assert len({*looks}) == 6

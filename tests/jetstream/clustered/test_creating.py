@@ -1,0 +1,75 @@
+"""Creating a stream takes few round trips, and does not depend on a server that has frozen."""
+
+from __future__ import annotations
+
+import pytest
+
+from pubsub.jetstream.replicas.assignments import Assignments
+from tests.jetstream.clustered.looking import ask, code, config
+from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
+
+_ROUND_TRIP = 0.08
+
+
+def prefer(cluster: Cluster, founder: Machine) -> None:
+    """Let one server create the streams for as long as it seems to run."""
+
+    def first(homes: Assignments, servers: tuple[int, ...]) -> int:
+        key: int = founder.meta.server
+        return key if homes.meta.is_in_reach(key) else servers[0]
+
+    cluster.patch.setattr(Assignments, "_first", first)
+
+
+def by_role(cluster: Cluster) -> list[Machine]:
+    """The meta leader, and then the others."""
+    return sorted(cluster, key=lambda each: not each.meta.leads)
+
+
+def test_the_round_trips_of_a_creation(cluster: Cluster) -> None:
+    leader, one, other = by_role(cluster)
+    cluster.links(delay=_ROUND_TRIP / 2)
+    counts = []
+    for entry, founder in (leader, leader), (one, one), (one, leader), (one, other):
+        prefer(cluster, founder)
+        name = f"S{len(counts)}"
+        answers = ask(cluster.client(entry), f"STREAM.CREATE.{name}", config(name))
+        began = cluster.scheduler.now
+        assert code(cluster.until(answers.copy)) == 0
+        # the rest is the time of the disks
+        counts.append((cluster.scheduler.now - began) // (_ROUND_TRIP / 2) / 2)
+        assert [each["current"] for each in answers[0].json["cluster"]["replicas"]] == [True, True]
+        cluster.advance(0.5)
+    assert counts == [5, 6.5, 7, 8.5]
+
+
+@pytest.mark.parametrize("replicas", [3, pytest.param(1, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("role", [1, pytest.param(0, marks=pytest.mark.slow)])
+def test_a_creation_is_answered_just_after_a_server_has_frozen(
+    cluster: Cluster, role: int, replicas: int
+) -> None:
+    frozen, client = by_role(cluster)[role], cluster.client(by_role(cluster)[2])
+    prefer(cluster, frozen)
+    frozen.pause()
+    answers = ask(client, "STREAM.CREATE.S", config(num_replicas=replicas))
+    cluster.until(answers.copy, 4)
+    assert client.publish("S.a")["seq"] == 1
+    client.request("STREAM.DELETE.S")
+    frozen.pause(False)
+    cluster.advance(2)
+    assert code(answers) == 0
+    assert client.refused("STREAM.INFO.S") == 10059
+
+
+def test_a_catalog_that_is_behind_refuses_nothing(cluster: Cluster) -> None:
+    leader, late, _ = by_role(cluster)
+    prefer(cluster, leader)
+    cluster.client(late).stream("OLD", "S.>", max_bytes=900_000_000)
+    prefer(cluster, late)
+    cluster.block([leader], [late])
+    assert cluster.client(leader).request("STREAM.DELETE.OLD")["success"]
+    answers = ask(cluster.client(late), "STREAM.CREATE.S", config(max_bytes=900_000_000))
+    cluster.advance(0.05)
+    cluster.heal()
+    assert code(cluster.until(answers.copy)) == 0
