@@ -485,7 +485,8 @@ class Recovery:
                 seqs=", ".join(ranges),
             )
         group.restored(state.position)
-        if done.has_erased or (is_rebuilt and state.erased_at):
+        if state.erased_at:
+            # the log may have the message even if the store never had it
             self._replica.erased()
         self.check()
 

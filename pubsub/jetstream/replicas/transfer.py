@@ -76,7 +76,6 @@ class Transfer:
     :param may_lose: called before messages are given up; it raises ``Interrupted`` to wait.
     :ivar lost: the messages that were given up.
     :ivar size: the bytes of the copied messages.
-    :ivar has_erased: whether a message was erased since the store had its position.
     """
 
     def __init__(
@@ -94,7 +93,6 @@ class Transfer:
         self._may_lose = may_lose
         self.lost = SequenceRanges()
         self.size = self._synced = self._erased = 0
-        self.has_erased = False
         #: no message in the store was erased by an entry up to this index
         self._erased_at: int = store.erased_at
         self._syncing: Deferred[object] | None = None
@@ -201,7 +199,6 @@ class Transfer:
         """Remove messages of a block. The source does not know which ones were erased."""
         erases = piece.erased_at > self._erased_at
         if erases and bitmap:
-            self.has_erased = True
             self._erased += bitmap.bit_count()
             # under a steady load, each new copy would meet as many removals as this one
             if self._erased > _MOST_ERASED and not self.size:

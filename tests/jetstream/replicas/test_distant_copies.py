@@ -147,7 +147,7 @@ def test_erasures_that_do_not_wait_keep_it_behind(
         returns_under(cluster, "erasures", storage="memory")
 
 
-@pytest.mark.parametrize("end", ["power_cut", "stop"])
+@pytest.mark.parametrize("end", ["power_cut", slow("stop")])
 def test_leader_that_ends_while_an_erasure_waits_completes_it(cluster: Cluster, end: str) -> None:
     def has_it() -> bool:
         return any(b"confidential" in file.durable for file in leader.disk.tree.values() if file)
@@ -164,6 +164,24 @@ def test_leader_that_ends_while_an_erasure_waits_completes_it(cluster: Cluster, 
     if end == "power_cut":
         leader.start()
         cluster.advance(1)
+    assert not has_it()
+
+
+def test_message_that_was_only_in_the_log_of_an_absent_replica_is_erased(cluster: Cluster) -> None:
+    def has_it() -> bool:
+        return any(b"confidential" in file.data for file in away.disk.tree.values() if file)
+
+    cluster.client().stream()
+    client = cluster.client(cluster.leader_of())
+    away = cluster.others(client.machine)[0]
+    client.begin("S.a", b"confidential")
+    cluster.until(has_it)
+    away.crash()
+    client.publish("S.a")
+    client.request("STREAM.MSG.DELETE.S", {"seq": 1})
+    cluster.advance(1)
+    away.start()
+    converge(cluster)
     assert not has_it()
 
 
