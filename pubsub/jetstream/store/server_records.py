@@ -168,7 +168,7 @@ _KINDS = {kind.prefix: kind for kind in OwnRecord}
 
 def is_built_in(store: IStreamStore) -> bool:
     """Whether a store is one of this package, and not a plugin's subclass of one."""
-    return type(store).__module__.startswith("pubsub.jetstream.store.")
+    return str(type(store).__module__).startswith("pubsub.jetstream.store.")
 
 
 def find_stored(store: IStreamStore, name: str) -> tuple[bytes, IConsumerStore] | None:

@@ -252,3 +252,31 @@ def test_ages_are_in_order_within_each_span() -> None:
         for span in spans:
             ages = [timeline.born(seq, store.time_of(seq), now) for seq in span if store.load(seq)]
             assert ages == sorted(ages)
+
+
+@pytest.mark.parametrize(
+    ("method", "test", "arguments"),
+    [
+        ("clock_watch.ClockWatch.add", test_pause_ends_by_the_corrected_clock, [-DAY]),
+        ("streams.scheduler.Scheduler.set_back", test_schedules_go_on, [True, DAY, "@every 2s"]),
+        (
+            "streams.timeline.Timeline.add",
+            test_messages_around_a_wrong_time_expire_neither_early_nor_late,
+            [{"max_age": 10 * SECOND}, "A: b", False, DAY],
+        ),
+    ],
+)
+def test_these_tests_notice_a_missing_part(
+    method: str, test: Any, arguments: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(f"pubsub.jetstream.{method}", lambda *_: None)
+    with pytest.raises(AssertionError):
+        test(*arguments)
+
+
+def test_without_the_wait_a_consumer_gets_expired_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(expiry.Expiry, "hold", lambda self: None)
+    with pytest.raises(AssertionError):
+        test_what_has_expired_during_a_stop_is_not_handed_out(
+            {"max_age": 10 * SECOND}, "A: b", 20, monkeypatch
+        )
