@@ -232,3 +232,19 @@ def test_entries_fill_a_long_and_wide_link() -> None:
         cluster.links(delay=0.04)
         answers = [client.begin("S.a", bytes(250_000)) for _ in range(48)]
         cluster.until(lambda: all(answers), 1)
+
+
+def test_requests_and_new_streams_avoid_a_server_that_is_heard_but_does_not_hear() -> None:
+    with Cluster(4) as cluster:
+        cluster.client().stream("S")
+        record, by_key = (
+            cluster["n1"].meta.catalog.find("A", "S"),
+            {m.meta.server: m for m in cluster},
+        )
+        (outsider,) = cluster.others(*(by_key[key] for key in record.wanted))
+        deaf, client = by_key[record.wanted[0]], cluster.client(outsider)
+        cluster.block(cluster.others(deaf), [deaf])
+        cluster.advance(4)
+        assert client.request("STREAM.INFO.S")["cluster"]["leader"] != deaf.name
+        for name in "VWXYZ":
+            client.stream(name, num_replicas=1)

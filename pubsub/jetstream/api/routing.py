@@ -314,7 +314,7 @@ class RequestRouter:
             candidates = []
         else:
             staying = [server for server in record.wanted if server in record.present]
-            others = sorted((*staying, *record.present, *record.wanted), key=meta.is_slow)
+            others = sorted((*staying, *record.present, *record.wanted), key=meta.is_impaired)
             candidates = [server for server in others if server != meta.server]
         return next(filter(meta.is_online, candidates), 0)
 
