@@ -103,6 +103,8 @@ class JetStreamAccount:
         self.server_name = server_name
         #: the name of this server's cluster if JetStream is clustered; else ``None``
         self.cluster: str | None = None
+        #: returns that name in any case; a leaf node without a cluster is one by itself
+        self.cluster_name: Callable[[], str] = str
         self.level: int = LEVEL
         #: requests to the API
         self.requests = 0

@@ -412,6 +412,7 @@ class JetStream:
             account.catalog = ShardedCatalog(account, self._shards, self._members)
         account.unserved = self.singles.of(name)
         account.namesakes = self.namesakes
+        account.cluster_name = lambda: self._server.server_info().get("cluster", "")
         account.create_service = self.create_service
         self.accounts[name] = account
         self._dispatchers[name] = Dispatcher(

@@ -230,7 +230,10 @@ def _full_info(
     request: ApiRequest, hosted: HostedStream, fields: Mapping[str, int], **details: Any
 ) -> dict[str, Any]:
     shown = describe_stream(hosted, **details)
-    cluster = shown.pop("cluster", {"leader": request.account.server_name})
+    cluster = shown.pop("cluster", None) or {
+        **omit_empty(name=request.account.cluster_name()),
+        "leader": request.account.server_name,
+    }
     state = shown.pop("state")
     alternates = request.account.catalog.alternates(hosted.stream.name, request.cluster)
     return {
