@@ -3,6 +3,7 @@
     python -m tests.oracle --minutes 20 --jobs 2
     python -m tests.oracle --seed 17
     python -m tests.oracle --servers 3 --minutes 20
+    python -m tests.oracle --way gateway --minutes 20
 
 NATS_SERVER is the path of a nats-server of the version that this server follows. Each finding is
 printed as a short history; ``steps.py`` explains its placeholders. The exit status is 1 after a
@@ -28,6 +29,7 @@ from pubsub._version import NATS_VERSION
 from tests.interop.conftest import version_of
 from tests.oracle.findings import explore, is_confirmed, shrink
 from tests.oracle.run import Programs
+from tests.oracle.ways import WAYS
 
 #: Seconds between two lines of progress.
 _PROGRESS = 30.0
@@ -48,6 +50,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--minutes", type=float, help="go on with the next seeds for this long")
     parser.add_argument("--jobs", type=int, default=1, help="histories at the same time")
     parser.add_argument("--servers", type=int, choices=(1, 3), default=1, help="on each side")
+    parser.add_argument("--way", choices=WAYS, default="direct", help="from clients to streams")
     parser.add_argument("--show", action="store_true", help="print all steps of each history")
     options = parser.parse_args(arguments)
     if options.jobs < 1:
@@ -70,7 +73,7 @@ class _Outcome(NamedTuple):
 
 
 def _examine(programs: Programs, seed: int, options: argparse.Namespace) -> _Outcome:
-    history = explore(programs, seed, servers=options.servers)
+    history = explore(programs, seed, servers=options.servers, way=options.way)
     verdict, lines = "same", [f"seed {seed}, {history}"] if options.show else []
     if (mismatch := history.mismatch) and is_confirmed(programs, history):
         verdict = "finding"

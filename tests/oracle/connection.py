@@ -37,6 +37,8 @@ class Connection:
         self.info = json.loads(self._lines.readline().removeprefix(b"INFO "))
         self._output: list[bytes] = []
         self._pings = 0
+        #: returns where to publish for a subject
+        self.address: Callable[[str], str] = str
         usual = {"verbose": False, "headers": True, "pedantic": False, "no_responders": True}
         self.write(f"CONNECT {json.dumps({**usual, **options})}")
 
@@ -46,7 +48,7 @@ class Connection:
 
     def publish(self, subject: str, reply: str, body: bytes, headers: Sequence[str] = ()) -> None:
         """Add a message to what :meth:`flush` sends."""
-        address = f"{subject} {reply}".rstrip()
+        address = f"{self.address(subject)} {reply}".rstrip()
         if headers:
             head = "\r\n".join(["NATS/1.0", *headers, "", ""]).encode()
             self.write(f"HPUB {address} {len(head)} {len(head) + len(body)}")

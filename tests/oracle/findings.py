@@ -54,10 +54,12 @@ class History(NamedTuple):
         return "\n".join(lines)
 
 
-def explore(programs: Programs, seed: int, length: int = 120, servers: int = 1) -> History:
+def explore(
+    programs: Programs, seed: int, length: int = 120, servers: int = 1, way: str = "direct"
+) -> History:
     """Generate and perform the history of a seed, up to its first mismatch."""
     chance = Random(seed)
-    setup = Setup.choose(chance, servers)
+    setup = Setup.choose(chance, servers, way)
     with running(programs, setup, _PATIENCE) as run:
         mismatch = next(filter(None, map(run.perform, generate(chance, run.view, length))), None)
         return History(setup, run.view.steps, mismatch or run.finish(), run.effects, run.ended)
@@ -108,7 +110,8 @@ def shrink(programs: Programs, history: History, seconds: float = 120.0) -> Hist
             attempt(history.setup, [*history.steps[:start], *history.steps[end:]])
             end = min(start, len(history.steps) - 1)
         size //= 2
-    for name in history.setup.unusual.keys() - {"servers"}:
+    needed = {"servers"} if history.setup.way == "direct" else {"servers", "accounts", "domain"}
+    for name in history.setup.unusual.keys() - needed:
         attempt(replace(history.setup, **{name: getattr(Setup(), name)}), history.steps)
     for number in [step.number for step in history.steps]:
         for simplify in simpler_steps(next((s for s in history.steps if s.number == number), None)):

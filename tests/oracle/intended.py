@@ -199,5 +199,7 @@ INTENDED = [
     Row(r"MAX_DELIVERIES .*",
         "a message is given up at the -NAK or the update, not at the next pull request",
         lambda d, s: d.theirs is MISSING and s.consumer and not s.step.until, diverges=True),
+    Row(r"ADVISORY .*\.client\.\w+", "the first worker knows only the account of another's client",
+        lambda d, s: d.ours is MISSING and s.view.setup.way == "worker"),
 ]
 # fmt: on

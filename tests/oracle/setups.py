@@ -8,13 +8,14 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from random import Random
 from typing import Any
 
 from pubsub.credentials.nkeys import KeyPair
 from tests.credentials.tokens import encode
+from tests.oracle.ways import WAYS, add_guests
 
 #: The limits of an account by their names in JWTs, or ``None`` for no JetStream. In a JWT, those
 #: with ``tiered`` are the tier of the streams' replicas.
@@ -58,11 +59,14 @@ class Setup:
     audited: bool = False
     #: the number of servers on each side, and of the replicas of each stream
     servers: int = 1
+    #: see :data:`tests.oracle.ways.WAYS`
+    way: str = "direct"
 
     @classmethod
-    def choose(cls, chance: Random, servers: int = 1) -> Setup:
+    def choose(cls, chance: Random, servers: int = 1, way: str = "direct") -> Setup:
+        servers = max(servers, WAYS[way].servers)
         backend = chance.choice(["file", "file", "sqlite" if servers == 1 else "file"])
-        return cls(
+        setup = cls(
             accounts=chance.choice(["none", "configured", "configured", "memory", "full"]),
             backend=backend,
             compiled=chance.random() < 0.6,
@@ -75,6 +79,11 @@ class Setup:
             audited=chance.random() < 0.1 and servers == 1,
             servers=servers,
         )
+        if way == "direct":
+            return setup
+        # Links and guests need users. Audits are told apart by the client's name, which they hide.
+        domain = "hub" if WAYS[way].has_domain else ""
+        return replace(setup, way=way, accounts="configured", domain=domain, audited=False)
 
     @property
     def has_operator(self) -> bool:
@@ -91,7 +100,7 @@ class Site:
     """The configuration and the credentials of one run, which both servers share."""
 
     def __init__(self, setup: Setup) -> None:
-        self.setup = setup
+        self.setup, self.way = setup, WAYS[setup.way]
         self.grants: dict[str, Grant] = {"A": {}, "B": {}}
         #: the current JWTs by account
         self.tokens: dict[str, str] = {}
@@ -156,6 +165,10 @@ class Site:
             f"backend: {setup.backend}" if ours else "",
             "}",
         ]
+        if name in self.way.others:
+            del lines[2:]
+        elif ours and self.way.has_workers:
+            lines.append("workers: 2")
         if setup.has_operator:
             full = f'{{ type: full, dir: "{directory / "accounts"}" }}'
             lines += [
@@ -166,6 +179,8 @@ class Site:
             ]
         elif setup.accounts == "configured":
             accounts = {name: self._configured(name) for name in ("A", "B", "SYS")}
+            if self.way.imports:
+                add_guests(accounts)
             lines += [f"accounts: {json.dumps(accounts, indent=1)}", "system_account: SYS"]
         return "\n".join([*lines, ""])
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.oracle.connection import Connection, Received
+from tests.oracle.connection import Connection, Received, await_interest
 from tests.oracle.servers import Servers
 from tests.oracle.setups import Site
 from tests.oracle.steps import API, Message, Step
@@ -19,6 +19,7 @@ from tests.oracle.symbols import Symbols, Timeline
 State = dict[str, dict[str, Any]]
 
 _DETAILS = b'{"deleted_details":true,"subjects_filter":">"}'
+_MARKER = "_MARKER"
 _EVENTS = ("ADVISORY.STREAM.>", "ADVISORY.CONSUMER.>", "METRIC.>")
 
 
@@ -41,6 +42,8 @@ class Side:
         self._ours = ours
         self._clients: dict[str, Connection] = {}
         self._observers: dict[str, Connection] = {}
+        #: by account and server: the other ends of the way
+        self._ends: dict[tuple[str, int], Connection] = {}
         #: the names of the streams of each account that was used, as last seen
         self._streams: dict[str, list[str]] = {}
         #: the accounts with a stream that does not acknowledge messages
@@ -48,7 +51,7 @@ class Side:
         self.servers = Servers(command, directory, site, ours=ours)
 
     def disconnect(self) -> None:
-        for connections in (self._clients, self._observers):
+        for connections in (self._clients, self._observers, self._ends):
             while connections:
                 connections.popitem()[1].close()
         self.subscriptions.clear()
@@ -95,6 +98,7 @@ class Side:
         client.write("SUB backup chunks")
         (message,) = step.messages
         answer = json.loads(self._ask(step, message.subject, message.body.encode()).payload)
+        self._settle(step.account)
         chunks = []
         while "error" not in answer and (chunk := client.take("chunks")).payload:
             chunks.append(chunk.payload)
@@ -111,6 +115,7 @@ class Side:
         snapshot, chunks = self.backups[step.account, step.argument]
         body = json.dumps({"config": snapshot["config"], "state": snapshot["state"]}).encode()
         answer = json.loads(self._ask(step, f"{API}STREAM.RESTORE.{step.argument}", body).payload)
+        self._settle(step.account)
         for chunk in () if "error" in answer else [*chunks, b""]:
             if self._ask(step, answer["deliver_subject"], chunk).payload:
                 break
@@ -161,8 +166,8 @@ class Side:
 
     def observe(self) -> State:
         """Return the state of all accounts that were used, and collect the messages until then."""
-        for client in self._clients.values():
-            client.ping()
+        for account in self._clients:
+            self._settle(account)
         state = {account: self._observe(account) for account in self._streams}
         self._silent = {
             account
@@ -170,11 +175,24 @@ class Side:
             if any(stream["config"].get("no_ack") for stream in streams.values())
         }
         for account, client in self._clients.items():
-            client.ping()
+            self._settle(account)
             for message in client.received:
                 self._collect(account, message)
             client.received.clear()
         return state
+
+    def _settle(self, account: str) -> None:
+        """Wait for the messages and subscriptions that are under way, from and to a client."""
+        client = self._clients[account]
+        client.ping()
+        if self._site.setup.way == "direct" or account == "SYS":
+            return
+        for number, home in enumerate(self.servers.homes):
+            if (account, number) not in self._ends:
+                self._ends[account, number] = home.connect(self._site.credentials(account))
+            await_interest(client, self._ends[account, number], _MARKER)
+            await_interest(self._ends[account, number], client, _MARKER)
+        client.received[:] = [each for each in client.received if not each.sid.startswith(_MARKER)]
 
     def _observe(self, account: str) -> dict[str, Any]:
         observer, names = self._observer(account), self._streams[account]
@@ -232,6 +250,7 @@ class Side:
                 for place, subject in enumerate([*_EVENTS, *audit]):
                     client.write(f"SUB $JS.EVENT.{subject} events:{place}")
                 client.write("SUB again.> republished")
+                self._settle(account)
         return self._clients[account]
 
     def _observer(self, account: str) -> Connection:
@@ -241,7 +260,13 @@ class Side:
         return self._observers[account]
 
     def _connect(self, account: str, name: str) -> Connection:
-        return Connection(self.servers.port, {"name": name, **self._site.credentials(account)})
+        site = self._site
+        if name != "client" or account == "SYS":
+            return self.servers.homes[0].connect({"name": name, **site.credentials(account)})
+        options = {"name": name, **site.credentials(site.way.user(account))}
+        client = self.servers.entry.connect(options, worker=1)
+        client.address = site.way.address
+        return client
 
     def _fill(self, account: str, message: Message) -> Message:
         subject, body, *headers = (

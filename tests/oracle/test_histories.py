@@ -16,6 +16,7 @@ from tests.oracle.findings import explore, is_confirmed, repeat, shrink
 from tests.oracle.run import Programs
 from tests.oracle.setups import Setup
 from tests.oracle.steps import HOUR, SECOND, Message, Step, Until, api, request, send
+from tests.oracle.ways import WAYS
 from tests.thorough import rounds
 
 __all__ = ["followed_server"]
@@ -43,6 +44,19 @@ def test_three_servers_answer_as_three_of_nats_server(followed_server: str, seed
     history = explore(programs, seed, length=rounds(40, 120), servers=3)
     if history.mismatch and is_confirmed(programs, history):
         pytest.fail(f"seed {seed}, {history}", pytrace=False)
+    assert history.steps
+
+
+@pytest.mark.slow
+@pytest.mark.time_limit(600)
+@pytest.mark.parametrize("way", [*WAYS][1:])
+def test_each_way_answers_as_with_nats_server(followed_server: str, way: str) -> None:
+    if WAYS[way].servers > 1 and (missing := library.missing()) is not None:
+        pytest.skip(missing)
+    programs = Programs([followed_server])
+    history = explore(programs, 1, length=60, way=way)
+    if history.mismatch and is_confirmed(programs, history):
+        pytest.fail(str(history), pytrace=False)
     assert history.steps
 
 

@@ -32,7 +32,8 @@ _LOST_BY_NATS_SERVER = {
     ("from-leaf-behind-gateway", "republishing_direct_gets_and_advisories"),
     # the answer to a new subscription crosses the gateway in the importing account
     ("import-behind-gateway", "flow_control_mirrors_and_sources"),
-    ("import-behind-gateway", "backup_and_restore"),
+    # it takes the header about the requester for a part of each chunk
+    *((name, "backup_and_restore") for name, way in WAYS.items() if way.account == "B"),
 }
 #: Seconds between two looks at all consumers.
 _POLL = 0.5
