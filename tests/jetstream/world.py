@@ -138,6 +138,7 @@ class World:
     """
 
     server_name = "test"
+    server_info = dict
     #: seconds by which the time of day is wrong
     skew = 0.0
     system_account = "SYS"
