@@ -1,0 +1,115 @@
+"""The Python calls of all servers for one operation, if only one is under way.
+
+With a single message in each commit or pull, these fixed costs decide the speed. Unlike a duration,
+their number is the same in each run. ``pytest -s`` shows it.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections import Counter
+from collections.abc import Callable, Sequence
+from types import FrameType
+
+import pytest
+
+import pubsub
+from pubsub.jetstream.extensions import COMPILED
+from tests.jetstream.world import Received
+from tests.simulation.cluster import Cluster
+
+pytestmark = pytest.mark.skipif(not COMPILED, reason="needs the compiled modules")
+
+_PACKAGE = os.path.dirname(pubsub.__file__) + os.sep
+#: These are calls only before Python 3.12.
+_INLINED = {"<listcomp>", "<dictcomp>", "<setcomp>"}
+_ROUNDS = 50
+
+
+class Application:
+    """A client of the leader that waits for each answer."""
+
+    def __init__(self, cluster: Cluster, replicas: int) -> None:
+        self._cluster = cluster
+        cluster.client().stream(num_replicas=replicas, allow_direct=True)
+        self._client = cluster.client(cluster.leader_of("S"))
+        self._client.consumer()
+        self._answers = self._client.listen("inbox")
+        self._published = 0
+        cluster.advance(1)
+
+    def _ask(self, subject: str, payload: bytes = b"", headers: Sequence[str] = ()) -> Received:
+        self._client.connection.publish(subject, payload, headers, "inbox")
+        answer: Received = self._cluster.until(lambda: self._answers).pop()
+        return answer
+
+    def _pull(self) -> str:
+        message = self._ask("$JS.API.CONSUMER.MSG.NEXT.S.c", b'{"batch":1,"expires":5000000000}')
+        assert message.payload == b"data"
+        return message.reply
+
+    def publish_with_id(self) -> None:
+        self._published += 1
+        answer = self._ask("S.a", b"data", [f"Nats-Msg-Id: {self._published}"])
+        assert answer.json["seq"] == self._published
+
+    def pull_and_ack(self) -> None:
+        self._client.connection.publish(self._pull(), b"+ACK")
+
+    def pull_and_confirmed_ack(self) -> None:
+        assert not self._ask(self._pull(), b"+ACK").headers
+
+    def get(self) -> None:
+        assert self._ask("$JS.API.DIRECT.GET.S.S.a").payload == b"data"
+
+
+def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]:
+    """The calls in ``_ROUNDS`` operations, by file and function.
+
+    A call of a library, the reactor or the disk counts as one, whatever its version does.
+    """
+    calls: Counter[str] = Counter()
+
+    def count(frame: FrameType, event: str, _: object) -> None:
+        if event == "call" and cluster.scheduler.running and frame.f_back is not None:
+            code, caller = frame.f_code, frame.f_back.f_code
+            is_ours = any(each.co_filename.startswith(_PACKAGE) for each in (code, caller))
+            if is_ours and code.co_name not in _INLINED:
+                calls[f"{code.co_filename.removeprefix(_PACKAGE)}:{code.co_name}"] += 1
+
+    before = sys.getprofile()
+    sys.setprofile(count)
+    try:
+        for _ in range(_ROUNDS):
+            operation()
+    finally:
+        sys.setprofile(before)
+    return calls
+
+
+#: The most calls with one replica and with three: a tenth above the counts. A gain lowers them.
+_MOST = {
+    "publish_with_id": {1: 170, 3: 699},
+    "pull_and_ack": {1: 159, 3: 167},
+    "pull_and_confirmed_ack": {1: 272, 3: 818},
+    "get": {1: 38, 3: 264},
+}
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_everyday_operations_take_few_python_calls(replicas: int) -> None:
+    with Cluster(replicas) as cluster:
+        application = Application(cluster, replicas)
+        for _ in range(_ROUNDS + 1):
+            application.publish_with_id()
+        for name, most in _MOST.items():
+            operation = getattr(application, name)
+            cluster.advance(0.1)
+            # the first one fills caches
+            operation()
+            calls = count_calls(cluster, operation)
+            each = calls.total() / _ROUNDS
+            sys.stdout.write(f"\n{name}, {replicas} replicas: {each:.0f} calls")
+            # the lower bound notices a count that misses the servers
+            assert most[replicas] / 2 < each <= most[replicas], (name, calls.most_common(40))
