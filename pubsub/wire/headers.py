@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from functools import lru_cache
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -112,9 +113,13 @@ def get_headers(block: bytes, prefix: bytes) -> dict[bytes, bytes]:
     return found
 
 
+@lru_cache(maxsize=16)
+def _pattern_of(key: bytes) -> re.Pattern[bytes]:
+    return re.compile(rb"(?s)\r\n%b:(.*?)(?:\r\n|\Z)" % re.escape(key))
+
+
 def get_of_each(blocks: Iterable[bytes], key: bytes) -> tuple[list[bool], list[bytes]]:
     """Return whether each block has a header, and the results of :func:`get_header` for those that
     do. There is no Python code for each block."""
-    header = re.compile(rb"(?s)\r\n%b:(.*?)(?:\r\n|\Z)" % re.escape(key))
-    found = [*map(header.search, blocks)]
+    found = [*map(_pattern_of(key).search, blocks)]
     return [*map(bool, found)], [*map(bytes.strip, map(itemgetter(1), filter(None, found)))]
