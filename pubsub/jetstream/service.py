@@ -69,6 +69,7 @@ class JetStream:
         streams.
     :ivar is_addressed: whether a request from a link's handler is for this server's JetStream.
     :ivar database: identifies the database that this server shares with others, if it has one.
+    :ivar has_peers: whether the server takes routes or gateways.
     :ivar stores: the same as the argument.
     :ivar directory: the directory of ``storage: file``, for monitoring pages.
     :ivar flush: tells when other servers know the subscriptions of this one.
@@ -100,6 +101,7 @@ class JetStream:
         self.directory = ""
         self.is_addressed: Callable[[object], bool] = lambda requester: True
         self.database = ""
+        self.has_peers = False
         self.create_service: CreateService = lambda account, hosted: None
         self.flush: LinkFlush | None = None
         self._is_silent = False
@@ -176,6 +178,7 @@ class JetStream:
     def _start(self, cluster: ClusteredJetStream) -> None:
         assert self._purge is not None, "a cluster has a system account"
         self._purge.cluster = cluster
+        self.account_changed(self._server.system_account)
         cluster.keep_silent(self._is_silent)
         cluster.homes.start()
 
@@ -441,6 +444,10 @@ class JetStream:
         """Whether an account without JetStream is told so. Clients of one that imports
         ``$JS.API.INFO`` take "no responders" to mean that they may skip a request."""
         if self._is_silent:
+            return False
+        if name == self._server.system_account and self.has_peers and self.cluster is None:
+            # Other servers import requests into it, which only a cluster takes from there. Their
+            # clients need "no responders" while their account is unknown here.
             return False
         imported = self._server.accounts.imported_services(name)
         return not any(is_subset(b"$JS.API.INFO", pattern) for pattern in imported)

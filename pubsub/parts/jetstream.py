@@ -262,6 +262,7 @@ class Streams(_JetStreamPart):
         service = create_jetstream(
             options.jetstream, self._access, self._hook, shared, flags, shards
         )
+        service.has_peers = _is_clustered(options)
         service.is_addressed = self._is_addressed
         service.create_service = self._create_service
         service.database = self._database() or ""
