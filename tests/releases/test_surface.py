@@ -94,7 +94,9 @@ def test_interfaces_of_plugins_require_no_new_member() -> None:
         for name, interface in vars(module).items():
             key = f"{module.__name__.removeprefix('pubsub.')}:{name}"
             first = next((recorded(each) for each in RELEASES if key in recorded(each)), None)
-            if first and isinstance(interface, InterfaceClass) and name not in PROVIDED:
+            # each member of the extras is optional: ``pubsub.router.adapters`` stands in for it
+            is_required = name not in PROVIDED and not name.endswith("Extras")
+            if first and isinstance(interface, InterfaceClass) and is_required:
                 members = (f"{key}.{member}" for member in interface.names(all=True))
                 grown += [member for member in members if member not in first]
     assert grown == []
