@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -19,6 +20,7 @@ from tests.simulation.trials import Trial
 pytestmark = needs_engine
 
 _RAFT, _STREAMS = "/store/pubsub/raft", "/store/pubsub/streams"
+_slow = partial(pytest.param, marks=pytest.mark.slow)
 
 
 def _lead(cluster: Cluster, machine: Machine) -> None:
@@ -64,7 +66,7 @@ def _publish_for(cluster: Cluster, machine: Machine, seconds: int) -> list[Any]:
     [
         (math.inf, "", "the disk hangs: a sync of the Raft log"),
         (math.inf, _STREAMS, "the disk hangs: a sync of streams"),
-        pytest.param(2.0, _RAFT, "the disk is slow", marks=pytest.mark.slow),
+        _slow(2.0, _RAFT, "the disk is slow"),
         (0.15, "", "the disk is slow"),
     ],
 )
@@ -107,7 +109,7 @@ def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
         _lead(cluster, bad)
 
 
-@pytest.mark.parametrize("seconds", [0.3, 6.0])
+@pytest.mark.parametrize("seconds", [_slow(0.3), 6.0])
 def test_equally_slow_disks_move_no_leader(seconds: float) -> None:
     with Cluster(3) as cluster:
         trial = Trial(cluster, Random(1), 0)
@@ -117,6 +119,21 @@ def test_equally_slow_disks_move_no_leader(seconds: float) -> None:
         trial.mend()
         trial.require_calm()
         assert not _logged(cluster, "hands over its")
+
+
+def test_servers_with_equally_slow_disks_elect_a_leader_at_the_first_attempt() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream("S")
+        leader = cluster.leader_of("S")
+        for number, machine in enumerate(cluster):
+            machine.slow_syncs(1 + number / 5)
+        cluster.client(leader).publish("S.a")
+        cluster.advance(3)
+        (replica,) = cluster.others(leader)[0].server.jetstream.cluster.homes.replicas()
+        term = replica.group.term
+        leader.crash()
+        cluster.until(cluster.serving, 10)
+        assert replica.group.term == term + 1
 
 
 @pytest.mark.parametrize("loses_a_follower_first", [False, True])
@@ -134,7 +151,7 @@ def test_a_slow_server_still_serves_in_a_quorum_that_needs_it(loses_a_follower_f
         assert "seq" in cluster.client(slow, "B").publish("PROBE.a")
 
 
-@pytest.mark.parametrize("under", [_RAFT, _STREAMS])
+@pytest.mark.parametrize("under", [_slow(_RAFT), _STREAMS])
 def test_a_follower_whose_disk_hangs_takes_a_bounded_number_of_entries(
     under: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -155,7 +172,7 @@ def test_a_follower_whose_disk_hangs_takes_a_bounded_number_of_entries(
         assert {each.name: each.store.last_seq for each in replicas}["PROBE"] == 101
 
 
-@pytest.mark.parametrize(("servers", "tells"), [(1, True), (1, False), (3, True)])
+@pytest.mark.parametrize(("servers", "tells"), [(1, True), (1, False), _slow(3, True)])
 def test_a_hanging_sync_of_a_stream_without_replicas_is_reported(servers: int, tells: bool) -> None:
     """:param tells: false for a store like that of a plugin, which does not tell its progress."""
     with Cluster(servers) as cluster:
@@ -185,9 +202,9 @@ def test_a_hanging_sync_of_a_stream_without_replicas_is_reported(servers: int, t
     ("bulk", "rate", "longest"),
     [
         ("upload", 2_500_000, 1.5),
-        ("upload", 100_000, 6),
+        _slow("upload", 100_000, 6),
         ("large_message", 1_500_000, 1.5),
-        ("large_message", 100_000, 6),
+        _slow("large_message", 100_000, 6),
         ("core_traffic", 1_000_000, 6),
     ],
 )
@@ -199,6 +216,7 @@ def test_bulk_data_on_narrow_links_causes_no_election(bulk: str, rate: int, long
         assert trial.require_calm() < longest
 
 
+@pytest.mark.slow
 def test_copying_a_stream_over_narrow_links_causes_no_election() -> None:
     with Cluster(3) as cluster:
         trial, client = Trial(cluster, Random(1), 0), cluster.client()

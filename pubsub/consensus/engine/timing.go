@@ -34,6 +34,8 @@ const (
 	quickCampaigns = 3
 	// Waiting times are doubled at most this often when elections or leaders keep failing.
 	mostDoublings = 2
+	// A replica with a slow disk waits for votes at most this many times as long as for a leader.
+	slowVotes = 8
 )
 
 type timers struct {
@@ -60,6 +62,8 @@ type timers struct {
 	// last leader, and its id.
 	countdown, campaigns int
 	ledTerm, lost        uint64
+	// the ticks for which its vote has waited for the disk, since its last campaign or leader
+	voteTicks int
 }
 
 func (h *host) tick() {
@@ -167,10 +171,18 @@ func (g *group) tick() {
 		g.tickFollower()
 	case len(g.held) == 0:
 		// A slow disk must not make a replica overtake its own vote.
-		if g.countdown--; g.countdown <= 0 && g.countdown+g.quorumDelay() <= 0 {
+		if g.countdown--; g.countdown <= 0 && g.countdown+g.quorumDelay()+g.diskDelay() <= 0 {
 			g.campaign()
 		}
+	case g.term() > g.ledTerm:
+		g.voteTicks++
 	}
+}
+
+// diskDelay is the ticks by which slow disks delay an election. The other votes may take longer than
+// this replica's own, and wait behind another sync.
+func (g *group) diskDelay() int {
+	return min(3*max(g.voteTicks-1, 0), slowVotes*g.host.election)
 }
 
 // quorumDelay is the ticks by which busy links delay the answers to this replica's campaign.
@@ -296,6 +308,7 @@ func (g *group) roleChanged(before uint64, state raft.StateType) {
 	g.wake()
 	if g.leader != 0 {
 		g.quiet, g.reign, g.campaigns, g.ledTerm, g.lost = 0, 0, 0, g.term(), 0
+		g.voteTicks = 0
 	} else if before != 0 || state == raft.StateCandidate {
 		g.postpone()
 	}
@@ -344,6 +357,7 @@ func (g *group) loseLeader(empty int) {
 // had their time: it may have the longest log, which it passes on before it hands over.
 func (g *group) campaign() {
 	g.campaigns++
+	g.voteTicks = 0
 	g.postpone()
 	g.notify(noticePresent)
 	willing := g.stated == fit && (!g.isSlow() || len(g.store.members.Voters) == 1)

@@ -247,7 +247,7 @@ class MetaGroup:
 
     def is_impaired(self, server: int) -> bool:
         """Whether a server is slow, or frames do not pass both ways although it may be online."""
-        return self.is_slow(server) or (self.host is not None and self.host.silence(server) is None)
+        return self.is_slow(server) or not self.is_in_reach(server)
 
     def name_of(self, server: int) -> str:
         """The name of a server; ``""`` if it is no member."""
@@ -400,7 +400,7 @@ class MetaGroup:
             most, used = server.max_memory, report.memory
         available = UNLIMITED if most < 0 else most - max(used, reserved)
         is_online = self.is_in_reach(key) and not report.is_leaving
-        return Candidate(server, is_online, available, streams, replicated, self.is_impaired(key))
+        return Candidate(server, is_online, available, streams, replicated, report.is_slow)
 
     def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:
         """Return the record with another wanted server in the place of one.

@@ -42,8 +42,8 @@ class Candidate(NamedTuple):
     available: int
     streams: int
     replicated: int
-    #: whether its disk is slow, or it does not hear this server
-    is_impaired: bool = False
+    #: whether its disk hangs, or is far slower than the others
+    is_slow: bool = False
 
 
 def choose_servers(
@@ -139,7 +139,7 @@ class _Choice:
 
     def _best(self, candidates: Sequence[Candidate]) -> Candidate:
         present = [each for each in candidates if each.is_online] or candidates
-        present = [each for each in present if not each.is_impaired] or present
+        present = [each for each in present if not each.is_slow] or present
         if self._is_replicated:
             fewest = min(each.replicated for each in present)
             present = [each for each in present if each.replicated == fewest]

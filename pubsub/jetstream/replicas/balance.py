@@ -51,6 +51,8 @@ _AGAIN = 300.0
 _UNANSWERED = 600.0
 #: The most streams that one check looks at. The next one goes on behind them.
 _LOOKS = 32
+#: Microseconds of a sync with which a hand-over would stop a stream for a second.
+_LONG_SYNC = 250_000
 
 
 class LeaderBalance:
@@ -117,6 +119,7 @@ class LeaderBalance:
             key: report.leaders
             for key, report in meta.reports.items()
             if report.balances and not (report.is_leaving or report.is_slow)
+            if report.sync_micros < _LONG_SYNC
             if key in servers and servers[key].cluster == meta.cluster and meta.is_in_reach(key)
         }
         return counts if meta.server in counts else {}
