@@ -163,6 +163,8 @@ class Site:
             f"domain: {setup.domain}" if setup.domain else "",
             f'key: "{"0123456789abcdef" * 2}"' if setup.encrypted else "",
             f"backend: {setup.backend}" if ours else "",
+            # leaders change only with a step, as those of nats-server do
+            "balance_leaders: false" if ours else "",
             "}",
         ]
         if name in self.way.others:

@@ -120,6 +120,9 @@ def running(
                 "store_dir": str(directory / name / "store"),
                 "domain": "hub" if "cluster" in links else name,
             }
+            if command == OWN_COMMAND:
+                # a hand-over would end waiting requests, and change the way
+                config["jetstream"]["balance_leaders"] = False
             has_workers = name == "solo" and command == OWN_COMMAND
             config |= {"workers": 2} if has_workers else {}
             text = json.dumps(config, indent=1)
