@@ -24,7 +24,9 @@ pytestmark = pytest.mark.skipif(not COMPILED, reason="needs the compiled modules
 _PACKAGE = os.path.dirname(pubsub.__file__) + os.sep
 #: These are calls only before Python 3.12.
 _INLINED = {"<listcomp>", "<dictcomp>", "<setcomp>"}
-_ROUNDS = 50
+_ROUNDS = 20
+#: The lowest of so many counts is taken: one may include periodic work, or fill caches.
+_ATTEMPTS = 3
 
 
 class Application:
@@ -101,14 +103,13 @@ _MOST = {
 def test_everyday_operations_take_few_python_calls(replicas: int) -> None:
     with Cluster(replicas) as cluster:
         application = Application(cluster, replicas)
-        for _ in range(_ROUNDS + 1):
+        for _ in range(_ROUNDS * _ATTEMPTS):
             application.publish_with_id()
         for name, most in _MOST.items():
             operation = getattr(application, name)
             cluster.advance(0.1)
-            # the first one fills caches
-            operation()
-            calls = count_calls(cluster, operation)
+            counts = [count_calls(cluster, operation) for _ in range(_ATTEMPTS)]
+            calls = min(counts, key=Counter.total)
             each = calls.total() / _ROUNDS
             sys.stdout.write(f"\n{name}, {replicas} replicas: {each:.0f} calls")
             # the lower bound notices a count that misses the servers
