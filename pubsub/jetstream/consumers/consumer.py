@@ -136,7 +136,9 @@ class Consumer:
         #: whether the end of the pause has to be announced
         self._was_paused = self.sender.is_paused
         self._timer: IDelayedCall | None = None
-        self._due = _NEVER
+        #: When there is something to do, and the time for which the timer was set. That may be
+        #: earlier: most deadlines end with an acknowledgement, which leaves the timer alone.
+        self._due = self._rings = _NEVER
         #: whether the stream assumes that a client waits for new messages
         self._waits = True
         stream.add_reader(name, self, listed=not config.direct, filters=config.filters)
@@ -195,23 +197,26 @@ class Consumer:
         for time in times:
             if time is not None and time < due:
                 due = time
-        if due != self._due:
-            self._set_timer(due, now)
+        self._due = due
+        if due < self._rings:
+            self._set_timer(now)
 
-    def _set_timer(self, due: float, now: float) -> None:
-        timer, seconds = self._timer, min(max(0.0, due - now), _FARTHEST)
-        is_later, self._due = self._due < due < _NEVER, due
-        if timer is not None and is_later:
-            # This leaves the reactor's heap alone. For an earlier time, it would search all of it.
-            timer.reset(seconds)
-            return
-        if timer is not None:
-            timer.cancel()
-        self._timer = None if due == _NEVER else self._stream.clock.callLater(seconds, self._ring)
+    def _set_timer(self, now: float) -> None:
+        if self._timer is not None:
+            # ``reset`` to an earlier time would search all of the reactor's heap
+            self._timer.cancel()
+        self._rings = self._due
+        seconds = min(max(0.0, self._due - now), _FARTHEST)
+        self._timer = self._stream.clock.callLater(seconds, self._ring)
 
     def _ring(self) -> None:
-        self._timer, self._due = None, _NEVER
-        self._stream.account.slices.call(self._tick)
+        now = self._seconds()
+        is_due = self._due <= max(self._rings, now)
+        self._timer, self._rings = None, _NEVER
+        if is_due:
+            self._stream.account.slices.call(self._tick)
+        elif self._due < _NEVER:
+            self._set_timer(now)
 
     def _tick(self) -> None:
         if self._closed:
@@ -301,7 +306,10 @@ class Consumer:
             if ack.kind != AckKind.UNKNOWN:
                 self._stream.commits.changed()
             self._stream.commits.after_takeover(partial(self._outlet.publish, reply, b""))
-        self.wake()
+        if ack.is_final:
+            self._after_acks()
+        else:
+            self.wake()
 
     def _act(self, delivery: Delivery, ack: Ack, reply: bytes) -> None:
         seq = delivery.stream_seq
@@ -399,7 +407,18 @@ class Consumer:
         if confirmations:
             self._stream.commits.changed()
             self._stream.commits.after_takeover(partial(confirmations.send_all, b""))
-        self.wake()
+        self._after_acks()
+
+    def _after_acks(self) -> None:
+        """Go on after acknowledgements that have set no new deadline."""
+        if self.config.inactive_threshold or not self.sender.is_idle:
+            self.wake()
+            return
+        self._removed.update(self.sender.cursor)
+        # this drops the deadlines that have ended: the timer would find too many for one turn
+        self._progress.next_deadline()
+        if self._stream.replication is not None:
+            self._activity.update(self.sender.last_delivered, self._last_acked)
 
     # pull requests
 

@@ -145,6 +145,11 @@ class Sender:
         until = self._config.pause_until
         return until > 0 and until > self._stream.now()
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether :meth:`deliver` may be called, but no acknowledgement can give it work."""
+        return self.push is None and self.keys is None and not (self.is_busy or self.pulls)
+
     def wait_for_answer(self) -> None:
         """Deliver nothing until the current request about the stream has its answer. So the client
         gets the answer before the effects of its request, which are durable by then."""

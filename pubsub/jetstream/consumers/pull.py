@@ -206,7 +206,7 @@ class PullRequests:
                 raise Refused(423, "Nats-Pin-Id mismatch")
 
     def _check_room(self, body: PullBody, pending: int) -> None:
-        if len(self._waiting) >= self.config.max_waiting > 0:
+        if self._waiting.count >= self.config.max_waiting > 0:
             self.sweep()
         if body.no_wait:
             if not pending and body.expires <= 0:
@@ -215,7 +215,7 @@ class PullRequests:
             if 0 < pending < self._waiting.wanted:
                 self.last_active = self._seconds()
                 raise Refused(408, "Requests Pending")
-        if len(self._waiting) >= self.config.max_waiting > 0:
+        if self._waiting.count >= self.config.max_waiting > 0:
             # a client with heartbeats notices that they are missing; an error would only make it
             # send the next request at once
             silent = body.idle_heartbeat > 0

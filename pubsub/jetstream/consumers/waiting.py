@@ -122,11 +122,14 @@ class _Line:
 class WaitingPulls:
     """The requests of one consumer, in the order in which they are served.
 
+    Most requests find no other one, and a message that is ready. So such a request gets its places
+    in the lines and among the times only when something asks for those.
+
     :ivar count: their number.
     :ivar wanted: the number of messages that they can still get.
     """
 
-    __slots__ = ("_checked", "_ranks", "_satisfied", "_times", "count", "wanted")
+    __slots__ = ("_checked", "_ranks", "_satisfied", "_times", "_unplaced", "count", "wanted")
 
     def __init__(self) -> None:
         #: all requests, in the order of :meth:`least_checked`
@@ -136,6 +139,8 @@ class WaitingPulls:
         #: sorted; a heartbeat may have been postponed since its entry was made
         self._times: list[_Planned] = []
         self._satisfied = _Line()
+        #: the only request, while it is in none of ``_checked``, ``_ranks`` and ``_times``
+        self._unplaced: WaitingPull | None = None
         self.count = self.wanted = 0
 
     def __len__(self) -> int:
@@ -143,13 +148,22 @@ class WaitingPulls:
 
     def add(self, pull: WaitingPull, rank: int) -> None:
         """Add a request after those with the same or a lower rank."""
-        pull.owner, pull.in_checked = self, self._checked.append(pull)
+        pull.owner, pull.rank = self, rank
+        if self._unplaced:
+            self._place(self._unplaced)
+        if self.count:
+            self._place(pull)
+        else:
+            self._unplaced = pull
         self.count += 1
         self.wanted += pull.left
-        self._append(pull, rank)
-        self._plan(pull)
         if pull.body.no_wait and not pull.expires:
             pull.in_satisfied = self._satisfied.append(pull)
+
+    def _place(self, pull: WaitingPull) -> None:
+        self._unplaced, pull.in_checked = None, self._checked.append(pull)
+        self._append(pull, pull.rank)
+        self._plan(pull)
 
     def _append(self, pull: WaitingPull, rank: int) -> None:
         if rank not in self._ranks:
@@ -164,24 +178,31 @@ class WaitingPulls:
         if pull.owner is not self:
             return False
         pull.owner = None
-        self._checked.remove(pull.in_checked)
-        self._ranks[pull.rank].remove(pull.in_rank)
+        if pull is self._unplaced:
+            self._unplaced = None
+        else:
+            self._checked.remove(pull.in_checked)
+            self._ranks[pull.rank].remove(pull.in_rank)
+            self._cancel(pull)
         if pull.in_satisfied:
             self._satisfied.remove(pull.in_satisfied)
         self.count -= 1
         self.wanted -= pull.left
-        self._cancel(pull)
         return True
 
     # order
 
     def first(self, most: int) -> list[WaitingPull]:
-        """The requests that are served next."""
+        """The requests that are served next; ``most`` is at least 1."""
+        if self._unplaced:
+            return [self._unplaced]
         return [*islice(chain.from_iterable(self._ranks.values()), most)]
 
     def move_back(self, pull: WaitingPull, rank: int) -> None:
         """Move a request behind those with the same or a lower rank, if it is still there."""
-        if pull.owner is self and (self.count > 1 or rank != pull.rank):
+        if pull is self._unplaced:
+            pull.rank = rank
+        elif pull.owner is self and (self.count > 1 or rank != pull.rank):
             self._ranks[pull.rank].remove(pull.in_rank)
             self._append(pull, rank)
 
@@ -203,6 +224,8 @@ class WaitingPulls:
 
     def least_checked(self, most: int) -> list[WaitingPull]:
         """Return some requests; further calls return the others."""
+        if self._unplaced:
+            self._place(self._unplaced)
         found = [*islice(self._checked, most)]
         if self.count > most:
             for pull in found:
@@ -224,6 +247,8 @@ class WaitingPulls:
 
     def next_time(self) -> float | None:
         """When the next request expires or gets a heartbeat, or earlier; ``None`` for never."""
+        if self._unplaced:
+            self._place(self._unplaced)
         times = self._times
         for _ in range(_MOST_POSTPONED):
             if not times:
@@ -237,4 +262,6 @@ class WaitingPulls:
 
     def overdue(self, now: float, most: int) -> list[WaitingPull]:
         """Requests whose time had come when they were planned last, the earliest first."""
+        if self._unplaced:
+            self._place(self._unplaced)
         return [pull for time, _, pull in self._times[:most] if time <= now]

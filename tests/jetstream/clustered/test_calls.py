@@ -92,9 +92,9 @@ def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]
 
 #: The most calls with one replica and with three: a tenth above the counts. A gain lowers them.
 _MOST = {
-    "publish_with_id": {1: 170, 3: 699},
-    "pull_and_ack": {1: 159, 3: 167},
-    "pull_and_confirmed_ack": {1: 272, 3: 818},
+    "publish_with_id": {1: 170, 3: 695},
+    "pull_and_ack": {1: 127, 3: 135},
+    "pull_and_confirmed_ack": {1: 241, 3: 786},
     "get": {1: 38, 3: 264},
 }
 

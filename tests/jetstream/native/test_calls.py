@@ -125,3 +125,24 @@ def test_single_deliveries_keep_their_timers(world: World, client: Client) -> No
         timers.append({*world.clock.getDelayedCalls()})
     assert timers[0] == timers[-1]
     assert len(client.replies()) == _PENDING + 5
+
+
+def test_a_worker_that_acknowledges_each_message_needs_no_new_timers(world: World) -> None:
+    """The timer of the first message stays, and does not make a later one due early."""
+    client = Client(world)
+    client.subscribe("in")
+    client.link.feed(b"PUB S.a 0\r\n\r\n" * 4)
+    timers = set()
+    for _ in range(3):
+        client.pull("in", batch=1)
+        world.advance(100)
+        timers |= {*world.clock.getDelayedCalls()}
+        client.link.feed(f"PUB {client.replies()[-1]} 0\r\n\r\n".encode())
+        world.advance()
+    assert not any(each.cancelled for each in timers)
+    client.pull("in", batch=2)
+    world.advance()
+    world.advance(3590)
+    assert len(client.replies()) == 4
+    world.advance(20)
+    assert len(client.replies()) == 5
