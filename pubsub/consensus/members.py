@@ -139,10 +139,12 @@ def next_change(
     wanted: Collection[int],
     applicants: Collection[int],
     away: Collection[int],
+    reserved: Mapping[int, int],
 ) -> list[tuple[int, int]]:
     """The kinds and replicas of the next change, outside joint consensus; none to wait.
 
-    :param away: the reserved ids, and the members that are out of reach.
+    :param away: the members that are out of reach.
+    :param reserved: by server, the id that it will take.
     """
     # A replica that has the last change was alive when any other replica of its server was added.
     current = {key for key, each in progress.items() if each.is_current and each.has_last_change}
@@ -159,7 +161,9 @@ def next_change(
 
     voters = _next_voters(members, leader, current, wanted)
     behind = [each for each in members.learners if not progress[each].is_absent]
-    voters = _completed(voters, current, wanted, behind, away)
+    # An id is reserved beside a voter only if that has ended.
+    voters = {reserved.get(server_of(each), each) if each in away else each for each in voters}
+    voters = _completed(voters, current, wanted, behind, [*away, *reserved.values()])
     if voters != set(members.voters) and 2 * len(voters & current) > len(voters):
         promoted = [(_VOTER, each) for each in sorted(voters) if each not in members.voters]
         return promoted + [(_LEARNER, each) for each in members.voters if each not in voters]
@@ -167,6 +171,8 @@ def next_change(
     for replica in members.learners:
         server = server_of(replica)
         if server not in wanted or server in {server_of(each) for each in current - {replica}}:
+            return [(_REMOVE, replica)]
+        if reserved.get(server) in members.voters:
             return [(_REMOVE, replica)]
     return []
 
@@ -336,7 +342,9 @@ class Membership:
             if host.ticks - each.tick < _APPLICANT_TICKS and each.replica not in self._known
             if self._reserved.get(server, each.replica) == each.replica
         }
-        if self.is_settled and not self._applicants:
+        if self.is_settled and not (
+            self._applicants or {*self._reserved.values()} - {*self._known}
+        ):
             return
         group.remind(_RETRY_TICKS)
         members, progress = group.members, group.progress()
@@ -354,8 +362,9 @@ class Membership:
         if changes is None:
             applicants = [each.replica for each in self._applicants.values()]
             away = [each for each in self._known if host.silence(server_of(each)) is None]
-            away += self._reserved.values()
-            changes = next_change(members, group.replica, progress, self.wanted, applicants, away)
+            changes = next_change(
+                members, group.replica, progress, self.wanted, applicants, away, self._reserved
+            )
         if changes:
             data = b"".join(_CHANGE.pack(*change) for change in changes)
             host.command(Command.CHANGE, group.handle, group.term, group.applied.index, data=data)

@@ -199,7 +199,8 @@ class Founding:
     def disconnected(self, server_id: str) -> None:
         """A server is not reachable any more."""
         key = self.presence.forget(server_id)
-        self.meta.reports.pop(key, None)
+        if (report := self.meta.reports.pop(key, None)) is not None and report.is_leaving:
+            self.meta.stopped.add(key)
         if key and self.meta.host is not None:
             self.meta.host.disconnected(key)
         self._consider_soon()
@@ -208,6 +209,9 @@ class Founding:
         if hello.is_stopping:
             self.disconnected(hello.id)
         elif before is None or before.essence != hello.essence:
+            if hello.record.key in self.meta.reports and hello.id not in self.presence.duplicates:
+                # the routes of a server that shuts down may close in this turn
+                self.meta.reports[hello.record.key] = hello.report
             if before is None:
                 self._announced = None
             self._consider_soon()
@@ -277,6 +281,7 @@ class Founding:
         domains = {hello.record.key: hello.domain for hello in (own, *present)}
         for domain in sorted({*domains.values()} - {*meta.domains.values(), own.domain}):
             self._log.warn(_OTHER_DOMAIN, other=domain, own=own.domain)
+        meta.stopped -= meta.reports.keys()
         meta.reach([hello.record.key for hello in members], domains)
         if self._has_been_current and self._is_removed():
             self._inability = _REMOVED

@@ -146,6 +146,8 @@ class MetaGroup:
         self.membership: MetaMembership | None = None
         self.group: IGroup | None = None
         self.reports: dict[int, Report] = {}
+        #: the servers that have announced their shutdown, and are gone
+        self.stopped: set[int] = set()
         self.domains: dict[int, str] = {}
         self._stream_listeners: list[Callable[[str, str], object]] = []
         self._listeners: list[Callable[[], object]] = []

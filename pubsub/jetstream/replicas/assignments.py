@@ -26,6 +26,7 @@ from pubsub.jetstream.replicas.balance import LeaderBalance
 from pubsub.jetstream.replicas.creation import FOUNDING, StreamCreation
 from pubsub.jetstream.replicas.home import Home
 from pubsub.jetstream.replicas.scrub import Scrub
+from pubsub.jetstream.streams.config import MEMORY
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
@@ -83,6 +84,8 @@ class Assignments:
         self._fetch = fetch
         #: by account and name
         self._homes: dict[str, dict[str, Home]] = {}
+        #: the servers that had stopped at the last tick
+        self._stopped: set[int] = set()
         self._later: dict[Home, None] = {}
         #: the streams that are being created, and since when this server knows that
         self._founding: dict[tuple[str, str], tuple[int, float]] = {}
@@ -214,6 +217,11 @@ class Assignments:
             self.later(home)
 
     def _tick(self) -> None:
+        known, self._stopped = self._stopped, {*self.meta.stopped}
+        for home in self if self._stopped - known else ():
+            # its replica on a server that has stopped needs a successor
+            if home.replica is not None and home.replica.storage == MEMORY and home.replica.leads:
+                self.later(home)
         due, self._later = self._later, {}
         if due:
             self.slices.run(self._wake_each([(home.account, home.name) for home in due]))

@@ -170,7 +170,8 @@ def _is_interruptible(hosted: HostedStream) -> bool:
     """False while a change of leader would end a backup or a batch, disturb MQTT sessions, or lose
     messages whose publishers wait for no answer."""
     stream = hosted.stream
-    return not (hosted.service or stream.context.backups or stream.has_fragile_input(_UNANSWERED))
+    is_in_use = stream.context.backups or stream.has_fragile_input(_UNANSWERED)
+    return hosted.service is None and not is_in_use
 
 
 def _when_at_rest(hosted: HostedStream, step_down: Callable[[], Deferred[bool]]) -> Steps[None]:

@@ -481,20 +481,22 @@ class Home:
 
     def _with_members(self, record: StreamRecord, group: IGroup) -> StreamRecord:
         """Return the record as the leader of its group would have it."""
-        if missing := unrepresented(record, group):
+        in_memory = self.replica is not None and self.replica.storage == MEMORY
+        if missing := unrepresented(record, group, self._meta.stopped if in_memory else ()):
             self.wake_later()
             away = [server for server in missing if not self._meta.is_in_reach(server)]
             return reserve(self._meta, record, away, group.applied.index)
-        if not group.is_settled or reservations(record).keys() & record.wanted:
+        added = {*record.wanted} - {*(record.origin.servers if record.origin else record.present)}
+        if not group.is_settled or reservations(record).keys() & added:
             return record
-        added = {*record.wanted} - {*record.present}
         if added and any(
             server_of(f.replica) in added and not f.is_current for f in group.followers()
         ):
             # it votes already, but the servers that it replaces keep their copies so long
             self.wake_later()
             return record
-        settled = record._replace(present=record.wanted, origin=None, reserved=())
+        reserved = tuple(each for each in record.reserved if server_of(each[0]) in record.wanted)
+        settled = record._replace(present=record.wanted, origin=None, reserved=reserved)
         return settled._replace(group=0) if record.wanted == (self._me,) else settled
 
     async def _take_id(self, record: StreamRecord) -> bool:

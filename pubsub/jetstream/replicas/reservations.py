@@ -35,9 +35,12 @@ def reservations(record: StreamRecord) -> dict[int, tuple[int, int]]:
     return {server_of(each[0]): each for each in record.reserved}
 
 
-def unrepresented(record: StreamRecord, group: IGroup) -> list[int]:
-    """The wanted servers with neither a member nor a reservation."""
-    known = {*map(server_of, group.members.replicas), *reservations(record)}
+def unrepresented(record: StreamRecord, group: IGroup, ended: Iterable[int] = ()) -> list[int]:
+    """The wanted servers with neither a member nor a reservation.
+
+    :param ended: servers whose members will not return.
+    """
+    known = {*map(server_of, group.members.replicas)} - {*ended} | {*reservations(record)}
     return [server for server in record.wanted if server not in known]
 
 
@@ -46,7 +49,7 @@ def reserve(
 ) -> StreamRecord:
     """Return the record with ids for these servers, if the level of the cluster allows that.
 
-    :param index: an entry of the group at which none of them has a member.
+    :param index: an entry of the group at which none of them has a living member.
     """
     if meta.level < LEVEL_2 or meta.host is None:
         return record

@@ -51,6 +51,12 @@ def just_after_a_power_cut(cluster: Cluster, storage: str) -> None:
     cluster.client().stream(storage=storage)
 
 
+def before_a_shutdown(cluster: Cluster, storage: str) -> None:
+    cluster.client().stream(storage=storage)
+    cluster["n3"].stop()
+    cluster.advance(2)
+
+
 def scaled(cluster: Cluster, storage: str) -> None:
     stop(cluster, "n3")
     cluster.client().stream(storage=storage, num_replicas=1)
@@ -84,6 +90,7 @@ def restored(cluster: Cluster, storage: str) -> None:
     [
         (created, "file"),
         (created, "memory"),
+        (before_a_shutdown, "memory"),
         (scaled, "file"),
         pytest.param(scaled, "memory", marks=slow),
         pytest.param(just_after_a_power_cut, "file", marks=slow),
@@ -197,16 +204,16 @@ def test_learners_in_reach_do_not_raise_the_quorum_before_they_are_current() -> 
         Members((a, b, c), (), (d, e)),
         {b: current, c: current, d: behind, e: behind},
     )
-    assert next_change(members, a, progress, range(1, 6), (), ()) == []
-    assert len(next_change(members, a, progress, range(1, 6), (), (d, e))) == 2
+    assert next_change(members, a, progress, range(1, 6), (), (), {}) == []
+    assert len(next_change(members, a, progress, range(1, 6), (), (d, e), {})) == 2
 
 
 def test_a_reserved_id_replaces_only_a_voter_that_is_out_of_reach() -> None:
     a, b, c, d = (server << 32 | 1 for server in range(1, 5))
     current = FollowerProgress(9, True, True, True, False, 0)
     progress = {b: current, c: current._replace(is_recent=False)}
-    assert next_change(Members((a, b, c)), a, progress, (1, 2, 4), (), (d,)) == []
-    assert len(next_change(Members((a, b, c)), a, progress, (1, 2, 4), (), (c, d))) == 2
+    assert next_change(Members((a, b, c)), a, progress, (1, 2, 4), (), (), {4: d}) == []
+    assert len(next_change(Members((a, b, c)), a, progress, (1, 2, 4), (), (c,), {4: d})) == 2
 
 
 def test_a_reserved_id_does_not_return_without_its_log(cluster: Cluster) -> None:
