@@ -299,7 +299,11 @@ class RequestRouter:
             self._refresh(passage, name)
             return 0
         if record is None:
-            return 0 if hosted else row.answer
+            # a deleted stream whose store is still being created is not offline
+            home = self._homes.find(passage.account, name) if replica is None else None
+            copy = home.copy if home is not None else None
+            is_going = copy and meta.catalog.is_deleted(passage.account, name, copy.created)
+            return 0 if hosted or is_going else row.answer
         return self._without_server(record, row, replica)
 
     def _target(self, record: StreamRecord, replica: Replica | None) -> int:

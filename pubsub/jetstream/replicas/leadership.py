@@ -40,6 +40,8 @@ __all__ = ["MOST_UNCOMMITTED", "Leadership"]
 MOST_UNCOMMITTED = 8 * 1024 * 1024
 #: Seconds until a read index is requested again that the group has refused.
 _RETRY = 0.05
+#: Seconds that a hand-over waits for a request, which may depend on a disk that hangs.
+_LAST_REQUEST = 0.5
 #: Seconds between two looks at the messages that wait. Some megabytes can arrive in that time.
 _LOOK = 0.01
 
@@ -173,8 +175,15 @@ class Leadership:
         self._concealing.append(done)
         if not self._is_concealed:
             self._is_concealed = True
-            self._replica.site.conceal(self.account, self.hosted).addCallback(arrived)
+            concealed = self._replica.site.conceal(self.account, self.hosted)
+            concealed.addCallback(self._between_requests).addCallback(arrived)
         return done
+
+    def _between_requests(self, _: object) -> Deferred[None]:
+        """A request that has begun would get no answer, while later ones go to the next leader."""
+        turn = self.hosted.stream.context.work.run_request(lambda: None)
+        turn.addTimeout(_LAST_REQUEST, self.account.clock)
+        return turn.addErrback(lambda failure: failure.trap(ApiError, TimedOut) and None)
 
     def drain(self) -> Deferred[None]:
         """Unsubscribe, and commit all changes. Call :meth:`abandon` when the Deferred fires."""

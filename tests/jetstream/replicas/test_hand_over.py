@@ -71,3 +71,14 @@ def test_pings_end_the_lost_gets_of_a_stream_with_a_mirror() -> None:
         gets = [world.client.begin("$JS.API.DIRECT.GET.S.S.a") for _ in range(20)]
         world.cluster.advance(1)
         assert all(gets)
+
+
+def test_an_update_that_begins_during_a_hand_over_is_answered() -> None:
+    with failover() as world:
+        config = world.stream()["config"]
+        client = world.cluster.client(world.leader())
+        client.publish("S.a")
+        world.cluster.links(delay=0.01)
+        handed = world.begin_step_down()
+        assert "error" not in client.request("STREAM.UPDATE.S", {**config, "max_msgs": 5})
+        assert world.cluster.until(handed.copy) == [True]
