@@ -10,7 +10,7 @@ A stream stays while a hand-over would lose or end something.
 from __future__ import annotations
 
 import secrets
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -40,6 +40,9 @@ __all__ = ["LeaderBalance"]
 #: Seconds without a hand-over after a server has come or gone, as a rolling restart may go on; and
 #: for which a new leader keeps its stream.
 _CALM = 10.0
+#: Seconds for which a difference has to last while the servers stay the same. Streams that come and
+#: go must not push the others around.
+_LASTING = 60.0
 #: The least seconds between two hand-overs: by then, the successor has reported its new number. Up
 #: to a second more keeps servers from choosing the same one at the same time again and again.
 _PAUSE = 1.5
@@ -66,7 +69,9 @@ class LeaderBalance:
         self._leading: OrderedDict[Replica, float] = OrderedDict()
         #: those that took part at the last check
         self._servers: set[int] = set()
-        self._due = 0.0
+        #: the time, and their numbers, at the last checks
+        self._history: deque[tuple[float, dict[int, int]]] = deque()
+        self._due = self._settled = 0.0
         self._is_busy = False
 
     def __len__(self) -> int:
@@ -88,13 +93,14 @@ class LeaderBalance:
         now, counts = self._clock.seconds(), self._counts()
         if counts.keys() != self._servers:
             self._servers, self._due = {*counts}, now + _CALM
-        if (
-            self._is_busy
-            or now < self._due
-            or len(self) < min(counts.values(), default=len(self)) + 2
-        ):
+            self._settled = now + _CALM / 2
+        # servers that come or go cause elections, and those are over by then
+        while self._history and self._history[0][0] < max(now - _LASTING, self._settled):
+            self._history.popleft()
+        self._history.append((now, counts))
+        if self._is_busy or now < self._due or not self._lighter(counts):
             return
-        self._due = now + _PAUSE
+        self._due, counts = now + _PAUSE, self._lighter(counts)
         found = []
         for _ in range(min(len(self), _LOOKS)):
             replica, until = next(iter(self._leading.items()))
@@ -124,16 +130,26 @@ class LeaderBalance:
         }
         return counts if meta.server in counts else {}
 
+    def _lighter(self, counts: Mapping[int, int]) -> dict[int, int]:
+        """Those of the servers that lead at least two streams fewer, and have done so lately."""
+        me = self._meta.server
+        return {
+            key: count
+            for key, count in counts.items()
+            if count + 2 <= len(self)
+            if all(past.get(key, 0) + 2 <= past.get(me, 0) for _, past in self._history)
+        }
+
     def _successor(self, replica: Replica, counts: Mapping[int, int]) -> int:
-        """The server that should lead a stream instead of this one; 0 if there is none."""
+        """That of the lighter servers which should lead a stream; 0 if there is none."""
         meta, group, hosted = self._meta, replica.group, replica.hosted
         record = meta.catalog.find(replica.account_name, replica.name)
         if group is None or hosted is None or record is None or not _is_interruptible(hosted):
             return 0
         if record.origin is not None or not group.is_settled or record.chosen_term == group.term:
             return 0
-        placement, most = hosted.stream.config.placement or Placement(), len(self) - 2
-        lighter = [key for key in record.wanted if key in counts and counts[key] <= most]
+        placement = hosted.stream.config.placement or Placement()
+        lighter = [key for key in record.wanted if key in counts]
         for key in sorted(lighter, key=counts.__getitem__):
             server = meta.catalog.servers[key]
             is_suitable = (
@@ -145,7 +161,7 @@ class LeaderBalance:
 
     def _hand_over(self, replica: Replica) -> None:
         def step_down() -> Deferred[bool]:
-            server = self._successor(replica, self._counts())
+            server = self._successor(replica, self._lighter(self._counts()))
             if not server:
                 return succeed(False)
             self._log.info(

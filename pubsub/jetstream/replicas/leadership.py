@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import TimeoutError as TimedOut
 from zope.interface import implementer
 
 from pubsub.consensus.interfaces import NotLeader

@@ -29,6 +29,7 @@ def counts(cluster: Cluster) -> list[int]:
 def crowd(cluster: Cluster, names: str, **config: Any) -> Client:
     """Let n1 lead some streams, of which it may give one away after two seconds."""
     cluster.patch.setattr(balance, "_CALM", 2.0)
+    cluster.patch.setattr(balance, "_LASTING", 1.0)
     prefer(cluster, cluster["n1"])
     for name in names:
         cluster.client().stream(name, **config)
@@ -141,6 +142,18 @@ def test_a_stream_whose_worker_takes_long_stays_and_goes_on(cluster: Cluster) ->
         assert [*map(seq_of, client.pull())] == [seq]
         cluster.advance(4)
     assert counts(cluster) == [2, 0, 0]
+
+
+@slow
+def test_only_a_difference_that_lasts_moves_a_stream(cluster: Cluster) -> None:
+    prefer(cluster, cluster["n1"])
+    cluster.client().stream("S")
+    cluster.advance(15)
+    cluster.client().stream("T")
+    cluster.advance(50)
+    assert counts(cluster) == [2, 0, 0]
+    cluster.advance(15)
+    assert sorted(counts(cluster)) == [0, 1, 1]
 
 
 def test_a_reload_switches_it_off_and_on(cluster: Cluster) -> None:
