@@ -97,6 +97,10 @@ class IReplication(Interface):
         """Commit the changes of the store. The Deferred fires when a quorum has them, and has
         confirmed this leader after the call. Otherwise it never fires."""
 
+    def confirm() -> Deferred[None]:
+        """The Deferred fires when a quorum has confirmed this leader after the call, which may be
+        before earlier commits end. Otherwise it never fires."""
+
     def describe() -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""
 

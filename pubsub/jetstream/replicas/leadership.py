@@ -108,13 +108,20 @@ class Leadership:
         """Commit the changes of the store, or only confirm this leader if there are none."""
         before = self._store.uncommitted
         stored: Deferred[None] = self._store.commit()
-        if self._store.uncommitted > before or self.group is None:
+        if self._store.uncommitted > before:
             # a quorum accepts an entry only from its leader
             return stored
+        confirmed = self.confirm()
+        return stored.addCallback(lambda _: confirmed)
+
+    def confirm(self) -> Deferred[None]:
+        """Let a quorum confirm this leader."""
+        if self.group is None:
+            return succeed(None)
         confirmed: Deferred[None] = Deferred()
         self._unconfirmed[confirmed] = None
         self._confirm(confirmed)
-        return stored.addCallback(lambda _: confirmed)
+        return confirmed
 
     def _confirm(self, confirmed: Deferred[None]) -> None:
         def refused(failure: Failure) -> None:

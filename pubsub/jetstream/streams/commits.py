@@ -11,7 +11,8 @@ group, or separately after a short delay.
 The messages of ended commits are sent in their order, and in several turns if they are many.
 
 The commits of a replicated stream end when a quorum has them. Its messages wait even if nothing has
-changed, since the server may not be the leader any more.
+changed, since the server may not be the leader any more. Then a quorum only confirms the leader:
+that has a number and a place among the commits, but the store takes no part in it.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from pubsub.store_interfaces import StoreFailed
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+    from pubsub.jetstream.interfaces import IReplication
     from pubsub.steps import Slices
     from pubsub.store_interfaces import IStreamStore
 
@@ -94,6 +96,7 @@ class Commits:
         # the store of a plugin may be a subclass whose commits wait for more than the disk
         self._call_first = vars(type(store)).get("call_first")
         self._commit: Callable[[], Deferred[None]] | None = None
+        self._confirm: Callable[[], Deferred[None]] = Deferred
         #: the pending results of :meth:`outcome`; ``None`` after :meth:`abandon`
         self._outcomes: dict[Deferred[None], None] | None = {}
         self._clock = clock
@@ -159,13 +162,12 @@ class Commits:
         else:
             self._postponed.append(callback)
 
-    def replicate(self, commit: Callable[[], Deferred[None]] | None) -> None:
-        """Commit with this function from now on; with the store again for ``None``.
-
-        :param commit: its result fires when a quorum has the changes, and has confirmed after the
-            call that this server leads.
-        """
-        self._commit = commit
+    def replicate(self, replication: IReplication | None) -> None:
+        """Commit to a group from now on; to the store again for ``None``."""
+        if replication is None:
+            self._commit, self._confirm = None, Deferred
+        else:
+            self._commit, self._confirm = replication.commit, replication.confirm
 
     def hold(self) -> None:
         """Schedule nothing until :meth:`flush`, which has to follow in this turn."""
@@ -218,12 +220,13 @@ class Commits:
         """
         if since is not None and (failure := self.failure_since(since)):
             self._due.add([partial(failed, failure)])
-        elif self._changed:
+        elif self._changed or self._collecting:
             self._collecting.append((callback, failed))
         elif (self._commit is not None and confirmed) or self.broken:
             # a commit that is under way shows only who led before the request arrived
-            self.changed()
             self._collecting.append((callback, failed))
+            if not self._held:
+                self._soon.plan()
         elif self._under_way:
             self._under_way[-1].append((callback, failed))
         elif self._due.busy:
@@ -260,6 +263,9 @@ class Commits:
                 del outcomes[done]
                 done.errback(failure) if failure else done.callback(None)
 
+        if self._commit is not None:
+            # a replica relies on this for all that its store shows, whoever has changed that
+            self.changed()
         self.after(end, end, since)
         return done
 
@@ -288,8 +294,9 @@ class Commits:
             self._soon.cancel()
         if waiting is not None:
             self._changed = True
-        elif not self._changed and not self._touched:
+        elif not (self._changed or self._touched or self._collecting):
             return
+        has_changes = self._changed or self._touched or self.before_commit is not None
         if self.before_commit is not None:
             prepare, self.before_commit = self.before_commit, None
             prepare()
@@ -305,7 +312,8 @@ class Commits:
                 when_ended = self._store.commit().addCallbacks
             else:
                 began = self._clock.seconds()
-                when_ended = self._commit().addCallback(self._confirmed, began).addCallbacks
+                confirmed = self._commit() if has_changes else self._confirm()
+                when_ended = confirmed.addCallback(self._confirmed, began).addCallbacks
         except Exception:  # noqa: BLE001  it is passed on
             when_ended = fail().addCallbacks
         if waiting is not None:
@@ -313,7 +321,7 @@ class Commits:
         when_ended(self._committed, self._lost, callbackArgs=given, errbackArgs=given)
 
     def _confirmed(self, _: object, began: float) -> None:
-        self._confirmed_until = began + CONFIRMED
+        self._confirmed_until = max(self._confirmed_until, began + CONFIRMED)
 
     def _committed(self, _: object, group: list[Waiting], number: int) -> None:
         if self.broken:
@@ -388,7 +396,7 @@ class Commits:
         """Commit nothing any more, and call only the callbacks of ended commits: this server has
         stopped leading the stream, and does not know the outcome of the others."""
         self.stop()
-        self._commit, self._changed = Deferred, True
+        self._commit, self._confirm, self._changed = Deferred, Deferred, True
         self.before_commit = None
         outcomes, self._outcomes = self._outcomes, None
         while outcomes:

@@ -270,7 +270,7 @@ class Stream:
         """Commit to a group from now on; only to the store again for ``None``."""
         context = self.context
         context.replication = replication
-        context.commits.replicate(replication.commit if replication is not None else None)
+        context.commits.replicate(replication)
 
     def adopt_notes(self, notes: MessageNotes) -> None:
         """Begin with what a follower has noted, before :meth:`recall`."""

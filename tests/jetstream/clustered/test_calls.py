@@ -95,7 +95,7 @@ _MOST = {
     "publish_with_id": {1: 170, 3: 695},
     "pull_and_ack": {1: 127, 3: 135},
     "pull_and_confirmed_ack": {1: 241, 3: 786},
-    "get": {1: 38, 3: 264},
+    "get": {1: 38, 3: 235},
 }
 
 

@@ -90,12 +90,11 @@ def test_a_confirmation_from_before_a_stall_allows_no_delivery(
 
 
 def test_a_leader_whose_commits_are_always_slow_delivers(monkeypatch: pytest.MonkeyPatch) -> None:
-    commit = Leadership.commit
+    def slow(method):
+        return lambda self: method(self).addCallback(lambda _: deferLater(self.account.clock, 0.7))
 
-    def slowly(leadership: Leadership):
-        return commit(leadership).addCallback(lambda _: deferLater(leadership.account.clock, 0.7))
-
-    monkeypatch.setattr(Leadership, "commit", slowly)
+    monkeypatch.setattr(Leadership, "commit", slow(Leadership.commit))
+    monkeypatch.setattr(Leadership, "confirm", slow(Leadership.confirm))
     with Cluster() as cluster:
         client = cluster.client()
         client.stream()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import permutations
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -310,3 +312,48 @@ def test_callbacks_that_join_after_the_write_get_its_outcome(setting, at_once, f
         assert not setting.called
         end()
     assert setting.called == (["not a", "not b"] if fails else ["a", "b"])
+
+
+def _replicate(setting: _Setting) -> list[Deferred[None]]:
+    """Return the list that will contain the questions whether this server leads."""
+    quorum = _Store()
+    group: Any = SimpleNamespace(commit=setting.store.commit, confirm=quorum.commit)
+    setting.commits.replicate(group)
+    return quorum.commits
+
+
+@pytest.mark.parametrize("order", [*permutations(range(3))])
+def test_a_read_waits_for_its_own_confirmation_and_for_earlier_commits(
+    setting: _Setting, order: tuple[int, ...]
+) -> None:
+    questions = _replicate(setting)
+    setting.commits.changed()
+    texts = ["write", "read", "next read"]
+    for text in texts:
+        setting.call_after(text)
+        setting.clock.advance(0)
+    assert (len(setting.store.commits), len(questions)) == (1, 2)
+    ends = [*setting.store.commits, *questions]
+    for done, at in enumerate(order, 1):
+        ends[at].callback(None)
+        assert setting.called == texts[: min(order[done:], default=3)]
+    assert setting.commits.idle
+
+
+def test_nothing_overtakes_the_reads_of_a_turn_which_share_one_question(setting: _Setting) -> None:
+    questions = _replicate(setting)
+    setting.call_after("a")
+    setting.commits.after(lambda: setting.called.append("b"), confirmed=False)
+    setting.call_after("c")
+    setting.clock.advance(0)
+    assert (setting.called, setting.store.commits, len(questions)) == ([], [], 1)
+    questions[0].callback(None)
+    assert setting.called == ["a", "b", "c"]
+
+
+def test_a_read_shows_no_progress_that_the_next_leader_may_lack(setting: _Setting) -> None:
+    questions = _replicate(setting)
+    setting.commits.touched()
+    setting.call_after("a")
+    setting.clock.advance(0)
+    assert (setting.called, len(setting.store.commits), questions) == ([], 1, [])
