@@ -16,7 +16,10 @@ __all__ = ["LEVEL", "LEVEL_1", "LEVEL_2"]
 
 #: The releases that announce no level.
 LEVEL_1: Final = 1
-#: The catalog has its level.
+#: The catalog has its level, and checks the room for each request.
+#: Copies of a stream have summaries, and pass their consumers on in ``offered``.
+#: A replica requests more pieces at a time.
+#: The times of messages may go back; consumers store their last activity and ``longest_delay``.
 #: Records of streams have ``founder``, ``reserved`` and ``chosen_term``.
 LEVEL_2: Final = 2
 #: That of this release.

@@ -16,6 +16,8 @@ from tests.patience import PATIENCE, wait_for
 KEYS = 5
 #: seconds after which a client repeats a request on the next server
 _TIMEOUT = 2.0
+#: the messages by which a publisher may be ahead of its consumer, which has to catch up at the end
+_BACKLOG = 100
 _INBOXES = count()
 _STREAMS = {
     "JOBS": {"subjects": ["jobs.*"], "retention": "workqueue"},
@@ -96,7 +98,10 @@ class Load:
                 (self._publish if name in _STREAMS else self._consume)(caller, name)
 
     def _publish(self, caller: Caller, name: str) -> None:
+        time.sleep(0.01)
         seq = self.done[name] + 1
+        if seq > self.done.get(f"{name}.c", seq) + _BACKLOG:
+            return
         subject = {"JOBS": f"jobs.{seq % KEYS}", "KV_b": f"$KV.b.{seq % KEYS}"}.get(name)
         headers = f"Nats-Msg-Id: {seq}"
         if name == "KV_b":
@@ -108,7 +113,6 @@ class Load:
         if name == "KV_b":
             assert caller.ask(f"$JS.API.DIRECT.GET.KV_b.{subject}") == seq
         self.done[name] = seq
-        time.sleep(0.01)
 
     def _consume(self, caller: Caller, name: str) -> None:
         got = caller.attempt(f"$JS.API.CONSUMER.MSG.NEXT.{name}", {"expires": 5 * 10**8})

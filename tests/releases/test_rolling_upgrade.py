@@ -81,17 +81,20 @@ class Upgrade:
         self.fleet = stack.enter_context(closing(Fleet(ports, ["once", "often"])))
 
     def work(self) -> None:
-        """Wait for progress of all clients; create, fill and scale a stream, and erase in it."""
+        """Wait for progress of all clients, and add a stream."""
         self.load.advance(30)
         self.fleet.advance(30)
+        self.create(2 if all(server.running for server in self.cluster.servers) else 3)
+
+    def create(self, replicas: int) -> None:
+        """Create a stream through the next server, fill it, erase in it, and scale it to three."""
         caller, name = self.caller, f"NEW{next(self._numbers)}"
-        is_whole = all(server.running for server in self.cluster.servers)
         caller.close()
-        caller.api(f"STREAM.CREATE.{name}", name=name, num_replicas=2 if is_whole else 3)
+        caller.api(f"STREAM.CREATE.{name}", name=name, num_replicas=replicas)
         for seq in (1, 2):
             assert caller.ask(name, seq, f"Nats-Msg-Id: {seq}")["seq"] == seq
         caller.ask(f"$JS.API.STREAM.MSG.DELETE.{name}", {"seq": 1})
-        if is_whole:
+        if replicas < 3:
             caller.api(f"STREAM.UPDATE.{name}", name=name, num_replicas=3)
             self.cluster.wait_until_ready()
 
@@ -118,8 +121,8 @@ class Upgrade:
 
     def check(self) -> None:
         """Each replica has all that was acknowledged, and each client has got it."""
-        self.load.finish()
         self.fleet.finish()
+        self.load.finish()
         got, sent = self.fleet.received, [*range(self.fleet.published)]
         wait_for(lambda: all(sent[-1] in each for each in got.values()), "the last delivery")
         assert got["once"] == [*dict.fromkeys(got["often"])] == sent
@@ -154,6 +157,8 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str]) 
     upgrade.lead(three)
     upgrade.replace(two, OWN_COMMAND, wipe=True)
     upgrade.lead(two)
+    for _ in range(6):
+        upgrade.create(3)
     upgrade.work()
     assert level_of(one) == level_of(two) == PREVIOUS_LEVEL
     upgrade.replace(three, OWN_COMMAND)
