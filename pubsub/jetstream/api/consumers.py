@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.lists import encode_list
+from pubsub.jetstream.api.own_metadata import warn_of_unknown_keys
 from pubsub.jetstream.api.requests import (
     NO_PAGE,
     Answer,
@@ -111,6 +112,7 @@ def _make(
     consumer = yield from request.account.consumers.create(
         hosted, _with_level(config), action=body.action, pedantic=body.pedantic
     )
+    warn_of_unknown_keys(hosted.stream.context, config.metadata, consumer.name)
     if is_continued:
         # the mirror may have lost messages that it has not acknowledged
         yield from consumer.reset(0)

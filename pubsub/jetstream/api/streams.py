@@ -12,6 +12,7 @@ from pubsub.gojson import go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.lists import encode_list
+from pubsub.jetstream.api.own_metadata import warn_of_unknown_keys
 from pubsub.jetstream.api.requests import (
     NO_PAGE,
     Answer,
@@ -154,6 +155,7 @@ def _create(request: ApiRequest) -> Steps[Any]:
 
 def _created(hosted: HostedStream, request: ApiRequest, did_create: bool = True) -> dict[str, Any]:
     request.has_subscribed = True
+    warn_of_unknown_keys(hosted.stream.context, hosted.stream.config.metadata)
     answer = {**describe_stream(hosted), **omit_empty(did_create=did_create)}
     # this answer of nats-server lacks it; in a cluster, that to an update does, too
     answer.pop("domain", None)
@@ -165,6 +167,7 @@ def _update(request: ApiRequest) -> Steps[Any]:
     account, name = request.account, request.names[0]
     hosted = request.hosted = yield from account.admission.update(name, config, pedantic=pedantic)
     request.has_subscribed = True
+    warn_of_unknown_keys(hosted.stream.context, hosted.stream.config.metadata)
     answer = describe_stream(hosted)
     if account.homes is None:
         return answer
