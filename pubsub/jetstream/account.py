@@ -107,8 +107,7 @@ class JetStreamAccount:
         self.cluster_name: Callable[[], str] = str
         self.level: int = LEVEL
         #: requests to the API
-        self.requests = 0
-        self.refused = 0
+        self.requests = self.refused = 0
         #: the number of restores that are under way
         self.restores = 0
         self.domain = domain
@@ -121,7 +120,7 @@ class JetStreamAccount:
         self._hook = hook
         self.slices = slices
         self.faults = faults
-        self.clock_watch = clock_watch
+        self.clock, self.clock_watch = clock, clock_watch
         self.usage = AccountUsage(limits)
         self.streams: dict[str, HostedStream] = {}
         #: their sorted names, and the number of their consumers by whether lists include them
@@ -159,7 +158,6 @@ class JetStreamAccount:
         self._router = router
         self._inbox = ConsumerInbox(router, name, clock, slices)
         self.advisories = advisories
-        self.clock = clock
 
     @property
     def usages(self) -> tuple[Usage, ...]:

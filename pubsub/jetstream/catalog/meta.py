@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from twisted.internet.defer import (
     Deferred,
     DeferredLock,
+    FirstError,
     ensureDeferred,
     fail,
     gatherResults,
@@ -746,8 +747,10 @@ class MetaGroup:
             if size > MAX_BODY:
                 raise ValueError(f"its snapshot has {size} bytes, more than {MAX_BODY}")
             rest = [request(index, offset) for offset in range(step, size, step)]
-            gathered = gatherResults(rest, consumeErrors=True)
-            answers += await gathered.addErrback(lambda failure: failure.value.subFailure)
+            try:
+                answers += await gatherResults(rest, consumeErrors=True)
+            except FirstError as error:
+                error.subFailure.raiseException()
         if min(map(len, answers)) <= _piece.size:
             raise NotLeader("it offers none")
         return b"".join(memoryview(answer)[_piece.size :] for answer in answers)

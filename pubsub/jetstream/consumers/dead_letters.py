@@ -202,8 +202,8 @@ class DeadLetters:
         account = self._stream.account
         if account.cluster is None:
             return self._is_done(is_lost)
-        asked: Deferred[bool] = account.slices.run(self._ask(is_lost))
-        return asked
+        is_done: Deferred[bool] = account.slices.run(self._ask(is_lost))
+        return is_done
 
     def _ask(self, is_lost: bool) -> Steps[bool]:
         """Whether no answer was to be expected. A stream may be silent as it has no leader."""
