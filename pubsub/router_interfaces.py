@@ -300,6 +300,12 @@ class ILink(ILinkExtras):
         doWrite calls :meth:`write_ready`. Its ``input_ended()`` is called when the peer has closed
         its side and the reactor is ``pubsub-epoll``. Returns False if the backend does not support
         this.
+
+        For a socket with TLS, the server calls ``bind_tls(fd, transport)`` if the link has that
+        method, and otherwise uses :meth:`feed`. After ``bind_tls``, the link passes what it reads
+        through ``transport.decrypt(data)``, and what it writes through ``transport.encrypt(data)``.
+        It gives bytes that the socket does not take to ``transport.send(data)``, and then waits for
+        :meth:`write_ready`.
         """
 
     def unbind() -> bytes:

@@ -1,18 +1,25 @@
-"""Plain TCP: Twisted's own transport, whose socket the router may read and write itself.
+"""TCP: Twisted's own transport, whose socket the router may read and write itself.
 
 :class:`AcceptedConnection` is a complete ``twisted.internet.tcp.Server``: close, abort, half-close,
 pause, addresses and ``startTLS`` work as usual. With :meth:`native_link`, a router backend that
 supports ``ILink.bind`` takes over the descriptor; from then on, the router reads and writes the
 socket without a Python call per message. ``startTLS`` returns the descriptor to Twisted.
+
+After a handshake of :mod:`pubsub.transport.tls_protocol`, a router can take over as well. Output
+then waits in the link as clear text. Twisted's buffer has the records that the socket has not
+accepted, which are always sent first.
+
+This is one file because the port and its connections share the handling of bare descriptors.
 """
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import socket
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet import abstract, address, error, main, tcp
 from twisted.internet.interfaces import IHalfCloseableProtocol
@@ -33,6 +40,8 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IListeningPort, IProtocol, IProtocolFactory
 
     from pubsub.interfaces import ILink
+    from pubsub.transport.tls_protocol import TlsProtocol
+    from pubsub.transport.tls_records import TlsRecords
 
 __all__ = [
     "ListeningPort",
@@ -119,6 +128,8 @@ class NativeConnection(tcp.Connection):
     #: see :class:`pubsub.transport.accepting.RestingPort`
     has_log_prefix = False
     _link: ILink | None = None
+    #: ``None`` without TLS, and after Twisted's ``startTLS``
+    records: TlsRecords | None = None
     #: the protocol processes input, or its end; the connection is not closed before that is done
     _notifying = False
 
@@ -129,8 +140,15 @@ class NativeConnection(tcp.Connection):
 
     def native_link(self, link: ILink) -> bool:
         """Let ``link`` read and write the socket from now on; return False if it cannot."""
-        if not self.connected or self.disconnecting or getattr(self, "TLS", False):
+        if not self.connected or self.disconnecting:
             return False
+        if self.TLS:
+            bind = getattr(link, "bind_tls", None)
+            if self.records is not None and bind is not None and bind(self.fileno(), self):
+                # sends what was written during the handshake
+                self._layer.write(b"")
+                self._link = link
+            return self._link is link
         leftover = self._pop_buffered() if self._tempDataLen or self.dataBuffer else b""
         if not link.bind(self.fileno(), self):
             if leftover:
@@ -170,12 +188,54 @@ class NativeConnection(tcp.Connection):
         reactor: Any = self.reactor
         reactor._disconnectSelectable(self, main.CONNECTION_DONE, True)
 
+    def decrypt(self, data: bytes) -> bytes:
+        """Return the clear text of input that the router has read."""
+        records = self.records
+        assert records is not None
+        clear = records.decrypt(data)
+        if not clear or records.ended is not None:
+            self._layer.attend()
+        return clear
+
+    def encrypt(self, clear: bytes) -> bytes:
+        """Return the bytes that the router has to write for its output. It passes those that the
+        socket does not take to :meth:`send`."""
+        records = self.records
+        assert records is not None
+        data = records.encrypt(clear)
+        if not data:
+            self._layer.attend()
+        return self._pop_buffered() + data if self._tempDataLen or self.dataBuffer else data
+
+    @property
+    def _layer(self) -> TlsProtocol:
+        """The protocol of a connection that has :attr:`records`."""
+        return cast("TlsProtocol", self.protocol)
+
+    def close_input(self) -> None:
+        """Let the next read find the end of input, as if the peer had closed its side."""
+        # after an error, the next read fails
+        with contextlib.suppress(OSError):
+            self.socket.shutdown(socket.SHUT_RD)
+
+    def readConnectionLost(self, reason: Any) -> None:
+        """Handle the end of input. TLS has no half-close."""
+        if not self.TLS:
+            super().readConnectionLost(reason)
+        elif self.records is None or self.records.ended is None:
+            self.connectionLost(reason)
+        else:
+            # The peer may wait for the answer to its close_notify.
+            if self._link is not None:
+                self._link.flush()
+            self._layer.loseConnection()
+
     def doWrite(self) -> Any:
         """Write to the socket; called by the reactor."""
         link = self._link
         if link is None:
             return super().doWrite()  # type: ignore[no-untyped-call]
-        outcome = link.write_ready()
+        outcome = self._write_records(link) if self.TLS else link.write_ready()
         if outcome < 0:
             return main.CONNECTION_LOST
         if outcome == 0:
@@ -186,6 +246,16 @@ class NativeConnection(tcp.Connection):
                 self._writeDisconnected = True
                 return self._closeWriteConnection()
         return None
+
+    def _write_records(self, link: ILink) -> int:
+        """Like ``link.write_ready``, after the waiting records and before ``close_notify``."""
+        if self._tempDataLen or self.dataBuffer:
+            self.send(self._pop_buffered())
+        outcome = 1 if self._tempDataLen else link.write_ready()
+        if outcome == 0 and self.disconnecting:
+            self._layer.loseConnection()
+            return 1 if self._tempDataLen else 0
+        return outcome
 
     def write(self, data: bytes) -> None:
         """Send protocol bytes, in the correct order with the router's output."""
@@ -214,8 +284,8 @@ class NativeConnection(tcp.Connection):
             # Errors are ignored here: the reactor finds them again and closes the connection.
             if isinstance(sent, int):
                 data = data[sent:]
-            elif self._notifying:
-                # It will do so when it reads the rest of the input.
+            elif self._notifying or self._link is not None:
+                # It will do so when it has read the rest of the input.
                 return
         if data:
             self._write_later(data)
@@ -249,6 +319,13 @@ class NativeConnection(tcp.Connection):
         rest = link.unbind()
         link.flush()
         return rest
+
+    def loseConnection(self) -> None:
+        """Close the connection after all output is written, and after the end of TLS."""
+        if self.TLS and (self._link is None or not self._link.pending_bytes):
+            super().loseConnection()  # type: ignore[no-untyped-call]
+        else:
+            self.close_tcp()
 
     def close_tcp(self) -> None:
         """Close the connection after all output is written, regardless of TLS."""
@@ -361,8 +438,8 @@ class AcceptedConnection(NativeConnection, tcp.Server):
         except OSError:
             return main.CONNECTION_LOST
         if not data and self.TLS:
-            # TLS has no half-close, and the reactor would need a dozen calls to find that out.
-            self.connectionLost(connectionDone)
+            # The reactor would need a dozen calls to get there.
+            self.input_ended()
             return None
         if not data:
             return main.CONNECTION_DONE
@@ -420,33 +497,25 @@ class AcceptedConnection(NativeConnection, tcp.Server):
     def input_ended(self) -> None:
         """Handle the end of input: close the connection in this turn if no output is pending."""
         protocol, link = self.protocol, self._link
-        if link is None or link.pending_bytes or not IHalfCloseableProtocol.providedBy(protocol):
+        if not self.TLS and (
+            link is None or link.pending_bytes or not IHalfCloseableProtocol.providedBy(protocol)
+        ):
             super().input_ended()
             return
         self._notifying = True
         try:
-            protocol.readConnectionLost()
+            if self.TLS:
+                self.readConnectionLost(connectionDone)
+            else:
+                protocol.readConnectionLost()  # type: ignore[attr-defined]
         finally:
             self._notifying = False
+        if not self.connected:
+            return
         if not self.disconnecting:
             self.stopReading()  # type: ignore[no-untyped-call]
         else:
             self._close_if_written()
-
-    def readConnectionLost(self, reason: Any) -> None:
-        """Handle the end of input with any other reactor."""
-        if self.TLS:
-            # TLS has no half-close. Twisted would find this out through zope.interface each time.
-            self.connectionLost(reason)
-        else:
-            super().readConnectionLost(reason)
-
-    def loseConnection(self) -> None:
-        """Close the connection after all output is written, and after the end of TLS."""
-        if self.TLS:
-            super().loseConnection()  # type: ignore[no-untyped-call]
-        else:
-            self.close_tcp()
 
     def connectionLost(self, reason: Any) -> None:
         """Like Twisted's method, but works without a socket object."""

@@ -7,13 +7,15 @@ It differs from the layer of ``startTLS`` in these points:
 * The protocol receives all records of one read together, so that it routes and flushes once.
 * A :class:`~pubsub.transport.handshake_pace.HandshakePace` decides when a handshake proceeds.
 * Closing waits for nobody, and a peer may close without ``close_notify``, as with nats-server.
+* After the handshake, a router may read the socket itself: see :mod:`pubsub.transport.tcp`.
 """
 
 from __future__ import annotations
 
+import sys
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from OpenSSL.SSL import Error, WantReadError, ZeroReturnError
 from twisted.internet import tcp
 from twisted.internet.abstract import FileDescriptor
 from twisted.internet.interfaces import ITransport
@@ -23,6 +25,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.transport.tcp import NativeConnection
+from pubsub.transport.tls_records import PIECE, TlsRecords
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IProtocolFactory, IReactorTime
@@ -31,14 +34,6 @@ if TYPE_CHECKING:
 
 __all__ = ["TlsFactory", "TlsProtocol"]
 
-#: the most clear text in one record
-_RECORD = 16 * 1024
-#: Bytes of clear text that are encrypted before they are sent: a little more than the messages of
-#: one read. OpenSSL's buffer never shrinks, so this also limits the memory of an idle connection.
-_CLEAR = 80 * 1024
-#: room for these bytes with the overhead of their records
-_ENCRYPTED = _CLEAR + 4096
-
 
 class TlsProtocol(TLSMemoryBIOProtocol):
     """One side of a TLS connection."""
@@ -46,10 +41,21 @@ class TlsProtocol(TLSMemoryBIOProtocol):
     factory: TlsFactory
     transport: Any
 
+    _input_closed = False
+
+    @cached_property
+    def records(self) -> TlsRecords:
+        """The records of the connection."""
+        return TlsRecords(self._tlsConnection)
+
     def dataReceived(self, data: bytes) -> None:
         """Process encrypted bytes: those of the handshake perhaps in a later turn."""
         if self._handshakeDone:
-            self._decrypt(data)
+            records = self.records
+            if clear := records.decrypt(data):
+                self.wrappedProtocol.dataReceived(clear)
+            if not clear or records.ended is not None:
+                self.attend()
         elif self.factory.pace is None:
             self.receive(data)
         else:
@@ -57,36 +63,38 @@ class TlsProtocol(TLSMemoryBIOProtocol):
 
     def receive(self, data: bytes) -> None:
         """Process a message of the handshake, and what follows it, at once."""
+        self.records.count(data)
         super().dataReceived(data)  # type: ignore[no-untyped-call]
 
-    def _decrypt(self, data: bytes) -> None:
-        """Pass the clear text of all complete records to the protocol, also before an error."""
-        if self.disconnecting or self._lostTLSConnection:
+    def _flushReceiveBIO(self) -> None:
+        """Process the records that have arrived together with the end of the handshake."""
+        records = self.records
+        if records.is_open and (clear := records.read(sys.maxsize)):
+            self.wrappedProtocol.dataReceived(clear)
+        self.attend()
+
+    def attend(self) -> None:
+        """Act on what was no clear text: send OpenSSL's own records, such as the refusal of a
+        renegotiation, and close if TLS has ended."""
+        records = self.records
+        if not records.is_open:
             return
-        tls, records, ended = self._tlsConnection, [], None
-        tls.bio_write(data)
-        try:
-            while True:
-                records.append(tls.recv(_RECORD))
-        except WantReadError:
-            pass
-        except Error:
-            ended = Failure()
-        if records:
-            self.wrappedProtocol.dataReceived(b"".join(records))
-        else:
-            # OpenSSL may have refused a renegotiation
-            self._flushSendBIO()
-        if ended is None:
+        self._flushSendBIO()
+        if records.ended is None:
             return
-        if ended.check(ZeroReturnError):
+        if records.ended is not connectionDone:
+            self._tlsShutdownFinished(records.ended)
+        elif self._input_closed or not hasattr(self.transport, "close_input"):
             self.loseConnection()
         else:
-            self._tlsShutdownFinished(ended)  # type: ignore[no-untyped-call]
+            # The protocol may need further turns for its input, and reads nothing until then. So
+            # the next read closes the connection, whether it finds the end or further bytes.
+            self._input_closed = True
+            self.transport.close_input()
 
     def write(self, data: bytes) -> None:
         """Encrypt and send data, as soon as the handshake is complete."""
-        if self.disconnecting or self._lostTLSConnection:
+        if not self.records.is_open:
             return
         if not self._handshakeDone:
             self._appSendBuffer.append(bytes(data))
@@ -94,13 +102,11 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         if self._appSendBuffer:
             # Twisted calls handshakeCompleted before it sends what was written until then.
             data, self._appSendBuffer = b"".join([*self._appSendBuffer, data]), []
-        tls = self._tlsConnection
-        try:
-            for start in range(0, len(data), _CLEAR):
-                tls.sendall(data[start : start + _CLEAR])
-                self._flushSendBIO()
-        except Error:
-            self._tlsShutdownFinished(Failure())  # type: ignore[no-untyped-call]
+        for start in range(0, len(data), PIECE):
+            if encrypted := self.records.encrypt(data[start : start + PIECE]):
+                self.transport.write(encrypted)
+            else:
+                self.attend()
 
     # Without this, the method of the transport below would be found, which does not encrypt.
     write_now = write
@@ -108,14 +114,8 @@ class TlsProtocol(TLSMemoryBIOProtocol):
     def _flushSendBIO(self) -> None:
         """Send all that OpenSSL has produced. Twisted sends 32 KiB, which is less than a long chain
         of certificates."""
-        while self._tlsConnection is not None:
-            try:
-                data = self._tlsConnection.bio_read(_ENCRYPTED)
-            except WantReadError:
-                return
-            self.transport.write(data)
-            if len(data) < _ENCRYPTED:
-                return
+        if self.connected and (encrypted := self.records.pop_output()):
+            self.transport.write(encrypted)
 
     def registerProducer(self, producer: Any, streaming: bool) -> None:
         """Register the producer with the transport, whose buffer has all output."""
@@ -137,8 +137,18 @@ class TlsProtocol(TLSMemoryBIOProtocol):
             # sends what was written during the handshake
             self.write(b"")
             super().loseConnection()  # type: ignore[no-untyped-call]
-        self.disconnecting = True
+        self.disconnecting, self.records.is_open = True, False
         self.transport.loseConnection()
+
+    def abortConnection(self) -> None:
+        """Close at once, for example because the peer's certificate is for another name."""
+        self.records.is_open = False
+        super().abortConnection()  # type: ignore[no-untyped-call]
+
+    def _tlsShutdownFinished(self, reason: Failure | None) -> None:
+        """Close after an error of TLS."""
+        self.records.is_open = False
+        super()._tlsShutdownFinished(reason)  # type: ignore[no-untyped-call]
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Pass on the reason of the transport, unless TLS has failed.
@@ -147,6 +157,7 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         that, and all our protocols have their own framing, so nothing can be cut off unnoticed.
         """
         self._lostTLSConnection = True
+        self.records.release()
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
 
 
@@ -184,10 +195,12 @@ class TlsFactory(TLSMemoryBIOFactory):
             # As after startTLS, which cannot be given another class: the protocol keeps its
             # transport, which passes its calls to the layer.
             transport.TLS = True
-            transport = _Encrypted(transport)
         else:
             protocol.transport = layer
-        layer.makeConnection(transport)  # type: ignore[no-untyped-call]
+        below = _Encrypted(transport) if is_tcp else transport
+        layer.makeConnection(below)  # type: ignore[no-untyped-call]
+        if isinstance(transport, NativeConnection):
+            transport.records = layer.records
         return layer, rest
 
 

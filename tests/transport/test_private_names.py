@@ -35,8 +35,8 @@ USED = {
     ),
     "twisted.internet.unix:Port": "_bindPath",
     "twisted.protocols.tls:TLSMemoryBIOProtocol": (
-        "_appSendBuffer _flushSendBIO _handshakeDone _lostTLSConnection _tlsConnection"
-        " _tlsShutdownFinished"
+        "_appSendBuffer _flushReceiveBIO _flushSendBIO _handshakeDone _lostTLSConnection"
+        " _tlsConnection _tlsShutdownFinished"
     ),
 }
 LISTED = set(" ".join(USED.values()).split())

@@ -364,7 +364,8 @@ class MqttProtocol(ClientProtocol):
     def _close_slowly(self) -> None:
         """After DISCONNECT, spare the reactor another turn and three system calls if possible."""
         link = self.link
-        if self._has_left and self.native and link is not None and not link.pending_bytes:
+        is_plain = self.native and not self.tls.version
+        if self._has_left and is_plain and link is not None and not link.pending_bytes:
             link.close()
             self.transport.connectionLost(connectionDone)
         else:

@@ -261,11 +261,16 @@ cdef class NativeLink:
         conn.fd = fd
         return True
 
+    def bind_tls(self, int fd, transport):
+        self.bind(fd, transport)
+        self.conn.encrypted = True
+        return True
+
     def unbind(self):
         cdef Conn* conn = &self.conn
         cdef bytes rest = b""
         unregister_link(conn)
-        conn.writing = False
+        conn.writing = conn.encrypted = False
         conn.transport = NULL
         self._transport = None
         if conn.verb == NO_VERB and conn.body == NULL:

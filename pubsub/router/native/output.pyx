@@ -6,10 +6,12 @@ the bytes being framed are the bytes most recently in the processor's cache.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
-from libc.errno cimport EAGAIN, EINTR, errno
+from libc.errno cimport EAGAIN, EINTR, EIO, errno
 from libc.stdlib cimport free, malloc
 from libc.string cimport memchr, memcpy, memset
 from posix.time cimport CLOCK_MONOTONIC, CLOCK_REALTIME, clock_gettime, timespec
+
+from twisted.logger import Logger
 
 from pubsub.router.native.sending cimport take_back
 from pubsub.router.native.types cimport Block, Chunk, Conn, Core
@@ -38,6 +40,13 @@ cdef extern from "sys/socket.h" nogil:
 cdef enum:
     # Enough for 2 MiB a call; more would only lengthen the turn of one connection.
     VECTORS = 64
+    # Bytes that are encrypted at once: five full records. A transport whose socket is full holds at
+    # most one such piece, which no longer counts as pending.
+    TLS_PIECE = 81920
+    # Pieces of one flush: a megabyte, which takes a millisecond.
+    TLS_PIECES = 13
+
+_log = Logger(namespace="pubsub.router.native")
 
 
 cdef double monotonic() noexcept nogil:
@@ -214,6 +223,8 @@ cdef int flush_descriptor(Conn* conn) noexcept:
     cdef Chunk* chunk
     cdef size_t count
     cdef ssize_t written
+    if conn.encrypted:
+        return flush_encrypted(conn)
     end_copy(conn)
     while conn.pending:
         chunk = conn.out_head
@@ -245,6 +256,39 @@ cdef int flush_descriptor(Conn* conn) noexcept:
         drop_written(conn, written)
     conn.blocked_since = 0.0
     return 0
+
+
+cdef int flush_encrypted(Conn* conn) noexcept:
+    """The same with TLS; also 1 if there is too much output for one turn.
+
+    This may run during a delivery: the transport calls neither the link nor its handler.
+    """
+    global errno
+    cdef int pieces = 0
+    cdef bint is_sent = True
+    cdef bytes records
+    cdef ssize_t written
+    transport = <object>conn.transport
+    try:
+        while conn.pending and is_sent and pieces < TLS_PIECES:
+            pieces += 1
+            records = transport.encrypt(pop_output(conn, TLS_PIECE))
+            written = send(conn.fd, <const char*>records, len(records), MSG_NOSIGNAL | MSG_DONTWAIT)
+            if written < len(records):
+                is_sent = False
+                transport.send(records[max(written, 0):])
+    except Exception:
+        _log.failure("writing to {cid} failed", cid=conn.cid)
+        # A piece is lost, so nothing may follow it.
+        transport.abortConnection()
+        errno = EIO
+        return -1
+    if is_sent and not conn.pending:
+        conn.blocked_since = 0.0
+        return 0
+    # The next call comes when the socket has taken these pieces, and has room again.
+    conn.blocked_since = monotonic()
+    return 1
 
 
 cdef bytes pop_output(Conn* conn, size_t most):

@@ -211,8 +211,9 @@ cdef inline unsigned int part(unsigned int events, Pass which) noexcept:
     return events & EPOLLOUT if which == WRITING else 0
 
 
-# The connections that Twisted reads, in the order in which epoll reports them: all are read in each
-# turn, but only a little when the time is over.
+# The connections whose input needs Python code, in the order in which epoll reports them: those
+# that Twisted reads, and those with TLS. All are read in each turn, but only a little when the time
+# is over.
 cdef struct Readers:
     # those so far, and the last one that was read as usual
     int count
@@ -243,12 +244,35 @@ cdef bint serve_reader(
 ) except -1:
     """Serve a connection that Twisted reads, if there is time; return whether there is."""
     cdef double start
-    readers.count += 1
-    if readers.count <= passed or readers.used >= TURN_SECONDS / 2:
+    if not admit(readers):
         return False
     start = monotonic()
     call_twisted(reactor, selectables, fd, events)
     readers.used += monotonic() - start
+    return True
+
+
+cdef int serve_encrypted(
+    reactor, NativeLink link, int fd, unsigned int events, Readers* readers
+) except -1:
+    """Serve the input of a bound descriptor with TLS."""
+    cdef Core* core = link.conn.core
+    cdef bint were_short = core.short_reads
+    cdef bint has_time = admit(readers)
+    cdef double start = monotonic()
+    core.short_reads = not has_time
+    serve(reactor, link, fd, events)
+    core.short_reads = were_short
+    if has_time:
+        readers.used += monotonic() - start
+    return 0
+
+
+cdef bint admit(Readers* readers) noexcept:
+    """Count the next connection; return whether it is read as usual."""
+    readers.count += 1
+    if readers.count <= passed or readers.used >= TURN_SECONDS / 2:
+        return False
     readers.full = readers.count
     return True
 
@@ -293,7 +317,10 @@ cdef int serve_all(
                     flush_more(&router.core)
                 router = link.router
                 router.core.short_reads = False
-            serve(reactor, link, fd, ready_events)
+            if link.conn.encrypted and which == READING:
+                serve_encrypted(reactor, link, fd, ready_events, &readers)
+            else:
+                serve(reactor, link, fd, ready_events)
             served += 1
             if served % FLUSH == 0:
                 flush_more(&router.core)

@@ -2,7 +2,8 @@
 """Sockets that the router reads and writes itself, and the flush at the end of a turn.
 
 Links with a descriptor are in a table by descriptor number, so that the poll loop of ``poller``
-finds them without running Python code.
+finds them without running Python code. With TLS, the transport of the link decrypts each read, and
+encrypts each flush.
 """
 
 from cpython.ref cimport Py_DECREF, Py_INCREF, PyObject
@@ -40,6 +41,10 @@ _log = Logger(namespace="pubsub.router.native")
 cdef enum:
     # What a read takes when the turn is over.
     SHORT_READ = 8192
+    # A usual and a short read with TLS. OpenSSL's buffer for them never shrinks, and a peer can
+    # send a record, which takes microseconds, in 23 bytes.
+    TLS_READ = 65536
+    SHORT_TLS_READ = 1024
     # Units of a write: a call into the kernel takes some microseconds.
     WRITE = 64
     # If more links than this have output, a link that was just served is flushed at once.
@@ -143,7 +148,7 @@ cdef int read_descriptor(Conn* conn) except? -1:
     begin_slice(conn.core)
     conn.parsing = conn.core.reading = True
     try:
-        outcome = read_and_parse(conn)
+        outcome = decrypt_and_parse(conn) if conn.encrypted else read_and_parse(conn)
     finally:
         conn.parsing = conn.core.reading = False
     return after_parsing(conn) or outcome
@@ -207,6 +212,20 @@ cdef int read_and_parse(Conn* conn) except? -1:
         used = parse(conn, core.rbuf, have + got)
         if not conn.closed:
             keep_input(conn, core.rbuf + used, have + got - used)
+    return 0
+
+
+cdef int decrypt_and_parse(Conn* conn) except? -1:
+    cdef Core* core = conn.core
+    cdef bytes clear
+    # the buffer has READ_SIZE bytes at least
+    cdef ssize_t got = recv(conn.fd, core.rbuf, SHORT_TLS_READ if core.short_reads else TLS_READ, 0)
+    if got <= 0:
+        return read_outcome(got)
+    conn.stalled = False
+    clear = (<object>conn.transport).decrypt(core.rbuf[:got])
+    if clear:
+        parse_input(conn, clear, len(clear))
     return 0
 
 
@@ -310,7 +329,10 @@ cdef int flush_core(Core* core) except -1:
         remove_dirty(conn)
         if conn.capabilities & MQTT:
             has_many = has_many or (core.dirty_count >= MANY and core.scheduler != NULL)
-            if has_many and conn.fd >= 0 and not (conn.writing or conn.closed) and hand_over(conn):
+            if (
+                has_many and conn.fd >= 0 and not (conn.writing or conn.closed or conn.encrypted)
+                and hand_over(conn)
+            ):
                 core.has_copies = True
                 continue
         if has_many:

@@ -480,6 +480,8 @@ cdef struct Conn:
     # its messages that later turns deliver, a backlog.Backlog; whether some wait in it
     void* backlog
     bint behind
+    # ``fd`` carries TLS, which ``transport`` decrypts and encrypts
+    bint encrypted
     size_t tail_at
     # it is served in a later turn; nothing more is read from it until then
     bint waiting

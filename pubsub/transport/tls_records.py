@@ -1,0 +1,122 @@
+"""Decrypts and encrypts the records of a TLS connection after its handshake. Sans-IO.
+
+OpenSSL works on buffers in memory. On the socket, it would make two system calls to read a record
+and one to write it, and could not be given the bytes that were read before the handshake.
+"""
+
+from __future__ import annotations
+
+from OpenSSL.SSL import Connection, Error, WantReadError, ZeroReturnError
+from twisted.internet.protocol import connectionDone
+from twisted.python.failure import Failure
+
+__all__ = ["PIECE", "TlsRecords"]
+
+#: Bytes before the content of a record: type, version and length (RFC 8446, 5.1).
+_HEADER = 5
+#: The first bit of a ClientHello in the format of SSL 2; the next 15 bits are its length.
+_SSL2 = 0x80
+#: the most clear text in one record
+_RECORD = 16 * 1024
+#: Bytes of clear text that are encrypted before they are sent: a little more than the messages of
+#: one read. OpenSSL's buffer never shrinks, so this also limits the memory of an idle connection.
+PIECE = 5 * _RECORD
+#: room for these bytes with the overhead of their records
+_ENCRYPTED = PIECE + 4096
+
+# The class has a __getattr__, which makes each look-up on an instance slow.
+_bio_write, _recv = Connection.bio_write, Connection.recv
+_send, _bio_read = Connection.send, Connection.bio_read
+
+
+class TlsRecords:
+    """The records of one connection.
+
+    :ivar is_open: the owner clears it when TLS ends; then nothing is decrypted or encrypted.
+    :ivar ended: why the owner has to end TLS: an error, or ``connectionDone`` after the peer's
+        ``close_notify``.
+    """
+
+    __slots__ = ("_header", "_missing", "_tls", "ended", "is_open")
+
+    def __init__(self, tls: Connection) -> None:
+        self._tls = tls
+        self.is_open = True
+        self.ended: Failure | None = None
+        # of a record that has partly arrived: its incomplete header, or else the bytes it lacks
+        self._header = b""
+        self._missing = 0
+
+    def count(self, data: bytes) -> int:
+        """Return the number of records that have a part in ``data``. All input has to pass here
+        once, also that of the handshake.
+
+        Otherwise, only an exception would tell that OpenSSL has no further record, and that takes
+        longer than decrypting one.
+        """
+        if self._header:
+            data, self._header = self._header + data, b""
+        at, size = self._missing, len(data)
+        count = 1 if at else 0
+        while at < size:
+            count += 1
+            if size - at < _HEADER:
+                self._header, at = data[at:], size
+            elif data[at] < _SSL2:
+                at += _HEADER + data[at + 3] * 256 + data[at + 4]
+            else:
+                at += 2 + (data[at] - _SSL2) * 256 + data[at + 1]
+        self._missing = at - size
+        return count
+
+    def decrypt(self, data: bytes) -> bytes:
+        """Return the clear text of the records that ``data`` completes, up to the end of TLS."""
+        if not self.is_open or self.ended is not None:
+            return b""
+        _bio_write(self._tls, data)
+        return self.read(self.count(data))
+
+    def read(self, count: int) -> bytes:
+        """Decrypt the input that OpenSSL has, which is at most ``count`` records."""
+        pieces = []
+        try:
+            if count == 1:
+                return _recv(self._tls, _RECORD)
+            # each call uses up one record at least
+            for _ in range(count):
+                pieces.append(_recv(self._tls, _RECORD))
+        except WantReadError:
+            # the last record is incomplete, or one was for OpenSSL itself
+            pass
+        except ZeroReturnError:
+            self.ended = connectionDone
+        except Error:
+            self.ended = Failure()
+        return b"".join(pieces)
+
+    def encrypt(self, clear: bytes) -> bytes:
+        """Return the records that have to be sent next; none after an error."""
+        if not self.is_open:
+            return b""
+        try:
+            sent = _send(self._tls, clear)
+            if sent < len(clear):
+                self._tls.sendall(memoryview(clear)[sent:])
+        except Error:
+            if self.ended in (None, connectionDone):
+                self.ended = Failure()
+            return b""
+        return self.pop_output()
+
+    def pop_output(self) -> bytes:
+        """Remove and return all that OpenSSL has produced."""
+        try:
+            data = _bio_read(self._tls, _ENCRYPTED)
+        except WantReadError:
+            return b""
+        return data if len(data) < _ENCRYPTED else data + self.pop_output()
+
+    def release(self) -> None:
+        """Free OpenSSL's memory without the collector, since the connection is lost."""
+        self.is_open, self.ended = False, None
+        self._tls = None  # type: ignore[assignment]
