@@ -18,6 +18,7 @@ TESTS = Path(__file__).parents[2]
 #: this table, so that it can be read, changed and tested without the ones below.
 COVERS = {
     "text": "router/test_parsing.py",
+    "reserved": "router/test_reserved.py",
     "hashing": "router/native/test_hashing.py",
     "large_dicts": "router/test_large_dicts.py",
     "types": "router/native/test_units.py",
