@@ -113,7 +113,7 @@ def _promtool(*arguments: str, text: str = "", place: Path = EXAMPLE) -> tuple[i
 def test_prometheus_accepts_the_configuration_and_the_rules() -> None:
     code, output = _promtool("check", "config", "prometheus.yml")
     assert code == 0, output
-    assert "18 rules found" in output
+    assert "19 rules found" in output
 
 
 def test_prometheus_accepts_the_page() -> None:
@@ -150,6 +150,7 @@ SERIES = {
     "pubsub_streams_degraded": ("2x60", "0x50 2x9"),
     "pubsub_replica_term": ("2+1x60", "2x50 4x9"),
     "pubsub_raft_log_lost": ("1x60", "0x60"),
+    "pubsub_store_disk_slow": ("1x60", "0x60"),
     "pubsub_uptime_seconds": ("0+60x60", "0+60x60"),
     "pubsub_raft_log_bytes": ("1e9x60", "2e8x60"),
     "pubsub_metrics_left_out": ("8x60", "0x60"),
