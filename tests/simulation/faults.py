@@ -49,6 +49,7 @@ class Faults:
         self.read_only: Machine | None = None
         self.ailing: dict[Machine, str] = {}
         self.damaged: set[Machine] = set()
+        self._damaged_journals: set[Machine] = set()
         self.started_full: set[Machine] = set()
         self.is_active = self.has_skewed = False
         self.victim = chance.choice(self._cluster.machines) if chance.random() < 0.5 else None
@@ -315,11 +316,22 @@ class Faults:
             at = self._chance.randrange(len(files[path].data.rstrip(b"\0")))
             bit = 1 << self._chance.randrange(8)
             self._cluster.note(f"byte {at} of {path}", machine.name)
+            if path.endswith(".journal"):
+                self._damaged_journals.add(machine)
             for data in (files[path].data, files[path].durable):
                 if at < len(data):
                     data[at] ^= bit
 
     # the operator
+
+    def acknowledge_journal(self, machine: Machine) -> None:
+        """Do what ``pubsub-admin repair`` does for a journal with a flipped bit. It may have had
+        the only copy of any stream's last messages, so a server reports it until then."""
+        if machine in self._damaged_journals:
+            store = machine.server.jetstream.stores["file"]
+            if any("a journal was damaged" in each.text for each in store.problems()):
+                with machine.process.entered():
+                    self._cluster.note(", ".join(store.acknowledge()), machine.name)
 
     def _operate(self, api: str, body: Any, account: str = "A") -> None:
         def answered(what: str, answer: Any) -> None:

@@ -295,6 +295,7 @@ class Watch:
         if not all(each.is_up for each in cluster) or not cluster.is_settled():
             return "the meta group is not settled"
         for machine in cluster:
+            self._faults.acknowledge_journal(machine)
             if problems := machine.server.jetstream_problems():
                 return f"{machine} reports {problems[0].text}"
             if machine.meta.host.closed_groups():
