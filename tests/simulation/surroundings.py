@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.parts import gateways, leafnodes, mqtt, routes, stores
+from pubsub.server_interfaces import ProcessUsage
 from pubsub.transport.listen import BoundAddress, Listeners
 from tests.jetstream.store.disk import TestDisk
 
@@ -149,6 +150,8 @@ def surround(scheduler: Scheduler, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(random, "_urandom", _STAND_INS[_urandom])
     patch.setattr(random.Random, "seed", _seeded)
     random.seed(scheduler.chance.getrandbits(64))
+    # Servers send these numbers to each other, and a narrow link turns their digits into time.
+    patch.setattr("pubsub.server.UsageMeter", lambda: lambda: ProcessUsage(1.0, 2**26, 2))
     patch.setattr(Disk, "__init__", _init_disk)
     patch.setattr(stores, "_make_directory", _make_directory)
     patch.setattr(stores, "check_other_stores", lambda options: None)
