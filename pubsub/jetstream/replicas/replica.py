@@ -239,6 +239,9 @@ class Replica:
                 return stored
             hosted.store_all()
             stored = store.set_position(self.group_id, position)
+            if store.applied is None:
+                # its last write has failed, and so has the result
+                return stored
             # from now on: an entry must not become durable before the local commits that it follows
             self._early = []
             store.lead(self._propose)

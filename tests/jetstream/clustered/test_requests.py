@@ -7,8 +7,11 @@ from random import Random
 from typing import Any
 
 import pytest
+from twisted.internet.defer import fail
 
 from pubsub.jetstream.api import forwarding
+from pubsub.jetstream.store.files.stream import FileStream
+from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.clustered.looking import (
     ask,
     clustered,
@@ -301,3 +304,15 @@ def test_a_shown_consumer_is_accepted_back_after_scaling(cluster, before, asked,
     for action in ("create", "update"):
         body = {"stream_name": "S", "config": consumer, "action": action}
         assert client.request("CONSUMER.CREATE.S.c", body)["config"] == consumer
+
+
+def test_scaling_is_tried_again_if_the_store_refuses_its_first_position(cluster, monkeypatch):
+    client = cluster.client()
+    client.stream(num_replicas=1)
+    with monkeypatch.context() as patch:
+        patch.setattr(FileStream, "set_position", lambda *_: fail(StoreFailed("no space")))
+        client.request("STREAM.UPDATE.S", config("S", num_replicas=3))
+        assert any("cannot follow the catalog: no space" in line for line in cluster.log)
+    cluster.advance(3)
+    assert client.publish("S.a")["seq"] == 1
+    assert len(holders(cluster, "S")) == 3
