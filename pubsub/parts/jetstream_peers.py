@@ -142,14 +142,25 @@ class JetStreamPeers:
             for url in options.cluster.routes
             for name in routes.addresses.unreached(url, yet=yet)
         ]
-        is_recent = self._gateway_time + _DISTANT > self._clock.seconds()
-        known = [] if is_recent or self._new_gateways() else self._state.gateways.nearest()
+        known = self._known_clusters()
         names += [
             f"the gateway {remote.name}"
             for remote in options.gateway.gateways
             if not yet and remote.name not in (options.gateway.name, *known)
         ]
         return names + [peer.name for key, peer in self._linked() if self._is_unheard(key, peer)]
+
+    def has_met_others(self) -> bool:
+        """Whether there are other servers, and no announcement is on its way.
+
+        A link alone shows nothing: it may close before its server has announced a cluster.
+        """
+        return bool(self._routes.remotes or self._known_clusters()) and not self.unreached(yet=True)
+
+    def _known_clusters(self) -> Collection[str]:
+        """The clusters behind gateways whose servers have had the time to announce themselves."""
+        is_recent = self._gateway_time + _DISTANT > self._clock.seconds()
+        return () if is_recent or self._new_gateways() else self._state.gateways.nearest()
 
     def _new_gateways(self) -> bool:
         return any(each.remote_id not in self._gateways for each in self._state.gateways.outbound())

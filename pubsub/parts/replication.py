@@ -153,12 +153,12 @@ class Replication:
         return self._peers.unreached()
 
     def is_isolated(self) -> bool:
-        """Whether it has no streams, and has reached none of the servers that it should."""
-        state, service = self._state, self._service
+        """Whether it has no streams, and has met none of the servers that it should."""
+        service = self._service
         if self._is_isolated:
-            is_linked = state.cluster.members.remotes or state.gateways.nearest()
             has_streams = any(service.singles) or any(a.streams for a in service.accounts.values())
-            self._is_isolated = bool(self.unreached()) and not (is_linked or has_streams)
+            may_serve = has_streams or self._peers.has_met_others()
+            self._is_isolated = not may_serve and bool(self.unreached())
         return self._is_isolated
 
     def open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:

@@ -12,7 +12,7 @@ from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.founding import Founding
 from pubsub.jetstream.catalog.meta import Report
-from pubsub.jetstream.catalog.presence import Hello, Presence
+from pubsub.jetstream.catalog.presence import Hello, Presence, Presence
 from pubsub.jetstream.catalog.records import ServerRecord
 from pubsub.jetstream.catalog.snapshot import MetaMembership
 from pubsub.jetstream.replicas import raft_log
@@ -92,6 +92,27 @@ def test_a_wiped_server_that_is_alone_acknowledges_nothing() -> None:
             machine.start()
         formed(cluster)
         assert stored(cluster, "n1") == 1
+
+
+def test_a_route_that_closes_before_any_announcement_does_not_let_it_serve_alone() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        for machine in cluster:
+            machine.crash()
+        cluster["n1"].wipe()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Presence, "announce", lambda *_: None)
+            cluster["n2"].start()
+            cluster["n1"].start()
+            cluster.advance(0.5)
+            cluster["n2"].crash()
+        cluster.advance(3)
+        (answer,) = cluster.client().send("$JS.API.STREAM.INFO.S")
+        assert (answer.payload, answer.headers[:1]) == (b"", [NO_RESPONDERS])
+        for machine in cluster.others("n1"):
+            machine.start()
+        formed(cluster)
+        assert stored(cluster, "n1") == 0
 
 
 def test_announcements_that_are_malformed_are_ignored() -> None:
