@@ -87,12 +87,6 @@ cdef class PackedAnswers:
             self.publish_all(NULL, 0)
             self.outlet.flush_later()
 
-    def send_now(self):
-        """Publish the answers, forget them, and flush. The caller must not be the router."""
-        self.publish_all(NULL, 0)
-        self.end = 0
-        self.link.router.flush()
-
     def send_all(self, bytes answer not None):
         """Publish the same answer to all publishers, instead of the collected ones."""
         cdef bytes text = answer + b"\r\n"

@@ -61,13 +61,6 @@ def _ignore(failure: StoreFailed) -> None:
     """No client waits for an answer."""
 
 
-def _call_ahead(callback: Callable[[], bool], group: list[Waiting], own: list[Waiting]) -> None:
-    count = len(own)
-    # before the call or during it, these may have been cancelled, and others added
-    if group[:count] == own and callback() and group[:count] == own:
-        del group[:count]
-
-
 class Commits:
     """The commits of one stream.
 
@@ -93,8 +86,6 @@ class Commits:
         failed: Callable[[StoreFailed], object],
     ) -> None:
         self._store = store
-        # the store of a plugin may be a subclass whose commits wait for more than the disk
-        self._call_first = vars(type(store)).get("call_first")
         self._commit: Callable[[], Deferred[None]] | None = None
         self._confirm: Callable[[], Deferred[None]] = Deferred
         #: the pending results of :meth:`outcome`; ``None`` after :meth:`abandon`
@@ -233,19 +224,6 @@ class Commits:
             self._due.add([callback])
         else:
             callback()
-
-    def call_first(self, callback: Callable[[], bool], own: int) -> None:
-        """Call ``callback`` as soon as all changes so far are durable, before their commit ends, if
-        the store can do that and no other callback would be overtaken. Otherwise there is no call.
-
-        :param callback: returns whether it has made the caller's own callbacks needless.
-        :param own: the number of these; the caller has added them to the last commit.
-        """
-        under_way = self._under_way
-        is_only = len(under_way) == 1 and len(under_way[0]) == own and self._commit is None
-        if is_only and self._call_first is not None and not (self._changed or self._due.busy):
-            (group,) = under_way
-            self._call_first(self._store, partial(_call_ahead, callback, group, [*group]))
 
     def outcome(self, since: int | None = None) -> Deferred[None]:
         """The same as :meth:`after`, for a caller that has to know the end in any case.

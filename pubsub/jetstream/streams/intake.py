@@ -189,8 +189,7 @@ class Intake:
         before = store.last_seq
         commits.hold()
         try:
-            compiled = self.compiled
-            answers = (compiled or self).store_all(batch, now, end)
+            answers = (self.compiled or self).store_all(batch, now, end)
             if (last := store.last_seq) == before:
                 self._confirm(answers)
             else:
@@ -202,8 +201,6 @@ class Intake:
             if not stream.closed:
                 # after the commit has begun, so that the disk works meanwhile
                 stream.count()
-        if waiting and compiled is not None and answers and not stream.config.no_ack:
-            commits.call_first(partial(self._answer_now, answers, last), own=2)
         return self.held and self._store_held(self.held)
 
     def _confirmations(self, answers: Answers, last: int, begun: int) -> Iterator[Waiting]:
@@ -213,14 +210,6 @@ class Intake:
             yield answers.send, partial(self._refuse, answers)
         else:
             self.unanswered_at = self._stream.clock.seconds()
-
-    def _answer_now(self, answers: Any, seq: int) -> bool:
-        """Send answers ahead of the two calls of :meth:`_confirmations`; return whether these
-        have nothing left to do. The commit ends while the answers travel."""
-        # a publisher in this process may ask for its message at once
-        self._stream.visible = seq
-        answers.send_now()
-        return not self._stream.readers
 
     def _wait(self, replication: IReplication) -> Steps[None]:
         """Wait for the followers, and refuse the messages for which there is no room meanwhile."""

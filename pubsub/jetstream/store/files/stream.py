@@ -276,33 +276,24 @@ class FileStream(ReplicatedStream):
             return self._group.refuse(self)
         return succeed(None) if self.log.is_synced else self._group.commit(self)
 
-    def call_first(self, callback: Callable[[], object]) -> None:
-        """Call a function as soon as the last commit is on disk, before its Deferred fires.
-
-        This is only a shortcut: there is no call if the disk has other work, or has failed.
-        """
-        self._group.call_first(self, callback)
-
     def _changes(self) -> tuple[int, int]:
         """A value that differs after each change."""
         return self.log.entry, self._index.freed
 
     def _write(self) -> None:
         """Write all changes to the active segment."""
-        log, group = self.log, self._group
+        log = self.log
         self._add_changes()
         has_checkpoint = log.checkpoint == log.active.number
         if not has_checkpoint:
             self._checkpoints.advance()
         try:
-            wrote = log.write(group.start_writing if group.alone is self else None)
+            wrote = log.write()
         except OSError as error:
             wrote = self._write_into_reserve(error, removes=self._index.can_revert)
             if not wrote:
                 self._failure = store_failed(f"write {self.log.active.path}", error)
                 return
-        if wrote:
-            group.written(self)
         self._keep()
         due = bool(self._erased)
         if due:
