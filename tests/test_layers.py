@@ -191,6 +191,28 @@ def test_compiled_modules_import_only_lower_layers(path: Path) -> None:
     assert [name for name in found if name != own and RANK[name] >= RANK[own]] == []
 
 
+def _lines_with(pattern: str, package: str) -> list[str]:
+    return [
+        f"{_name(path)}: {line.strip()}"
+        for path in TEXTS
+        if path.is_relative_to(PACKAGE / package)
+        for line in filter(re.compile(pattern).search, path.read_text("utf-8").splitlines())
+    ]
+
+
+def test_jetstream_does_not_know_mqtt() -> None:
+    """MQTT registers what it needs: see ``pubsub/jetstream/service_rules.py``."""
+    assert _lines_with("(?i)mqtt", "jetstream") == []
+    assert _lines_with("(?i)mqtt", "parts")
+
+
+def test_mqtt_does_not_know_how_streams_are_stored() -> None:
+    """It appends through ``pubsub/jetstream/service_writer.py``."""
+    inside = r"jetstream\.(store|native\.\w+_tail)\b|\bstore\.(_|(append|log|losses)\b)"
+    assert _lines_with(inside, "mqtt") == []
+    assert _lines_with(inside, "jetstream")
+
+
 def test_there_are_no_relative_imports() -> None:
     """A full name shows the layer of a module."""
     wrong = [

@@ -24,6 +24,7 @@ from pubsub.jetstream.natsfiles.stream import StreamFiles
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.rules import check_stream
+from pubsub.parts.mqtt_rules import register_stream_rules
 from pubsub.parts.stores import open_store, server_limits, store_extras
 from pubsub.plugins import installed
 from pubsub.steps import complete
@@ -160,6 +161,7 @@ class _Import:
             servers = cluster_size(self._source.path.parents[2])
             self._meta_files.write_imported(max(servers, config.num_replicas))
             config = replace(config, num_replicas=1)
+        register_stream_rules()
         return complete(check_stream(with_level(config), *self._limits, create=False))
 
     def _create(self, first_seq: int) -> IStreamStore:

@@ -5,23 +5,21 @@ from __future__ import annotations
 import re
 import secrets
 
+from pubsub.jetstream.service_rules import is_service_subject
 from pubsub.values.digests import short_hash
 
-__all__ = ["HASH_LENGTH", "MAX_NAME", "MQTT_STATE", "is_reserved", "is_valid_name", "random_name"]
+__all__ = ["HASH_LENGTH", "MAX_NAME", "is_reserved", "is_valid_name", "random_name"]
 
 #: File systems do not accept longer names.
 MAX_NAME = 255
 #: the length of nats-server's hashes of names
 HASH_LENGTH = 8
-#: The stream with the MQTT sessions of an account. Only its service adds and removes messages.
-MQTT_STATE = "$MQTT_state"
 _FORBIDDEN = frozenset(" \t\r\n\f.*>\\/")
 _NAME_LENGTH = 8
 
 #: Subjects on which the server itself publishes or subscribes.
 _RESERVED = re.compile(
     rb"_R_\.|_GR_\.|\$GR\.|\$JS\.(?:API|ACK|FC|SNAPSHOT|EVENT)(?:\.|\Z)|\$JS\.[^.]+\.API(?:\.|\Z)"
-    rb"|\$MQTT\.(?:msgs|rmsgs|store|JSA)\.|\$MQTT\.state\Z"
 )
 
 
@@ -37,4 +35,4 @@ def random_name() -> str:
 
 def is_reserved(subject: bytes) -> bool:
     """Whether the server must not publish to this subject on behalf of a client."""
-    return _RESERVED.match(subject) is not None
+    return _RESERVED.match(subject) is not None or is_service_subject(subject)

@@ -23,9 +23,9 @@ from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.disk_watch import DiskWatch
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.owners import StreamOwners
+from pubsub.jetstream.service_rules import stored_conflict
 from pubsub.jetstream.singles import SingleStreams, problems_of
 from pubsub.jetstream.streams.config import FILE
-from pubsub.jetstream.streams.rules import mqtt_conflict
 from pubsub.jetstream.unserved import UnservedStream
 from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
@@ -242,7 +242,7 @@ class JetStream:
         for account in self.accounts.values():
             for hosted in filter(None, map(account.streams.get, account.serviced | account.failed)):
                 text = hosted.service.problem if hosted.service is not None else ""
-                if text := text or hosted.stream.problem or mqtt_conflict(hosted.stream.config):
+                if text := text or hosted.stream.problem or stored_conflict(hosted.stream.config):
                     problems.append(StoreProblem(text, account.name, hosted.stream.name))
         problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pubsub.jetstream.names import MQTT_STATE
 from pubsub.values.digests import short_hash
+from pubsub.values.mqtt_streams import RETAINED_STREAM, STATE_STREAM
 
 __all__ = [
     "LONGEST_QUEUED",
@@ -15,9 +15,6 @@ __all__ = [
     "STATE_STREAM",
     "address",
 ]
-
-STATE_STREAM = MQTT_STATE
-RETAINED_STREAM = "$MQTT_rmsgs"
 
 #: The prefixes for the copies of a message, as in nats-server: with QoS 1 or 2, and with RETAIN.
 MESSAGES = b"$MQTT.msgs."

@@ -256,8 +256,10 @@ class Streams(_JetStreamPart):
     def _create(
         self, options: Options, shared: IStore | None = None, shards: Shards | None = None
     ) -> JetStream:
+        from pubsub.parts.mqtt_rules import register_stream_rules
         from pubsub.parts.stores import create_jetstream
 
+        register_stream_rules()
         flags = options.feature_flags
         service = create_jetstream(
             options.jetstream, self._access, self._hook, shared, flags, shards

@@ -177,3 +177,20 @@ def test_a_full_stream_keeps_its_sessions_under_a_new_leader(cluster: list[Site]
     leader.server.kill()
     wait_for(site.has_sessions, "the next leader")
     assert site.session("a").payloads(1) == [bytes(2000)]
+
+
+def test_the_rules_hold_on_a_server_without_an_mqtt_port(start: Start) -> None:
+    """It may be the hub or the meta leader of servers that have one."""
+    nats = start(mqtt=None).nats()
+    for name, subject in {"$MQTT_state": "$MQTT.state", "$MQTT_rmsgs": "$MQTT.rmsgs.>"}.items():
+        config = {"name": name, "subjects": [subject]}
+        answer = nats.request(f"$JS.API.STREAM.CREATE.{name}", config)
+        assert "the stream of" in answer["error"]["description"]
+    nats.request("$JS.API.STREAM.CREATE.S", {"name": "S"})
+    for subject, is_refused in {
+        "$MQTT.msgs.a": True,
+        "$MQTT.state": True,
+        "$MQTT.a": False,
+    }.items():
+        consumer = {"stream_name": "S", "config": {"deliver_subject": subject}}
+        assert ("error" in nats.request("$JS.API.CONSUMER.CREATE.S", consumer)) == is_refused

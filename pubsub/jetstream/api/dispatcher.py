@@ -8,7 +8,7 @@ from functools import cache, lru_cache, partial
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, cast
 
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import Deferred, fail, gatherResults, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -18,7 +18,7 @@ from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.names import MQTT_STATE
+from pubsub.jetstream.service_rules import announce_change
 from pubsub.jetstream.streams.work import StreamWork
 from pubsub.steps import NOTICEABLE, report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
@@ -75,8 +75,6 @@ def find_row(subject: bytes) -> tuple[Row, Sequence[str]] | None:
 
 
 _CHANGE_SUBJECTS = frozenset({"stream_create", "stream_update", "stream_delete"})
-#: Seconds for which these wait for servers with MQTT clients: well within a client's timeout.
-_MQTT_WAIT = 1.0
 
 
 def _refusal(row: Row, error: ApiError) -> bytes:
@@ -336,7 +334,7 @@ class Dispatcher:
         audited = request.row.type not in (_NEVER_AUDITED if "error" in fields else _NOT_AUDITED)
         send = partial(self._send_answer, message, request, answer, headers, audited=audited)
         if request.row.type in _CHANGE_SUBJECTS and "error" not in fields:
-            send = partial(self._inform_mqtt, request.names[-1], send)
+            send = partial(self._inform_services, request.names[-1], send)
         hosted, begun = request.hosted, request.commits_before
         if self._router is None:
             # only a replicated stream can end without knowing the outcome
@@ -352,27 +350,12 @@ class Dispatcher:
             stored.addCallback(lambda _: announced(self.account.name, cluster))
         return stored.addCallbacks(lambda _: send(), partial(self._not_stored, message, request))
 
-    def _inform_mqtt(self, stream: str, then: Callable[[], object]) -> None:
-        """Call a function when the PUBACKs of all servers wait for a stream as it is now."""
-        account = self.account
-        # a single server has told its store, its workers and its leaf nodes already
-        is_single = self._router is None and MQTT_STATE in account.streams
-        if is_single or stream.startswith("$MQTT_") or not account.has_stream(MQTT_STATE):
+    def _inform_services(self, stream: str, then: Callable[[], object]) -> None:
+        """Call a function when the services of the account know a stream as it is now."""
+        if waiting := announce_change(self.account, stream):
+            gatherResults(waiting).addCallback(lambda _: then())
+        else:
             then()
-            return
-
-        def unconfirmed(failure: Failure) -> None:
-            if account.faults.admits((account.name, stream)):
-                self._log.warn(
-                    "Stream {account} > {stream} has changed, but not all servers with MQTT clients"
-                    " have confirmed that: for a moment, their PUBACKs may not wait for it",
-                    account=account.name,
-                    stream=stream,
-                )
-
-        subject = f"$MQTT.store.streams.{account.scope}".encode()
-        informed = account.client.request(subject, stream.encode(), _MQTT_WAIT)
-        informed.addErrback(unconfirmed).addCallback(lambda _: then())
 
     def _not_stored(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
         """Answer with an error if the changes that the request made were lost."""

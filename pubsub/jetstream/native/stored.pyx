@@ -27,6 +27,11 @@ cdef class StoredRecords:
         self.store = store
         self.in_memory = not hasattr(store, "log")
 
+    @property
+    def has_unreadable(self):
+        """Whether the store reports unreadable messages. Only its ``load`` ends that report."""
+        return not self.in_memory and bool(self.store.losses.unreadable)
+
     cdef int begin(self) except -1:
         """Prepare to read."""
         self.index = self.store._index

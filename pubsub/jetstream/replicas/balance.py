@@ -183,7 +183,7 @@ class LeaderBalance:
 
 
 def _is_interruptible(hosted: HostedStream) -> bool:
-    """False while a change of leader would end a backup or a batch, disturb MQTT sessions, or lose
+    """False while a change of leader would end a backup or a batch, disturb a service, or lose
     messages whose publishers wait for no answer."""
     stream = hosted.stream
     is_in_use = stream.context.backups or stream.has_fragile_input(_UNANSWERED)

@@ -14,7 +14,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.names import MQTT_STATE
+from pubsub.jetstream.service_rules import rules_of
 from pubsub.jetstream.store.changes import existing
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.indexed import IndexedStream
@@ -177,11 +177,7 @@ class Retention:
             0 < config.max_msgs < store.messages
             or (0 < config.max_bytes < store.size and store.messages)
         )
-        return is_over and not self._has_sessions()
-
-    def _has_sessions(self) -> bool:
-        """Whether the oldest messages are MQTT sessions. Their service refuses new ones instead."""
-        return self._stream.config.name == MQTT_STATE and self._stream.config.mirror is None
+        return is_over and not rules_of(config).refuses_when_full
 
     def _share(self, excess: int) -> int:
         """How many of the messages that are too many to remove while others are stored.
@@ -202,7 +198,7 @@ class Retention:
 
     def apply_limits(self) -> Steps[None]:
         """Remove all messages that exceed the limits, in steps, after the limits have changed."""
-        if self._has_sessions():
+        if rules_of(self._stream.config).refuses_when_full:
             return
         most = self._stream.config.max_msgs_per_subject
 

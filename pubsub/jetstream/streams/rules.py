@@ -16,9 +16,10 @@ from pubsub.errors import BadSubjectTransform
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.limits import MAX_SEQ, ServerLimits
-from pubsub.jetstream.names import MAX_NAME, MQTT_STATE, is_valid_name
+from pubsub.jetstream.names import MAX_NAME, is_valid_name
 from pubsub.jetstream.origins.rules import FindStream, check_origins
 from pubsub.jetstream.patterns import PatternTree, in_parts
+from pubsub.jetstream.service_rules import rules_of
 from pubsub.jetstream.streams.config import (
     DEFAULT,
     FILE,
@@ -44,7 +45,6 @@ __all__ = [
     "check_stream",
     "check_update",
     "has_too_many_entries",
-    "mqtt_conflict",
     "size_of",
 ]
 
@@ -81,53 +81,6 @@ class _Rule(NamedTuple):
     problem: Problem = errors.STREAM_INVALID_CONFIG
 
 
-def _harms_sessions(config: StreamConfig) -> bool:
-    """Whether the stream of MQTT would lose records, get foreign ones, or ignore a field."""
-    if config.name != MQTT_STATE or config.mirror is not None:
-        return False
-    limits = config.max_msgs, config.max_msgs_per_subject, config.max_age, config.max_msg_size
-    return (
-        max(limits) > 0
-        or config.retention != LIMITS
-        or not (config.deny_delete and config.deny_purge)
-        or any((config.allow_msg_schedules, config.subject_delete_marker_ttl))
-        or any((config.sealed, config.sources, config.subject_transform, config.republish))
-        or tuple(config.subjects) != ("$MQTT.state",)
-    )
-
-
-def _harms_retained(config: StreamConfig) -> bool:
-    """Whether MQTT's subscribers would miss retained messages, or get replaced ones."""
-    if config.name != "$MQTT_rmsgs" or "$MQTT.rmsgs.>" not in config.subjects:
-        return False
-    return (
-        config.max_msgs_per_subject != 1
-        or config.retention != LIMITS
-        or any((config.discard_new_per_subject, config.subject_transform))
-    )
-
-
-_MQTT = (
-    _Rule(
-        _harms_sessions,
-        "the stream of MQTT sessions needs the subject $MQTT.state, limits retention, deny_delete"
-        " and deny_purge, and allows no seal, sources, transform, republish, schedules, markers, or"
-        " limit on messages except max_bytes; see the mqtt options session_expiry and max_queued",
-    ),
-    _Rule(
-        _harms_retained,
-        "the stream of retained MQTT messages needs max_msgs_per_subject 1 and limits retention,"
-        " and allows no discard_new_per_subject or transform",
-    ),
-)
-
-
-def mqtt_conflict(config: StreamConfig) -> str:
-    """How a stored configuration, which may be older than the rules, harms MQTT; else ``""``."""
-    text = next((rule.text for rule in _MQTT if rule.broken(config)), "")
-    return text and f"its configuration needs an update: {text}"
-
-
 _NAME_TEXT = "stream name is required and can not contain '.', '*', '>', '\\', '/'"
 
 #: rules that are checked before the defaults are filled in
@@ -151,7 +104,6 @@ _FORM: tuple[_Rule, ...] = (
     _Rule(lambda c: c.max_age < 0, "max age can not be negative"),
     _Rule(lambda c: 0 < c.max_age < _SHORTEST, "max age needs to be >= 100ms"),
     _Rule(lambda c: c.first_seq > MAX_SEQ, f"first sequence must not exceed {MAX_SEQ}"),
-    *_MQTT,
 )
 
 #: rules that are checked with the defaults
@@ -256,6 +208,8 @@ def check_stream(
     :raises ApiError: the configuration breaks a rule.
     """
     _test(_FORM, config)
+    if text := rules_of(config).conflict(config):
+        raise _invalid(text)
     config = _filled(config, server, pedantic)
     _test(_RULES if create else _RULES[:-1], config)
     if server.duplicate_window and config.duplicate_window > server.duplicate_window:

@@ -18,9 +18,8 @@ from pubsub.mqtt.store.state import RELEASED, UNSTORED
 from pubsub.store_interfaces import StoredMessage
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
-from pubsub.jetstream.native.index_tail cimport IndexTail
-from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.records cimport Record
+from pubsub.jetstream.native.run_writer cimport RunWriter
 from pubsub.jetstream.native.stored cimport StoredRecords
 from pubsub.mqtt.native.structures cimport (
     Counts, QueueFields, Sequences, Texts, filters_for, length,
@@ -75,12 +74,8 @@ cdef class QueueRuns:
     Its methods take the ``Queues`` that owns it, so that the two form no cycle.
     """
 
-    cdef object store
-    cdef IndexTail index
-    cdef LogTail log
+    cdef RunWriter writer
     cdef StoredRecords stored
-    # whether ``index`` and ``log`` hold fields of the store
-    cdef bint is_writing
     # those of the owner, which never replaces them
     cdef Counts counts
     cdef dict cache
@@ -95,10 +90,8 @@ cdef class QueueRuns:
     # of the present run
     cdef int64_t work
 
-    def __init__(self, queues, store, overhead):
-        self.store = store
-        self.index = IndexTail()
-        self.log = LogTail() if hasattr(store, "log") else MemoryTail()
+    def __init__(self, queues, store, RunWriter writer not None, overhead):
+        self.writer = writer
         self.stored = StoredRecords(store)
         self.counts, self.cache, self.ready = queues.counts, queues._cache, queues.ready
         index = queues.index
@@ -171,14 +164,14 @@ cdef class QueueRuns:
                     break
                 subject = text[start:entry.slen]
                 found = self.queues_of(self.filters(subject))
-                if found is None or (found and <int64_t>self.log.counted(&record) > space):
+                if found is None or (found and self.writer.counted(&record) > space):
                     break
                 in_memory = bool(found) and not has_name(found) and queues._unstored_room > 0
                 answers = stored if found and not in_memory else unneeded
                 if starts_with(record.headers, record.hlen, b"NATS/1.0\r\nNmqtt-Pub:2", 21):
                     publisher = publisher_of(record.headers[:record.hlen])
                     if publisher:
-                        if not self.hold(state, publisher, now):
+                        if not self.hold(state, publisher):
                             break
                         answers = stored
                 if in_memory:
@@ -191,19 +184,11 @@ cdef class QueueRuns:
                 self.work += 1
                 batch.skip(entry)
         finally:
-            self.end_writing(now)
+            self.writer.end()
             queues._cached += cached
         return space
 
-    cdef int end_writing(self, uint64_t now) except -1:
-        if self.is_writing:
-            self.is_writing = False
-            self.log.end()
-            self.index.end()
-            self.store.last_time = now
-        return 0
-
-    cdef bint hold(self, state, list publisher, uint64_t now) except -1:
+    cdef bint hold(self, state, list publisher) except -1:
         """``SessionIntake._hold`` for the next message of a session; False for any other."""
         cdef QueueFields session = (<dict>state.named).get(publisher[0])
         if session is None or len(publisher) != 3:
@@ -219,7 +204,7 @@ cdef class QueueRuns:
         held.add(packet_id)
         session.number += 1
         if records._together is None:
-            self.end_writing(now)
+            self.writer.end()
             records.together()
         records.moved[session] = records.urgent[session] = None
         self.work += 2
@@ -228,17 +213,8 @@ cdef class QueueRuns:
     cdef int64_t append(self, Record* record, bytes subject) except -1:
         """Store a message, and set its sequence; return the bytes that it adds to the stream."""
         cdef bytes name = b"m." + subject
-        cdef size_t counted = self.log.counted(record)
-        if not self.is_writing:
-            self.index.begin(self.store._index)
-            self.log.begin(self.store, counted)
-            self.is_writing = True
         record.subject = name
-        record.seq = self.index.last_seq + 1
-        cdef uint64_t place = self.log.prepare(record)
-        self.index.append(self.index.find(name, record.slen), name, record.slen, counted, place)
-        self.log.append(record)
-        return counted
+        return self.writer.append(record)
 
     cdef int64_t distribute(self, queues, Record* record, bytes subject, found) except -1:
         """Add a new message to queues; return the bytes that it takes in the cache."""
@@ -328,8 +304,7 @@ cdef class QueueRuns:
         cdef int64_t cached = 0
         cdef int64_t most = MOST_BYTES
         cdef Py_ssize_t at
-        if not self.stored.in_memory and self.store.losses.unreadable:
-            # ``load`` ends that report when it succeeds
+        if self.stored.has_unreadable:
             return 0
         queues.trim_cache()
         self.stored.begin()
@@ -591,8 +566,7 @@ def load_run(store, list seqs not None):
     cdef list messages = []
     cdef int64_t left = MOST_BYTES
     cdef Py_ssize_t at
-    if not stored.in_memory and store.losses.unreadable:
-        # ``load`` ends that report when it succeeds
+    if stored.has_unreadable:
         return messages
     new = tuple.__new__
     stored.begin()

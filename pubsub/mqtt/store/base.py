@@ -10,7 +10,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from pubsub.jetstream.fields import render_moment
-from pubsub.jetstream.streams.rules import mqtt_conflict
+from pubsub.jetstream.service_rules import stored_conflict
 from pubsub.mqtt import names
 from pubsub.mqtt.store.sweeper import Sweeper
 from pubsub.steps import awaited
@@ -47,7 +47,7 @@ class StreamService:
 
     def start(self) -> None:
         """Begin."""
-        if text := mqtt_conflict(self.stream.config):
+        if text := stored_conflict(self.stream.config):
             self._log.error(
                 "Stream {account} > {stream}: {text}",
                 account=self.stream.account.name,

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 
 from pubsub.errors import quoted
-from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES, Operation
 from pubsub.mqtt.store.filters import FilterIndex
@@ -99,16 +98,16 @@ class Queues:
         #: The record of a member that joins later may name one, so each store has its own numbers.
         self._last_unstored = UNSTORED + int.from_bytes(os.urandom(6), "big")
         self.runs: Any = None
-        if is_compiled_store(stream.store):
+        if records.writer.compiled is not None:
             from pubsub.mqtt.native.runs import QueueRuns
 
-            self.runs = QueueRuns(self, stream.store, _OVERHEAD)
+            self.runs = QueueRuns(self, stream.store, records.writer.compiled, _OVERHEAD)
 
     # messages
 
     def store(self, now: int, subject: bytes, headers: bytes, payload: bytes) -> int:
         """Store a message, which :meth:`add` has to get next; return its sequence."""
-        seq: int = self._stream.store.append(now, b"m." + subject, headers, payload)
+        seq = self._records.writer.append(b"m." + subject, headers, payload, now)
         self._remember(seq, (subject, headers, payload, _flags(headers), BY_FILTERS))
         return seq
 
@@ -125,7 +124,7 @@ class Queues:
         """Store a message for one session, whatever its filters are."""
         subject, headers, payload, flags, identifier = message
         name = b"d.%b.%d.%d.%b" % (session.name, flags, identifier, subject)
-        seq = self._stream.store.append(self._stream.stamp(), name, headers, payload)
+        seq = self._records.writer.append(name, headers, payload)
         self.counts[seq] = 1
         self.add(seq, (session,))
 

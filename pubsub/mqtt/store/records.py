@@ -28,13 +28,10 @@ import struct
 import sys
 from contextlib import AbstractContextManager
 from functools import partial
-from itertools import compress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.store.files.stream import FileStream
-from pubsub.jetstream.streams.context import BY_INTEREST
+from pubsub.jetstream.service_writer import ServiceWriter
 from pubsub.mqtt.channel import WILL, WillMessage
 from pubsub.mqtt.encoding import decode, encode, pack_ids, unpack_ids
 from pubsub.mqtt.store.state import UNSTORED, Flight, Group, Queue, StoredSession
@@ -168,16 +165,10 @@ class Records:
         self.garbage: list[int] = []
         self._replaced: list[int] = []
         self._together: AbstractContextManager[None] | None = None
-        self._last_seq = stream.store.last_seq
+        self.writer = ServiceWriter(stream)
         #: records up to this sequence are committed
         self._durable_seq = 0
-        stream.commits.after(partial(self._committed, self._last_seq), confirmed=False)
-        store: Any = stream.store
-        self._remove_each = (
-            partial(store.remove_each, firsts=False) if is_compiled_store(store) else None
-        )
-        if isinstance(store, FileStream):
-            store.log.is_queue = True
+        stream.commits.after(partial(self._committed, stream.store.last_seq), confirmed=False)
 
     def together(self) -> None:
         """A crash leaves all or nothing of what is stored from now until :meth:`flush`."""
@@ -204,13 +195,9 @@ class Records:
                 together.__exit__(None, None, None)
         if self._replaced:
             replaced, self._replaced = self._replaced, []
-            self._remove(replaced, awaited=True)
-        if self._last_seq != stream.store.last_seq:
-            self._last_seq = stream.store.last_seq
-            stream.appended()
-            stream.count()
-            if has_records:
-                stream.commits.after(partial(self._committed, self._last_seq), confirmed=False)
+            self.writer.remove(replaced, awaited=True)
+        if self.writer.commit() and has_records:
+            stream.commits.after(partial(self._committed, stream.store.last_seq), confirmed=False)
 
     def _committed(self, seq: int) -> None:
         self._durable_seq = seq
@@ -245,15 +232,7 @@ class Records:
     def replace(self, seq: int, subject: bytes, data: bytes) -> int:
         """Write a record in place of another, or of none for 0; return its sequence."""
         self._replaced.append(seq)
-        return int(self._stream.store.append(self._stream.stamp(), subject, b"", data))
-
-    def _remove(self, seqs: list[int], *, awaited: bool) -> None:
-        stream = self._stream
-        seqs = sorted(filter(None, seqs))
-        read = getattr(stream.store, "subjects_of", None)
-        existing = [*compress(seqs, read(seqs) if read else map(stream.store.subject_of, seqs))]
-        stream.remove_all(existing, BY_INTEREST, self._remove_each, awaited=awaited)
-        stream.count()
+        return self.writer.append(subject, b"", data)
 
     @property
     def is_behind(self) -> bool:
@@ -266,7 +245,7 @@ class Records:
         queues = [*self.moved]
         for at in range(0, len(garbage), _REMOVED):
             # a commit writes all removals since the last one in one turn
-            self._remove(garbage[at : at + _REMOVED], awaited=at // _REMOVED % 8 == 7)
+            self.writer.remove(garbage[at : at + _REMOVED], awaited=at // _REMOVED % 8 == 7)
             yield
         for at in range(0, len(queues), _WRITTEN):
             self.urgent.update(dict.fromkeys(queues[at : at + _WRITTEN]))

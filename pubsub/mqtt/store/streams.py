@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.errors import ApiError
 from pubsub.steps import for_each
+from pubsub.values.mqtt_streams import CHANGED_STREAMS
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
@@ -49,7 +50,7 @@ class StreamWatch:
         #: by number, the reply subject of a request, and the servers that have yet to confirm
         self._requests: dict[int, tuple[bytes, set[ClientServer]]] = {}
         self._count = 0
-        subject = f"$MQTT.store.streams.{account.scope}".encode()
+        subject = CHANGED_STREAMS + account.scope.encode()
         publisher.subscribe(subject, lambda request: request.reply and run(self._inform(request)))
         for action in (b"CREATED", b"UPDATED", b"DELETED"):
             publisher.subscribe(b"$JS.EVENT.ADVISORY.STREAM.%b.*" % action, self._announced)

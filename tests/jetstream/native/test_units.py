@@ -34,6 +34,7 @@ COVERS = {
     "index_tail": "jetstream/native/test_agreement.py",
     "removal": "jetstream/store/test_stores.py",
     "log_tail": "jetstream/native/test_agreement.py",
+    "run_writer": "mqtt/test_runs.py",
     "replay": "jetstream/store/files/test_recovery.py",
     "republishing": "jetstream/native/test_agreement.py",
     "reader": "jetstream/native/test_reader.py",

@@ -123,7 +123,7 @@ def take_any_copy(simulation: MqttSimulation) -> None:
 
 
 def create_streams_silently(simulation: MqttSimulation) -> None:
-    only(simulation, "step_down").around(Dispatcher, "_inform_mqtt", lambda *given: given[-1]())
+    only(simulation, "step_down").around(Dispatcher, "_inform_services", lambda *given: given[-1]())
 
 
 def forget_wills(simulation: MqttSimulation) -> None:
