@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import json
-import shutil
-import subprocess
 import tempfile
 from pathlib import Path
 from typing import Any
 
+from bench import go_programs
 from bench.alternatives.systems import System, running
 from bench.procfs import sample
-from bench.servers import ServerFailed
 
 __all__ = ["METRICS", "build", "measure"]
 
@@ -34,8 +32,6 @@ METRICS = {
 _NOT_READ = ("stream",)
 #: Seconds of load before the measurement, if a system needs more than the others.
 _WARMING = {"kafka": 10}
-#: Seconds until a client that does not end counts as failed.
-_PATIENCE = 120
 
 
 def build(folder: Path) -> Path:
@@ -43,32 +39,11 @@ def build(folder: Path) -> Path:
 
     :raises ServerFailed: that is not possible.
     """
-    if not shutil.which("go"):
-        raise ServerFailed("the clients need Go")
-    folder.mkdir(parents=True, exist_ok=True)
-    program = folder / "load"
-    built = subprocess.run(
-        ["go", "build", "-o", str(program), "."],
-        cwd=HERE / "load",
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if built.returncode:
-        raise ServerFailed(f"cannot build the clients:\n{built.stderr}")
-    return program
+    return go_programs.build(HERE / "load", folder)
 
 
 def _load(program: Path, *arguments: str) -> dict[str, Any]:
-    try:
-        done = subprocess.run(
-            [program, *arguments], capture_output=True, text=True, timeout=_PATIENCE, check=False
-        )
-    except subprocess.TimeoutExpired as error:
-        raise ServerFailed(f"the client did not end: {error}") from None
-    if done.returncode:
-        raise ServerFailed(done.stderr.strip())
-    found: dict[str, Any] = json.loads(done.stdout)
+    found: dict[str, Any] = json.loads(go_programs.output(program, *arguments))
     return found
 
 

@@ -83,10 +83,14 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def running_cluster(server: Server, directory: Path, jetstream: str = "") -> Iterator[Cluster]:
+def running_cluster(
+    server: Server, directory: Path, jetstream: str = "", tls: str = "", more: str = ""
+) -> Iterator[Cluster]:
     """A context manager with three ready servers, which are killed at the end.
 
     :param jetstream: further members of the block ``jetstream``.
+    :param tls: a block ``tls`` for clients and routes.
+    :param more: further options.
     """
     raise_file_limit()
     ports = free_ports(2 * _SERVERS)
@@ -99,8 +103,10 @@ def running_cluster(server: Server, directory: Path, jetstream: str = "") -> Ite
             config = f"""
                 server_name: n{number}
                 cluster {{ name: bench, listen: "127.0.0.1:{ports[_SERVERS + number]}"
-                    routes: {routes} }}
+                    routes: {routes}, {tls} }}
                 jetstream {{ store_dir: "{own}", {jetstream} }}
+                {tls}
+                {more}
             """
             members.append(RunningServer(server, own, more=config, port=ports[number]))
             stack.callback(members[-1].kill)

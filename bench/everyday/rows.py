@@ -1,0 +1,93 @@
+"""The operations, the setups in which they run, and one measurement."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sys
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+
+from bench import certificates, go_programs
+from bench.replicas.cluster import running_cluster
+from bench.servers import RunningServer, Server, ServerFailed
+
+__all__ = ["OPERATIONS", "SETUPS", "Setup", "measure"]
+
+#: The rows of ``load/rows.go``.
+OPERATIONS = (
+    *("request", "publish", "publish-streams", "events", "jobs", "jobs-retried", "kv-get"),
+    *("kv-update", "kv-watched", "kv-history", "consumer-info", "objects"),
+)
+
+
+@dataclass(frozen=True)
+class Setup:
+    """The servers, and how the clients use them."""
+
+    title: str
+    #: the published operations
+    usual: tuple[str, ...]
+    #: also the number of replicas
+    servers: int = 1
+    tls: bool = False
+    operator: bool = False
+    #: operations per second; 0 for as many as possible
+    rate: int = 0
+    #: the operations for which the first peer is also measured with ``sync_interval: always``
+    synced: tuple[str, ...] = ()
+
+
+_WRITING = ("publish", "publish-streams", "events", "jobs", "kv-update")
+SETUPS = {
+    "three-tls": Setup("three replicas, TLS", OPERATIONS, 3, tls=True, synced=_WRITING),
+    "one": Setup("one server", OPERATIONS),
+    "one-tls": Setup("one server, TLS", ("request",), tls=True),
+    "three": Setup("three replicas", ("publish",), 3),
+    "operator": Setup("three replicas, TLS, operator", ("jobs",), 3, tls=True, operator=True),
+    "one-paced": Setup("one server, 300 a second", ("jobs",), rate=300),
+    "three-paced": Setup(
+        "three replicas, TLS, 300 a second", ("publish", "jobs"), 3, tls=True, rate=300
+    ),
+}
+
+
+def measure(
+    program: Path, setup: Setup, operation: str, server: Server, seconds: float, jetstream: str
+) -> dict[str, float]:
+    """Run the load on new servers with empty stores.
+
+    :param jetstream: further members of the block ``jetstream``.
+    :raises ServerFailed: a server or the load has failed, or a single call on this server.
+    """
+    flags = [f"-r={setup.servers}", f"-t={seconds}", f"-rate={setup.rate}"]
+    flags += ["-c=4"] if operation == "objects" else []
+    tls = users = ""
+    with contextlib.ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pubsub-bench-")))
+        if setup.tls:
+            files = certificates.make(directory)
+            cert, key = files.pairs["ecdsa"]
+            tls = f'tls {{ cert_file: "{cert}", key_file: "{key}", ca_file: "{files.authority}" }}'
+            flags.append(f"-ca={files.authority}")
+        if setup.operator:
+            flags.append(f"-creds={directory / 'user.creds'}")
+            users = go_programs.output(program, "-operator", *flags)
+        if setup.servers > 1:
+            cluster = running_cluster(server, directory, jetstream, tls, users)
+            members = stack.enter_context(cluster).members
+        else:
+            config = f'jetstream {{ store_dir: "{directory}", {jetstream} }}\n{tls}\n{users}'
+            members = [RunningServer(server, directory, more=config)]
+            stack.callback(members[0].kill)
+            members[0].wait_ready()
+        flags.append("-s=" + ",".join(f"127.0.0.1:{each.port}" for each in members))
+        flags.append("-pids=" + ",".join(str(each.pid) for each in members))
+        found = json.loads(go_programs.output(program, *flags, operation))
+    if errors := found.pop("error"):
+        complaint = f"{found['failed']} calls failed: {errors[0]}"
+        if server.ours:
+            raise ServerFailed(complaint)
+        print(f"{server.label}: {complaint}", file=sys.stderr)
+    return dict(found)
