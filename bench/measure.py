@@ -36,11 +36,6 @@ def _flow(done: Figures, before: Sample, after: Sample) -> dict[str, float]:
     return {"rate": done["delivery_rate"], **_server(done, before, after, "delivered")}
 
 
-def _churn(done: Figures, before: Sample, after: Sample) -> dict[str, float]:
-    figures = _flow(done, before, after)
-    return {**figures, "churn_rate": done["churn_rate"], "kept": done["kept"]}
-
-
 def _requests(done: Figures, before: Sample, after: Sample) -> dict[str, float]:
     latency = {name: done[f"{name}_us"] for name in ("p50", "p99", "p999")}
     return {
@@ -86,7 +81,6 @@ def _propagation(done: Figures, before: Sample, after: Sample) -> dict[str, floa
 KINDS: Mapping[str, Callable[[Figures, Sample, Sample], dict[str, float]]] = {
     "publish": _publish,
     "flow": _flow,
-    "churn": _churn,
     "requests": _requests,
     "idle": _many("connections", "connect_rate"),
     "reconnect": _reconnect,

@@ -30,8 +30,6 @@ _ALL = (
     Metric("rss", "memory", "B", False),
     Metric("hwm", "peak memory", "B", False),
     Metric("bytes_each", "memory per {item}", "B", False),
-    Metric("churn_rate", "SUB and UNSUB pairs per second", "/s", True),
-    Metric("kept", "share of the quiet flow kept", "", True),
     Metric("ready", "start to first INFO", "s", False),
     Metric("took", "{what}", "ms", False),
     Metric("settled", "after the last was ready", "ms", False),

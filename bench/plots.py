@@ -77,7 +77,7 @@ _PLANS = (
     _Plan(
         "rates",
         "Requests, connections and subscriptions per second",
-        (("rate", ("requests", "connections", "scale")), ("churn_rate", ("flow",))),
+        (("rate", ("requests", "connections", "scale")),),
     ),
     _Plan(
         "systems",

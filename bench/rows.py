@@ -42,8 +42,6 @@ class Row:
     #: the connections between several servers, a key of :data:`bench.systems.SYSTEMS`; subscribers
     #: and the responder connect to the others
     system: str = ""
-    #: subscribers also connect to the first server
-    everywhere: bool = False
     #: also measured with mixed systems of this server and a peer
     mixed: bool = False
     #: router backends that are measured, all if empty
@@ -214,18 +212,14 @@ def _login(row: Row, name: str, title: str, config: str) -> Row:
     )
 
 
-def _websocket(row: Row, name: str, messages: int = 1) -> Row:
-    """Return the same row with clients over WebSocket.
-
-    :param messages: the number of messages in each frame that a publisher sends.
-    """
-    title = f"{row.title}, WebSocket"
+def _websocket(row: Row, name: str) -> Row:
+    """Return the same row with clients over WebSocket, and one message in each frame."""
     return replace(
         row,
         name=f"websocket-{name}",
         group="websocket",
-        title=title if messages == 1 else f"{title}, {messages} messages in a frame",
-        arguments=(*row.arguments, "--websocket", str(messages)),
+        title=f"{row.title}, WebSocket",
+        arguments=(*row.arguments, "--websocket", "1"),
         config=f'websocket {{ listen: "127.0.0.1:{WEBSOCKET_PORT}", no_tls: true }}',
     )
 
@@ -236,27 +230,18 @@ def _shared(row: Row, name: str) -> Row:
     return replace(row, name=name, group="workers", title=title, workers=2)
 
 
-def _across(row: Row, name: str, title: str, system: str, *, mixed: bool = True) -> Row:
+def _across(row: Row, name: str, title: str, system: str) -> Row:
     """Return the same row with subscribers on another server."""
     title = f"{row.title}, {title}"
-    return replace(row, name=name, group="cluster", title=title, system=system, mixed=mixed)
+    return replace(row, name=name, group="cluster", title=title, system=system, mixed=True)
 
 
 ROWS = (
-    _publish(16),
     _publish(128),
-    replace(
-        _publish(128),
-        name="publish-headers",
-        title="publish only, 128 B and traceparent",
-        arguments=(*_publish(128).arguments, "--headers"),
-    ),
     _flow(1, 1, 128, "128 B"),
     _flow(1, 4, 128, "128 B"),
     _flow(4, 4, 128, "128 B"),
-    _flow(16, 16, 128, "128 B"),
     _flow(1, 1, 4096, "4 KiB"),
-    _flow(1, 1, 65536, "64 KiB"),
     Row(
         name="queue-1-4",
         group="flow",
@@ -279,42 +264,14 @@ ROWS = (
         arguments=("flow", "--publishers", "1", "--subscribers", "1", "--size", "128"),
         tls="ecdsa",
     ),
-    Row(
-        name="churn",
-        group="flow",
-        title="1:1, 128 B, beside SUB/UNSUB churn",
-        kind="churn",
-        arguments=("flow", "--subscribers", "1", "--size", "128", "--churn"),
-        metrics=("rate", "churn_rate", "kept", "cpu", "rss", "hwm"),
-        also=("churn_rate", "kept"),
-    ),
     _requests(1),
     _requests(16),
-    _requests(128),
     _websocket(_flow(1, 1, 128, "128 B"), "1-1"),
-    _websocket(_flow(1, 4, 128, "128 B"), "1-4"),
-    _websocket(_flow(1, 1, 128, "128 B"), "batches", 100),
     _websocket(_requests(16), "requests"),
     _login(_publish(128), "permitted-128", "with permissions", _PERMISSIONS),
-    Row(
-        name="permitted-10000",
-        group="accounts",
-        title="permissions, 10,000 wildcards and subjects, 128 B",
-        kind="flow",
-        arguments=(
-            *("flow", "--subscribers", "1", "--subjects", "10000", "--size", "128", "--users"),
-        ),
-        config=_PERMISSIONS,
-    ),
     _login(_flow(1, 1, 128, "128 B"), "imported-1-1", "imported by another account", _IMPORTS),
-    _login(_requests(16), "imported-requests", "imported by another account", _IMPORTS),
     _across(_flow(1, 1, 128, "128 B"), "routed-1-1", "over a route", "route"),
     _across(_requests(1), "routed-requests-1", "over a route", "route"),
-    _across(_requests(16), "routed-requests-16", "over a route", "route", mixed=False),
-    replace(
-        _across(_flow(1, 6, 128, "128 B"), "fan-out-3", "two at each of 3 servers", "cluster"),
-        everywhere=True,
-    ),
     Row(
         name="propagation",
         group="cluster",
@@ -353,11 +310,8 @@ ROWS = (
         also=("settled",),
     ),
     _across(_flow(1, 1, 128, "128 B"), "gateway-1-1", "over a gateway", "gateway"),
-    _across(_requests(1), "gateway-requests-1", "over a gateway", "gateway"),
     _across(_flow(1, 1, 128, "128 B"), "leaf-1-1", "leaf node to hub", "leaf"),
     _shared(_flow(1, 1, 128, "128 B"), "workers-1-1"),
-    _shared(_flow(4, 4, 128, "128 B"), "workers-4-4"),
-    _shared(_requests(16), "workers-requests"),
     _shared(_reconnect(64), "workers-reconnect"),
     _storing("4096", "4,096 in flight", "--in-flight", "4096"),
     _storing(
@@ -366,28 +320,18 @@ ROWS = (
         *("--in-flight", "4096"),
         sync="sync_interval: always",
     ),
-    _storing("512", "512 in flight", "--in-flight", "512"),
     _storing("1", "one in flight", "--in-flight", "1"),
     _storing(
         "1-always", "one in flight, each on disk", "--in-flight", "1", sync="sync_interval: always"
     ),
-    _storing("8-publishers", "8 publishers", "--in-flight", "4096", "--publishers", "8"),
     _storing(
         "64-single", "64 publishers, one in flight", *("--in-flight", "1", "--publishers", "64")
     ),
     _storing("1024", "1 KiB", "--in-flight", "2048", "--size", "1024"),
-    _storing("subjects", "100,000 subjects", "--in-flight", "4096", "--subjects", "100000"),
-    _storing("ids", "with message ids", "--in-flight", "4096", "--ids"),
     _storing(
         "full",
         "at the limit of 10,000 messages",
         *("--in-flight", "4096", "--limits", ',"max_msgs":10000'),
-    ),
-    _storing(
-        "latest",
-        "only the latest of 10,000 subjects",
-        *("--in-flight", "4096", "--subjects", "10000"),
-        *("--limits", ',"max_msgs_per_subject":1'),
     ),
     _storing(
         "bucket",
@@ -412,15 +356,6 @@ ROWS = (
         only_ours=True,
     ),
     Row(
-        name="mirror",
-        group="streams",
-        title="a new mirror of 5 million messages",
-        kind="mirror",
-        arguments=(),
-        backends=("native",),
-        items="messages",
-    ),
-    Row(
         name="idle",
         group="scale",
         title="10,000 idle connections",
@@ -442,7 +377,7 @@ ROWS = (
         count=2_000,
         items="connections",
     ),
-    *map(_reconnect, (1, 8, 64)),
+    *map(_reconnect, (1, 64)),
     replace(
         _reconnect(1),
         name="reconnect-tls",

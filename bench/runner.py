@@ -198,7 +198,7 @@ class Runner:
             return TIMED[row.kind](server, self._directory)
         if row.system:
             with together(server, SYSTEMS[row.system], self._directory) as members:
-                listening = members if row.everywhere else members[1:]
+                listening = members[1:]
                 far = [text for one in listening for text in ("--far-port", str(one.port))]
                 return self._converse(row, members, far)
         tls = self._certificates.pairs[row.tls] if row.tls and self._certificates else None

@@ -12,7 +12,6 @@ from pathlib import Path
 from bench import procfs
 from bench.clients import Client, wait_for
 from bench.generator import Failure
-from bench.mirroring import mirror
 from bench.servers import RunningServer, Server, running
 from bench.systems import SYSTEMS, together
 
@@ -255,5 +254,4 @@ TIMED: Mapping[str, Callable[[Server, Path], dict[str, float]]] = {
     "shutdown": shutdown,
     "mesh": mesh,
     "death": death,
-    "mirror": mirror,
 }

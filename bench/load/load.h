@@ -37,14 +37,11 @@ struct options {
     double warmup;       /* the same work before it, not measured */
     double deadline;     /* seconds after which the process fails */
     bool queue;          /* subscribers form one queue group */
-    bool churn;          /* another client subscribes and unsubscribes */
     const char *tls_ca;  /* NULL for plain TCP */
     int websocket;       /* messages in each frame that a publisher sends; 0 without WebSocket */
     long count;          /* connections or subscriptions to make */
     int in_flight;       /* connections being opened at the same time; messages of a
                             publisher without an acknowledgement */
-    bool ids;            /* each message has a Nats-Msg-Id */
-    bool headers;        /* each message has a traceparent, without the sampled flag */
     bool acks;           /* each message is acknowledged by its consumer */
     bool pull;           /* the consumer requests its messages */
     bool per_key;        /* the consumer has one unacknowledged message of a subject at most */
@@ -180,13 +177,5 @@ void run_consuming(const struct options *options);
 void stream_create(const struct options *options);  /* BENCH, with the subjects bench.> */
 void stream_fill(const struct options *options);    /* with --count messages */
 void stream_request(struct connection *c, const char *subject, const char *request);
-
-/* ---- churn.c ---- */
-
-struct churn;
-
-struct churn *churn_open(const struct options *options);
-void churn_start(struct churn *churn);
-uint64_t churn_stop(struct churn *churn);     /* pairs of SUB and UNSUB since the start */
 
 #endif

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 enum { PORT = 256, PUBLISHERS, SUBSCRIBERS, REQUESTERS, SUBJECTS, SIZE, SECONDS, WARMUP, DEADLINE,
-       QUEUE, CHURN, TLS_CA, COUNT, IN_FLIGHT, WINDOW, USERS, FAR_PORT,
-       WORKERS, IDS, ACKS, PULL, LIMITS, HEADERS, WEBSOCKET, PER_KEY };
+       QUEUE, TLS_CA, COUNT, IN_FLIGHT, WINDOW, USERS, FAR_PORT,
+       WORKERS, ACKS, PULL, LIMITS, WEBSOCKET, PER_KEY };
 
 static const struct option TABLE[] = {
     {"port", required_argument, NULL, PORT},
@@ -23,7 +23,6 @@ static const struct option TABLE[] = {
     {"warmup", required_argument, NULL, WARMUP},
     {"deadline", required_argument, NULL, DEADLINE},
     {"queue", no_argument, NULL, QUEUE},
-    {"churn", no_argument, NULL, CHURN},
     {"tls-ca", required_argument, NULL, TLS_CA},
     {"count", required_argument, NULL, COUNT},
     {"in-flight", required_argument, NULL, IN_FLIGHT},
@@ -31,12 +30,10 @@ static const struct option TABLE[] = {
     {"far-port", required_argument, NULL, FAR_PORT},
     {"users", no_argument, NULL, USERS},
     {"workers", required_argument, NULL, WORKERS},
-    {"ids", no_argument, NULL, IDS},
     {"acks", no_argument, NULL, ACKS},
     {"pull", no_argument, NULL, PULL},
     {"per-key", no_argument, NULL, PER_KEY},
     {"limits", required_argument, NULL, LIMITS},
-    {"headers", no_argument, NULL, HEADERS},
     {"websocket", required_argument, NULL, WEBSOCKET},
     {NULL, 0, NULL, 0},
 };
@@ -54,7 +51,6 @@ static void set(struct options *o, int key, const char *value)
     case WARMUP: o->warmup = atof(value); break;
     case DEADLINE: o->deadline = atof(value); break;
     case QUEUE: o->queue = true; break;
-    case CHURN: o->churn = true; break;
     case TLS_CA: o->tls_ca = value; break;
     case COUNT: o->count = atol(value); break;
     case IN_FLIGHT: o->in_flight = atoi(value); break;
@@ -67,12 +63,10 @@ static void set(struct options *o, int key, const char *value)
         break;
     case USERS: o->users = true; break;
     case WORKERS: o->workers = atoi(value); break;
-    case IDS: o->ids = true; break;
     case ACKS: o->acks = true; break;
     case PULL: o->pull = o->acks = true; break;
     case PER_KEY: o->per_key = o->acks = true; break;
     case LIMITS: o->limits = value; break;
-    case HEADERS: o->headers = true; break;
     case WEBSOCKET: o->websocket = atoi(value); break;
     default: fail("usage: load WHAT --port N [--option value]...");
     }

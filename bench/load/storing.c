@@ -20,7 +20,7 @@ struct writer {
     uint64_t most;                      /* messages to send */
     char *batch;
     size_t frame_size, frames, written, filled;
-    size_t subject_at, reply_at, id_at; /* where the digits are in a frame; 0: there are none */
+    size_t subject_at, reply_at;        /* where the digits are in a frame */
     char *in;
     size_t held;
 };
@@ -70,23 +70,14 @@ static void writer_init(struct writer *w, const struct options *options, int num
                         uint64_t most)
 {
     char header[HEADER_MAX * 2], line[64];
-    size_t size = options->size, ids = 0;
-    int n = snprintf(header, sizeof header, "%s bench.%0*d _INBOX.%0*d.%0*d ",
-                     options->ids ? "HPUB" : "PUB", SUBJECT_DIGITS, 0, NUMBER_DIGITS, number,
-                     TOKEN_DIGITS, 0);
+    size_t size = options->size;
+    int n = snprintf(header, sizeof header, "PUB bench.%0*d _INBOX.%0*d.%0*d ",
+                     SUBJECT_DIGITS, 0, NUMBER_DIGITS, number, TOKEN_DIGITS, 0);
     connection_open(&w->connection, options, "publisher", number);
     w->most = most;
-    w->subject_at = (options->ids ? 5 : 4) + strlen("bench.");
+    w->subject_at = strlen("PUB bench.");
     w->reply_at = (size_t)n - 1 - TOKEN_DIGITS;
-    if (options->ids) {
-        static const char NAMES[] = "NATS/1.0\r\nNats-Msg-Id: ";
-        ids = sizeof NAMES - 1 + NUMBER_DIGITS + 1 + TOKEN_DIGITS + 4;
-        n += snprintf(header + n, sizeof header - (size_t)n, "%zu %zu\r\n%s%0*d.%0*d\r\n\r\n", ids,
-                      ids + size, NAMES, NUMBER_DIGITS, number, TOKEN_DIGITS, 0);
-        w->id_at = (size_t)n - 4 - TOKEN_DIGITS;
-    } else {
-        n += snprintf(header + n, sizeof header - (size_t)n, "%zu\r\n", size);
-    }
+    n += snprintf(header + n, sizeof header - (size_t)n, "%zu\r\n", size);
     w->frame_size = (size_t)n + size + 2;
     w->frames = BATCH_BYTES / w->frame_size ? BATCH_BYTES / w->frame_size : 1;
     w->batch = allocate(w->frames * w->frame_size);
@@ -121,8 +112,6 @@ static void publish(struct writer *w, const struct options *options, bool more)
                 uint64_t subject = w->sent % (uint64_t)options->subjects;
                 fixed_digits(frame + w->subject_at, SUBJECT_DIGITS, subject);
                 fixed_digits(frame + w->reply_at, TOKEN_DIGITS, w->sent);
-                if (w->id_at)
-                    fixed_digits(frame + w->id_at, TOKEN_DIGITS, w->sent);
             }
             w->written = 0;
             w->filled = count * w->frame_size;

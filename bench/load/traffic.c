@@ -52,19 +52,10 @@ struct worker {
 
 static void publisher_init(struct publisher *p, struct traffic *t, int number)
 {
-    static const char TRACED[] = "NATS/1.0\r\ntraceparent: "
-                                 "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00\r\n\r\n";
-    char header[HEADER_MAX + sizeof TRACED];
+    char header[HEADER_MAX];
     size_t size = t->options.size;
     const char *subject = t->options.subjects > 1 ? "wild.000000.v" : "bench.flow";
     int header_size = snprintf(header, sizeof header, "PUB %s %zu\r\n", subject, size);
-
-    if (t->options.headers) {
-        if (t->options.subjects > 1 || t->options.subscribers)
-            fail("--headers needs one subject without subscribers");
-        header_size = snprintf(header, sizeof header, "HPUB %s %zu %zu\r\n%s", subject,
-                               sizeof TRACED - 1, sizeof TRACED - 1 + size, TRACED);
-    }
 
     connection_open(&p->connection, &t->options, "publisher", number);
     p->number = (uint64_t)number;

@@ -19,7 +19,7 @@ def saved(results: Results, tmp_path: Path) -> Path:
 
 def test_list_prints_the_rows(capsys: pytest.CaptureFixture[str]) -> None:
     assert command.main(["--list"]) == 0
-    assert "publish-16" in capsys.readouterr().out
+    assert "publish-128" in capsys.readouterr().out
 
 
 def test_replay_shows_saved_results_and_exits_with_3_for_a_missed_target(
@@ -55,7 +55,7 @@ def test_regression_exits_with_4(saved: Path, tmp_path: Path) -> None:
 
 
 def test_failed_row_exits_with_1(results: Results) -> None:
-    results.failures["churn"] = {"native": "lost"}
+    results.failures["wildcard"] = {"native": "lost"}
     assert command.exit_status(results, 1) == 1
 
 

@@ -28,12 +28,6 @@ def test_flow_rate_is_in_deliveries() -> None:
     assert (figures["rate"], figures["cpu"]) == (2e6, 0.125)
 
 
-def test_churn_has_two_more_figures_than_a_flow() -> None:
-    done = {"delivered": 1e6, "seconds": 1.0, "delivery_rate": 1e6, "churn_rate": 5e4, "kept": 0.5}
-    figures = metrics_of("churn", done, BEFORE, AFTER)
-    assert (figures["churn_rate"], figures["kept"], figures["cpu"]) == (5e4, 0.5, 0.5)
-
-
 def test_reconnect_rate_is_in_connections() -> None:
     done = {"connections": 1e4, "seconds": 1.0, "connect_rate": 1e4}
     figures = metrics_of("reconnect", done, BEFORE, AFTER)

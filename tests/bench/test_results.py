@@ -10,7 +10,7 @@ from tests.bench.made_up import NATIVE, PEER, PYTHON, with_mixed
 
 
 def test_saved_results_are_loaded(results: Results, tmp_path: Path) -> None:
-    results.failures["churn"] = {"native": "round 1: lost"}
+    results.failures["wildcard"] = {"native": "round 1: lost"}
     results.skipped["tls-1-1"] = "no OpenSSL"
     path = tmp_path / "latest.json"
     save(results, path, {"verdicts": [1, 2]})

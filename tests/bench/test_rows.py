@@ -39,10 +39,9 @@ def test_without_a_pattern_all_rows_are_selected() -> None:
 
 
 def test_pattern_is_a_name_a_part_a_wildcard_or_a_group() -> None:
-    assert [row.name for row in select(["churn"])] == ["churn"]
     assert [row.name for row in select(["requests-1"])] == ["requests-1"]
-    assert [row.name for row in select(["publish-*"])] == [
-        "publish-16", "publish-128", "publish-headers",
+    assert [row.name for row in select(["flow-1-1-*"])] == [
+        "flow-1-1-128", "flow-1-1-4096",
     ]  # fmt: skip
     assert [row.name for row in select(["scale"])] == [
         "idle", "idle-tls", "subscriptions", "startup", "shutdown",
@@ -55,7 +54,7 @@ def test_selected_rows_keep_their_order() -> None:
 
 
 def test_pattern_without_a_match_is_an_error_that_lists_the_rows() -> None:
-    with pytest.raises(ValueError, match=r"'nonsense'.*publish-16, .*startup"):
+    with pytest.raises(ValueError, match=r"'nonsense'.*publish-128, .*startup"):
         select(["nonsense"])
 
 
@@ -69,7 +68,7 @@ def test_titles_name_the_unit() -> None:
 
 
 def test_target_is_a_minimum_or_a_maximum() -> None:
-    least = target_for("publish-16", "rate", "native", absolute=False)
+    least = target_for("publish-128", "rate", "native", absolute=False)
     most = target_for("flow-1-1-128", "cpu", "native", absolute=False)
     assert least is not None
     assert most is not None
@@ -78,5 +77,5 @@ def test_target_is_a_minimum_or_a_maximum() -> None:
 
 
 def test_metric_without_a_target_has_none() -> None:
-    assert target_for("publish-16", "rss", "native", absolute=False) is None
-    assert target_for("publish-16", "rate", "python", absolute=False) is None
+    assert target_for("publish-128", "rss", "native", absolute=False) is None
+    assert target_for("publish-128", "rate", "python", absolute=False) is None

@@ -93,9 +93,9 @@ def test_order_of_servers_rotates_each_round() -> None:
 
 
 def test_servers_alternate_within_a_row(commands: list[list[str]], tmp_path: Path) -> None:
-    listener, results = run("publish-16", tmp_path)
+    listener, results = run("publish-128", tmp_path)
     assert [call[2] for call in listener.calls] == ["A", "B", "C", "B", "C", "A"]
-    assert results.values("publish-16", "B", "rate") == [10.0, 10.0]
+    assert results.values("publish-128", "B", "rate") == [10.0, 10.0]
     assert commands[0][:2] == ["load", "flow"]
     assert "--tls-ca" not in commands[0]
 
@@ -117,9 +117,8 @@ def test_row_and_the_row_it_is_compared_with_alternate(
 def test_compared_rows_are_grouped() -> None:
     rows = select(["publish-*", "permitted-*", "imported-1-1", "wildcard"])
     groups = [[row.name for row in group] for group in compared(rows)]
-    assert ["publish-16"] in groups
     assert ["publish-128", "permitted-128"] in groups
-    assert ["wildcard", "permitted-10000"] in groups
+    assert ["wildcard"] in groups
     assert ["imported-1-1"] in groups
     assert sorted(name for group in groups for name in group) == sorted(row.name for row in rows)
 
@@ -149,8 +148,8 @@ def test_server_that_failed_a_row_is_not_tried_again_in_it(
         raise generator.Failure("lost")
 
     monkeypatch.setattr(generator, "converse", lose)
-    listener, results = run("publish-16", tmp_path)
-    assert results.failures["publish-16"]["C"] == "round 1: lost\n    last words"
+    listener, results = run("publish-128", tmp_path)
+    assert results.failures["publish-128"]["C"] == "round 1: lost\n    last words"
     assert len(listener.calls) == 6
     assert results.runs == {}
 
@@ -279,8 +278,8 @@ def test_mixed_systems_take_part_only_in_rows_that_measure_them(
 ) -> None:
     row = select(["routed-1-1"])[0]
     assert participants(row, [A, B, MIXED]) == [A, B, MIXED]
-    assert participants(select(["publish-16"])[0], [A, B, MIXED]) == [A, B]
-    listener, _ = run("publish-16", tmp_path, servers=[A, MIXED])
+    assert participants(select(["publish-128"])[0], [A, B, MIXED]) == [A, B]
+    listener, _ = run("publish-128", tmp_path, servers=[A, MIXED])
     assert [call[2] for call in listener.calls] == ["A", "A"]
 
 
@@ -290,18 +289,14 @@ def test_some_rows_measure_only_the_native_backend() -> None:
     assert participants(select(["mesh-9"])[0], [native, python, B]) == [native, B]
 
 
-def test_subscribers_connect_to_the_other_servers_or_to_all(
+def test_subscribers_connect_to_the_other_servers(
     commands: list[list[str]], tmp_path: Path
 ) -> None:
-    for row in ("routed-1-1", "fan-out-3"):
-        with pytest.raises(KeyError):
-            run(row, tmp_path)  # the fake generator reports no deliveries
-    routed, everywhere = commands
-    assert (
-        routed[routed.index("--port") + 1] == everywhere[everywhere.index("--port") + 1] == "5000"
-    )
+    with pytest.raises(KeyError):
+        run("routed-1-1", tmp_path)  # the fake generator reports no deliveries
+    (routed,) = commands
+    assert routed[routed.index("--port") + 1] == "5000"
     assert far_ports(routed) == ["5001"]
-    assert far_ports(everywhere) == ["5000", "5001", "5002"]
 
 
 def test_results_include_the_members_of_a_mixed_system() -> None:

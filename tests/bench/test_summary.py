@@ -22,7 +22,7 @@ def test_ratios_pair_the_rounds(results: Results) -> None:
 
 
 def test_without_figures_there_is_no_ratio(results: Results) -> None:
-    assert ratio(results, "publish-16", "rate", "native", PEER.key) is None
+    assert ratio(results, "publish-128", "rate", "native", PEER.key) is None
     assert ratio(results, "flow-1-1-128", "rss", "native", PEER.key) is None
 
 
@@ -54,15 +54,15 @@ def test_missed_absolute_target_is_reported() -> None:
 
 
 def test_rows_without_figures_are_left_out(results: Results) -> None:
-    results.runs["publish-16"] = {}
+    results.runs["publish-128"] = {}
     assert [row.name for row in measured_rows(results)] == ["flow-1-1-128"]
 
 
 def test_short_table_has_the_first_metric_and_those_with_targets() -> None:
     shown = {row.name: headline_metrics(row) for row in select([])}
-    assert shown["publish-16"] == ["rate"]
+    assert shown["publish-128"] == ["rate"]
     assert shown["flow-4-4-128"] == ["rate", "cpu"]
-    assert shown["churn"] == ["rate", "churn_rate", "kept"]
+    assert shown["requests-16"] == ["rate", "p50", "p99"]
 
 
 def test_native_backend_is_the_main_server(results: Results) -> None:
@@ -85,6 +85,6 @@ def test_mixed_system_is_compared_with_its_peer_only() -> None:
     found = mixed_ratio(results, "routed-1-1", "rate", MIXED)
     assert found is not None
     assert found.median == 1.5
-    assert mixed_ratio(results, "publish-16", "rate", MIXED) is None
+    assert mixed_ratio(results, "publish-128", "rate", MIXED) is None
     assert {r.peer for r in ratio_table(results)} == {PEER.key}
     assert MIXED.key in {figure.server for figure in figures(results)}

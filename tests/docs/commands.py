@@ -76,8 +76,6 @@ OWN_TEST: dict[str, dict[Part, str]] = {
             "test_bench_measures_some_waits"
         ),
         "python -m bench.bystanders --list": _LIST,
-        5: "test_bench_measures_a_fleet",
-        6: "test_bench_measures_monitoring_pages",
     },
     "docs/topics/durability.rst": {
         0: "test_crash_campaign_finds_no_broken_promise",

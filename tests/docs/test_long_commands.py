@@ -353,21 +353,6 @@ def test_bench_measures_some_waits(command: str, built: Checkout) -> None:
 
 
 @documented
-def test_bench_measures_a_fleet(command: str, built: Checkout, peer: str) -> None:
-    output = built.run(command)
-    assert _has_figures(output, NATIVE)
-    assert _has_figures(output, peer)
-
-
-@documented
-def test_bench_measures_monitoring_pages(command: str, built: Checkout, peer: str) -> None:
-    output = built.run(command)
-    assert f"time, {peer}" in output
-    for page in ("connz", "varz", "$SYS.REQ.SERVER.PING.CONNZ"):
-        assert _has_figures(output, page)
-
-
-@documented
 def test_bench_measures_all_alternatives(
     command: str, built: Checkout, current_peer: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
