@@ -109,7 +109,7 @@ def _plan(options: argparse.Namespace) -> Plan:
     rows = {row.name: row for row in ROWS if row.name in options.rows}
     servers = chosen_servers(options)
     if len(servers) > 2:
-        raise ValueError("the verdicts need one peer, not several")
+        raise ValueError("the table needs one peer, not several")
     # As pip does. With PYTHONDONTWRITEBYTECODE, each restart would compile the edited modules.
     compileall.compile_dir(Path(pubsub.__file__).parent, quiet=2)
     sites = _Sites(options.scale)

@@ -14,7 +14,7 @@ from typing import Any
 
 from bench.growth.report import Result
 from bench.growth.rows import CPU, MEMORY, RATE
-from bench.plot_matplotlib import COLOURS, INK, TARGET
+from bench.plot_matplotlib import COLOURS, INK
 from bench.plots import axis_ticks
 from bench.report import times
 
@@ -49,10 +49,7 @@ def _draw_row(axes: Any, place: int, result: Result) -> None:
     beside = {"transform": axes.get_yaxis_transform(), "va": "center", "fontsize": 9}
     axes.text(_TITLES, place, result.row.title, **beside)
     ratio = times(result.ratios["large"]) if result.ratios else "–"
-    if misses := result.misses():
-        axes.text(_RATIOS, place, f"{ratio}  {', '.join(misses)}", color=TARGET, **beside)
-    else:
-        axes.text(_RATIOS, place, ratio, color=INK, **beside)
+    axes.text(_RATIOS, place, ratio, color=INK, **beside)
 
 
 def _draw_panel(axes: Any, unit: str, results: Sequence[Result]) -> None:

@@ -1,20 +1,14 @@
-"""The table of the results, with a verdict for each row."""
+"""The table of the results."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from bench.growth.rows import RATE, ROWS, Row
+from bench.growth.rows import ROWS, Row
 from bench.report import table, times
 from bench.rounds import Rounds
 
 __all__ = ["Result", "render", "results"]
-
-#: The most that the large size may cost, as a multiple of the small one, by ``Row.touches_all``.
-#: The ideals are 1 and 10; the rest allows for noise and for the processor's caches.
-_MOST_GROWTH = {False: 2.0, True: 15.0}
-#: The most that a row may cost, as a multiple of the peer's cost.
-_MOST_OF_PEER = 2.0
 
 
 @dataclass(frozen=True)
@@ -43,35 +37,6 @@ class Result:
     def ratios(self) -> dict[str, float]:
         """Our figures divided by the peer's."""
         return {size: own / self.theirs[size] for size, own in self.ours.items() if self.theirs}
-
-    def _judged(self) -> dict[str, float]:
-        """At the small size, the figure of a whole process is mostly that of its runtime."""
-        exempt = "small" if self.row.whole_process else ""
-        return {size: ratio for size, ratio in self.ratios.items() if size != exempt}
-
-    def misses(self) -> list[str]:
-        """Name the targets that the row misses."""
-        if not self.ours:
-            return ["failed"]
-        if self.row.unit == RATE:
-            return ["slower" for ratio in self.ratios.values() if ratio < 1]
-        missed = ["grows"] if (self.growth or 0) > _MOST_GROWTH[self.row.touches_all] else []
-        above = [size for size, ratio in self._judged().items() if ratio > _MOST_OF_PEER]
-        if above:
-            where = "" if "large" in above else " when small"
-            missed.append(f"above {_MOST_OF_PEER:g}×{where}")
-        return missed
-
-    def verdict(self) -> str:
-        """Return the misses, or else whether this server is ahead at the judged sizes."""
-        if missed := self.misses():
-            return f"**{', '.join(missed)}**"
-        if not self.theirs:
-            return "not compared"
-        ahead = [
-            ratio > 1 if self.row.unit == RATE else ratio < 1 for ratio in self._judged().values()
-        ]
-        return "ahead" if all(ahead) else "met"
 
 
 def results(found: Rounds) -> list[Result]:
@@ -111,7 +76,7 @@ def render(found: Rounds) -> str:
     for each in results(found):
         if each.heading != heading:
             heading = each.heading
-            lines.append([f"**{heading}**", *[""] * 6])
+            lines.append([f"**{heading}**", *[""] * 5])
         title = each.row.title.replace("*.key", "``*.key``")
         needed = 10 if each.row.touches_all else 1
         lines.append(
@@ -122,7 +87,6 @@ def render(found: Rounds) -> str:
                 " / ".join(map(times, each.ratios.values())) or "–",
                 f"{each.growth:.1f}× ({needed}×)" if each.growth else "–",
                 str(each.rounds),
-                each.verdict(),
             ]
         )
-    return table(["", ours, peer, "ratio", "growth (of the job)", "rounds", "verdict"], lines)
+    return table(["", ours, peer, "ratio", "growth (of the job)", "rounds"], lines)

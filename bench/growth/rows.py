@@ -1,4 +1,4 @@
-"""The rows: what a server holds, what it has to do then, and how much more that may cost."""
+"""The rows: what a server holds, and what it has to do then."""
 
 from __future__ import annotations
 
@@ -49,8 +49,6 @@ class Row:
     #: the most rounds, for a row that takes long; 0 for no limit
     rounds: int = 0
     unit: str = CPU
-    #: whether the figure includes the start or the memory of an empty server
-    whole_process: bool = False
     #: whether each round needs a newly filled server
     fills: bool = False
 
@@ -62,11 +60,11 @@ def _filling(
 
 
 def _memory(name: str, title: str, content: Content, *, touches_all: bool = True) -> Row:
-    return Row(name, title, content, lambda site: site.filled_memory, touches_all, 1, MEMORY, True)
+    return Row(name, title, content, lambda site: site.filled_memory, touches_all, 1, MEMORY)
 
 
 def _restart(name: str, content: Content, measure: Callable[[Site], float], rounds: int = 3) -> Row:
-    return Row(name, "restart", content, measure, True, rounds, whole_process=True)
+    return Row(name, "restart", content, measure, True, rounds)
 
 
 def _memory_after_restart(site: Site) -> float:
@@ -104,11 +102,11 @@ ROWS = (
     Row("purge", "purge 1,000 by a filter", _KEYS, buckets.purge_by_filter, False),
     Row("purge-each", "purge 1,000 one by one", _KEYS, buckets.purge_each, False),
     _restart("keys-restart", _KEYS, buckets.restart),
-    Row("first-watch", "restart, and watch *.key", _KEYS, buckets.first_watch, True, 3, CPU, True),
+    Row("first-watch", "restart, and watch *.key", _KEYS, buckets.first_watch, True, 3),
     Row("filter", "consumer of a subject, from the middle", _LOG, _ONE_SUBJECT, False),
     Row("filter-wildcard", "consumer of a wildcard, from the middle", _LOG, _TEN_SUBJECTS, False),
     _restart("log-restart", _LOG, streams.restart_log, 1),
-    Row("log-memory", "memory after a restart", _LOG, _memory_after_restart, True, 1, MEMORY, True),
+    Row("log-memory", "memory after a restart", _LOG, _memory_after_restart, True, 1, MEMORY),
     _filling("deletes", "delete them", _DELETES),
     Row("subjects", "stream info with all of them", _SUBJECTS, streams.list_subjects, True),
     Row("backup", "backup, with one message of each", _SUBJECTS, streams.back_up, True),

@@ -1,4 +1,4 @@
-"""``python -m bench.growth``: its verdicts, its clock, and small runs."""
+"""``python -m bench.growth``: its table, its clock, and small runs."""
 
 from __future__ import annotations
 
@@ -35,30 +35,6 @@ def measured(row: str, ours: tuple[float, ...], theirs: tuple[float, ...]) -> Ro
         return {**sizes, "n small": 1000, "n large": 10_000}
 
     return rounds_of(row, 1, LABELS, native=[run(ours)] if ours else [], peer=[run(theirs)])
-
-
-@pytest.mark.parametrize(
-    ("row", "ours", "theirs", "verdict"),
-    [
-        ("wake", (1, 1), (2, 2), "ahead"),
-        ("wake", (1, 2), (2, 1), "met"),
-        ("wake", (1, 10), (20, 20), "**grows**"),
-        ("consumers", (1, 10), (20, 20), "ahead"),
-        ("consumers", (1, 20), (1, 5), "**grows, above 2×**"),
-        ("consumers", (3, 10), (1, 10), "**above 2× when small**"),
-        ("keys-restart", (3, 10), (1, 10), "met"),
-        ("keys-restart", (3, 21), (1, 10), "**above 2×**"),
-        ("single", (900,), (1000,), "**slower**"),
-        ("single", (2500,), (1000,), "ahead"),
-        ("wake", (), (1, 1), "**failed**"),
-        ("wake", (1, 1), (), "not compared"),
-    ],
-)
-def test_row_is_judged_by_its_growth_and_by_the_peer(
-    row: str, ours: tuple[float, ...], theirs: tuple[float, ...], verdict: str
-) -> None:
-    (result,) = results(measured(row, ours, theirs))
-    assert result.verdict() == verdict
 
 
 def test_table_has_both_sizes() -> None:

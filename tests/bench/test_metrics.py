@@ -20,7 +20,6 @@ from bench.metrics import format_value
         ("rss", 21_112 * 1024, "20.6 MiB"),
         ("rss", 5 * 2**40, "5120 GiB"),
         ("rss", 0, "0 B"),
-        ("kept", 0.4701, "0.47"),
         ("ready", 1.0249, "1.02 s"),
         ("took", 12.34, "12.3 ms"),
         ("lost", 3.0, "3.00"),

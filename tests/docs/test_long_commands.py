@@ -286,7 +286,7 @@ def test_bench_measures_two_peers(command: str, built: Checkout, peer: str) -> N
 def test_bench_compares_with_saved_results(command: str, built: Checkout, peer: str) -> None:
     output = built.run(command, (*MEASURED, REGRESSED))
     _saved(output, select(["publish"]), peer)
-    assert re.search(r"(?m)^\| publish-16: .*\| +[+-][\d.]+% +\|", output)
+    assert re.search(r"(?m)^\| publish-128: .*\| +[+-][\d.]+% +\|", output)
 
 
 @documented
