@@ -24,6 +24,7 @@ from pubsub.interfaces import (
     ServiceRoute,
     ShadowSubscription,
 )
+from pubsub.router.reserved import COPIES, is_for_mqtt
 from pubsub.router.subjects import has_wildcard, is_subset, is_valid
 from pubsub.router.transforms import SubjectTransform, is_call, mark_wildcards
 from pubsub.values.accounts import (
@@ -46,7 +47,6 @@ __all__ = [
 #: how a destination refers to a wildcard of its source
 _REFERENCE = re.compile(rb"\$([0-9]+)|\{\{\s*[wW]ildcard\s*\(\s*([0-9]+)\s*\)\s*\}\}")
 _ANY, _REST = b"*", b">"
-_FOR_SESSIONS = b"$MQTT.msgs."
 
 
 @dataclass(frozen=True)
@@ -293,11 +293,15 @@ class StreamImports:
         if subject.startswith(b"$NRG."):
             # only servers may publish there
             return ()
-        if subject == _FOR_SESSIONS + _REST:
-            return [_for_sessions(stream.spec) for stream in self._streams]
-        found = []
+        found, streams = [], self._streams
+        if is_for_mqtt(subject):
+            # An import of ``>`` must not join the session stores of two accounts.
+            streams = [each for each in streams if each.local.startswith(b"$MQTT.")]
+            if subject.endswith(_REST) and subject[:-1] in COPIES:
+                others = (each.spec for each in self._streams if each not in streams)
+                found = [_for_copies(spec, subject[:-1]) for spec in others]
         wild = has_wildcard(subject)
-        for stream in self._streams:
+        for stream in streams:
             remote = _overlap(subject, stream, wild)
             if remote:
                 spec = stream.spec
@@ -307,13 +311,10 @@ class StreamImports:
         return found
 
 
-def _for_sessions(spec: StreamSpec) -> ShadowSubscription:
-    """The copies of an import's messages with QoS 1 or 2, which persistent MQTT sessions receive
-    instead of the messages."""
-    if spec.local.startswith(_FOR_SESSIONS):
-        return ShadowSubscription(spec.account, spec.remote, _mapper(spec.remote, spec.outward))
-    remote = _FOR_SESSIONS + spec.remote
-    mapper = _mapper(remote, spec.outward and _FOR_SESSIONS + spec.outward)
+def _for_copies(spec: StreamSpec, prefix: bytes) -> ShadowSubscription:
+    """The copies of an import's messages, for persistent MQTT sessions or as retained messages."""
+    remote = prefix + spec.remote
+    mapper = _mapper(remote, spec.outward and prefix + spec.outward)
     return ShadowSubscription(spec.account, remote, mapper)
 
 

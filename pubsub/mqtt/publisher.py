@@ -182,7 +182,8 @@ class Publisher(InternalClient):
             self.mapped(will.subject),
             with_time_of_death(will.subject, will.payload, now),
         )
-        calls = self._send_copies(subject, headers, payload, places)
+        # a mapping may drop it
+        calls = self._send_copies(subject, headers, payload, places if subject else 0)
 
         def answered(answers: list[bytes]) -> int:
             try:

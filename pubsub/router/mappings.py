@@ -18,6 +18,7 @@ from zope.interface import implementer
 from pubsub.config.options import MappingEntry, WeightedDestination
 from pubsub.errors import BadSubjectTransform, go_quote
 from pubsub.interfaces import ISubjectMapper
+from pubsub.router.reserved import is_for_mqtt, split_carrier
 from pubsub.router.subjects import has_wildcard, is_subset, is_valid
 from pubsub.router.transforms import SubjectTransform, is_call, mark_wildcards
 
@@ -69,10 +70,22 @@ class AccountMapper:
             for entry in mappings
         }
         self._mappings = list(by_source.values())
+        self._for_mqtt = [each for each in self._mappings if each.source.startswith(b"$MQTT.")]
 
     def map(self, subject: bytes) -> tuple[bytes, bool]:
         """The new subject, ``b""`` to drop the message; and whether this result can be cached."""
-        for mapping in self._mappings:
+        if not is_for_mqtt(subject):
+            return self._map(subject, self._mappings)
+        # As in subscriptions, a wildcard at the start does not match these.
+        result = self._map(subject, self._for_mqtt)
+        prefix, carried = split_carrier(subject)
+        if not prefix or result != (subject, True):
+            return result
+        mapped, settled = self._map(carried, self._mappings)
+        return subject if is_for_mqtt(mapped) else mapped and prefix + mapped, settled
+
+    def _map(self, subject: bytes, mappings: list[_Mapping]) -> tuple[bytes, bool]:
+        for mapping in mappings:
             if mapping.source == subject or is_subset(subject, mapping.source):
                 return self._choose(mapping, subject), mapping.settled
         return subject, True

@@ -9,6 +9,8 @@ leafMsgAllowed, canSubscribe).
 :mod:`pubsub.cluster.leafnodes.domains` selects the subjects of JetStream that do not cross. Replies
 that crossed gateways have the prefix ``_GR_.<cluster>.<server>.`` or ``$GR.<cluster>.``.
 Permissions apply to the subject after this prefix.
+
+A copy of an MQTT message crosses only if the message does. An allow list need not name the copies.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from functools import lru_cache
 
 from pubsub.auth.permissions import predicates
 from pubsub.cluster.leafnodes.domains import NOTHING_DENIED, Denied
+from pubsub.router.reserved import COPIES, split_carrier
 from pubsub.router.subjects import has_wildcard, is_subset, overlaps
 from pubsub.values.identity import Permissions, ResponsePermission
 
@@ -155,7 +158,26 @@ def _encoded(direction: DirectionPermissions) -> tuple[tuple[bytes, ...] | None,
     def encode(entries: Iterable[str]) -> tuple[bytes, ...]:
         return tuple(entry.encode("utf-8", "surrogateescape") for entry in entries)
 
-    return None if direction.allow is None else encode(direction.allow), encode(direction.deny)
+    allow = _with_copies(direction.allow)
+    return None if allow is None else encode(allow), encode(direction.deny)
+
+
+def _with_copies(allow: tuple[str, ...] | None) -> tuple[str, ...] | None:
+    """Add the copies of MQTT to an allow list that has none of them. If it has some, a nats-server
+    announces its interest in all, and closes the link for one of the others."""
+    listed = [entry.encode("utf-8", "surrogateescape") for entry in allow or ()]
+    missing = (each + b">" for each in COPIES if not _covered(listed, each + b">"))
+    return allow and (*allow, *map(bytes.decode, missing))
+
+
+def _allowed(direction: DirectionPermissions) -> Callable[[bytes], bool] | None:
+    allow = _with_copies(direction.allow)
+    allowed = predicates(Permissions(publish_allow=allow, publish_deny=direction.deny)).publish
+    if allowed is None:
+        return None
+    return lambda subject: (
+        allowed(subject) and (not subject.startswith(COPIES) or allowed(split_carrier(subject)[1]))
+    )
 
 
 # Routers cache results by predicate, so links with equal permissions share one.
@@ -163,9 +185,7 @@ def _encoded(direction: DirectionPermissions) -> tuple[tuple[bytes, ...] | None,
 
 @lru_cache(maxsize=1024)
 def _receive(direction: DirectionPermissions) -> Callable[[bytes], bool] | None:
-    allowed = predicates(
-        Permissions(publish_allow=direction.allow, publish_deny=direction.deny)
-    ).publish
+    allowed = _allowed(direction)
     if allowed is None:
         return None
 
@@ -178,9 +198,7 @@ def _receive(direction: DirectionPermissions) -> Callable[[bytes], bool] | None:
 
 @lru_cache(maxsize=1024)
 def _deliver(direction: DirectionPermissions) -> Callable[[bytes, bytes], bool] | None:
-    allowed = predicates(
-        Permissions(publish_allow=direction.allow, publish_deny=direction.deny)
-    ).publish
+    allowed = _allowed(direction)
     in_queue = predicates(Permissions(subscribe_deny=direction.deny_queues)).deliver
     if allowed is None and in_queue is None:
         return None

@@ -41,6 +41,7 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, ILink, ServerPeer
 from pubsub.router.long_lines import LINE_FACTOR
+from pubsub.router.reserved import COPIES
 from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import OFF, CompressionOptions
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
@@ -209,9 +210,9 @@ class LeafProtocol(CompressibleConnection):
         """Log an error of the other end, send it there, and close if the error requires it."""
         if not isinstance(fault, PublishPermissionViolation):
             super().fault(fault)
-        elif self.closed_state is None and not self.spoke:
+        elif self.closed_state is None and not (self.spoke or fault.subject.startswith(COPIES)):
             # A hub closes the link. A leaf node, which has received its permissions from the hub,
-            # only drops the message.
+            # only drops the message. A nats-server sends the copies of a denied MQTT message.
             self._violation("Publish", fault.subject)
 
     def describe_fault(self, fault: ClientFault) -> tuple[LogLevel, str]:

@@ -45,6 +45,7 @@ def _headers(subject: bytes, block: bytes) -> bytes:
     qos, retain = given.get(b"Nmqtt-Pub", b"1"), given.get(b"Nmqtt-Retain", b"0")
     if qos not in (b"0", b"1", b"2") or retain not in (b"0", b"1"):
         raise ValueError("Nmqtt-Pub must be 0, 1 or 2, and Nmqtt-Retain 0 or 1")
+    # no space after the colon: see ``is_passed_on``
     lines = b"".join(b"%b:%b\r\n" % each for each in fields if each[0] not in _OWN)
     return with_lines(to_headers(int(qos), retain == b"1", {}, 0), lines)
 
@@ -69,7 +70,6 @@ def publish_for_nats(publisher: Publisher, message: InternalMessage, problem: st
         if problem:
             raise ValueError(problem)
         headers = _headers(subject, message.headers)
-        subject = publisher.mapped(subject)
         if b"\r\nNats-Stream:" in headers and publisher.streams.listens(subject):
             raise ValueError("a stream would store its own republished message again")
     except ValueError as error:

@@ -22,7 +22,7 @@ from pubsub.router.native.index cimport sid_of
 from pubsub.router.native.latency_tracking cimport is_tracked, track_request
 from pubsub.router.native.mqtt_codec cimport (
     DUP, FIRST_LINES, MESSAGE_EXPIRY, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, QOS_AT, QOS_BITS,
-    RETAIN, SUBSCRIPTION_IDENTIFIER, TOPIC_ALIAS, Buffer, Span, close_buffer, expires_at,
+    RETAIN, SUBSCRIPTION_IDENTIFIER, TOPIC_ALIAS, Buffer, Span, behind, close_buffer, expires_at,
     open_buffer, put, put_number, put_properties, put_topic, room_for, span, span_of, take,
 )
 from pubsub.router.native.output cimport (
@@ -71,10 +71,22 @@ cdef class Held:
 
     cdef Outgoing message
     cdef bytes text
+    # only for the last one of a run on the same subject
+    cdef bytes subject
 
     def __dealloc__(self):
         if self.message.block != NULL:
             release_block(self.message.block)
+
+
+cdef class HeldMessages:
+    """The messages that wait, and by subject the number of their runs."""
+
+    cdef object messages
+    cdef dict runs
+
+    def __cinit__(self):
+        self.messages, self.runs = deque(), {}
 
 
 cdef class MqttOutput:
@@ -290,6 +302,14 @@ cdef inline int qos_of(Span headers) noexcept:
     return -1
 
 
+cdef inline bint is_passed_on(Message* m) noexcept:
+    """``headers.is_passed_on``, or the delivery of a consumer."""
+    return starts_with(m.reply, m.rlen, b"$JS.ACK.", 8) or m.hdr > FIRST_LINES + 2 and (
+        behind(span(m.payload, m.hdr), b"\r\nNats-Stream: ").data != NULL
+        or behind(span(m.payload, m.hdr), b"\r\nNats-Request-Info: ").data != NULL
+    )
+
+
 cdef inline int send_granted(
     MqttOutput client, Conn* origin, Grant* grant, Sub* sub, Message* m
 ) except -1:
@@ -302,8 +322,8 @@ cdef inline int send_granted(
     cdef int qos = qos_of(message.headers)
     message.flags = min(grant.qos, max(qos, 0)) << 1
     if message.flags and grant.flags & STORED:
-        # The store has no copy of what comes from a service import or from a NATS client.
-        if m.via == NULL and source & (LIMITED | MQTT) != LIMITED:
+        # The store has no copy of what comes from a NATS client, a service import or a stream.
+        if m.via == NULL and source & (LIMITED | MQTT) != LIMITED and not is_passed_on(m):
             return 1
         message.flags = 0
     if (
@@ -340,7 +360,7 @@ cdef inline int offer(MqttOutput client, Outgoing* message, int64_t token, int p
     cdef int result = 0
     if conn.closed:
         return -1
-    if message.flags & QOS_BITS and not (token or packet_id or room_of(client)):
+    if not (token or packet_id) and must_wait(client, message):
         hold(client, message)
     else:
         result = write_message(client, message, token, packet_id)
@@ -475,6 +495,15 @@ cdef inline int room_of(MqttOutput client) except -1:
     return 0 if client.held is not None else max(0, client.most_in_flight - <int>len(client.window))
 
 
+cdef inline bint must_wait(MqttOutput client, Outgoing* m) except -1:
+    """QoS 0 does not overtake others on its subject: the last state of a device counts."""
+    if m.flags & QOS_BITS:
+        return not room_of(client)
+    if client.held is None:
+        return False
+    return m.subject.data[:m.subject.size] in (<HeldMessages>client.held).runs
+
+
 cdef int free_id(MqttOutput client) except -1:
     if len(client.window) >= LAST_ID:
         raise ValueError("all packet ids are in use")
@@ -510,17 +539,36 @@ cdef int hold(MqttOutput client, Outgoing* message) except -1:
     if own.block == NULL:
         move(&own.payload, move(&own.headers, at))
     if client.held is None:
-        client.held = deque()
-    client.held.append(held)
+        client.held = HeldMessages()
+    cdef HeldMessages line = <HeldMessages>client.held
+    cdef Held last = line.messages[len(line.messages) - 1] if line.messages else None
+    if (
+        last is not None and last.message.subject.size == own.subject.size
+        and memcmp(last.message.subject.data, own.subject.data, own.subject.size) == 0
+    ):
+        held.subject, last.subject = last.subject, None
+    else:
+        held.subject = own.subject.data[:own.subject.size]
+        line.runs[held.subject] = line.runs.get(held.subject, 0) + 1
+    line.messages.append(held)
     client.held_bytes += held_size(own)
     return 0
 
 
 cdef int send_held(MqttOutput client) except -1:
     cdef Held held
-    while client.held is not None and len(client.window) < client.most_in_flight:
-        held = client.held.popleft()
-        if not client.held:
+    cdef HeldMessages line
+    while client.held is not None:
+        line = <HeldMessages>client.held
+        held = line.messages[0]
+        if held.message.flags & QOS_BITS and len(client.window) >= client.most_in_flight:
+            break
+        line.messages.popleft()
+        if held.subject is not None:
+            line.runs[held.subject] -= 1
+            if not line.runs[held.subject]:
+                del line.runs[held.subject]
+        if not line.messages:
             client.held = None
         client.held_bytes -= held_size(&held.message)
         spend(client.conn.core, 2 + (held.message.payload.size >> 9))

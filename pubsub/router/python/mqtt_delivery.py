@@ -16,7 +16,7 @@ PUBCOMP   the client                          the id is free
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.errors import SlowConsumer
@@ -27,7 +27,14 @@ from pubsub.router.python.delivery import stall_limit, stall_publisher, traced_p
 from pubsub.router.python.latency_tracking import is_tracked, track_request
 from pubsub.values.links import LIMITED, MQTT, SERVER
 from pubsub.wire.mqtt.fields import MAX_VARINT
-from pubsub.wire.mqtt.headers import expires_at, is_from_mqtt, is_retained, qos_of, to_properties
+from pubsub.wire.mqtt.headers import (
+    expires_at,
+    is_from_mqtt,
+    is_passed_on,
+    is_retained,
+    qos_of,
+    to_properties,
+)
 from pubsub.wire.mqtt.packets import (
     DUP,
     PUBACK,
@@ -86,6 +93,8 @@ class MqttOutput:
         self._window: dict[int, tuple[int, int]] = {}
         self._last_id = 0
         self._held: deque[_Outgoing] = deque()
+        #: QoS 0 does not overtake these on their subjects: the last state of a device counts
+        self._held_subjects: Counter[bytes] = Counter()
         self._has_left_out = False
         self._aliases_out: dict[bytes, int] = {}
         #: for the handler; None if no acknowledgement has arrived since the last report
@@ -115,6 +124,7 @@ class MqttOutput:
     def link_closed(self) -> None:
         """Free the messages that wait."""
         self._held.clear()
+        self._held_subjects.clear()
         self.held_bytes = 0
 
     # --- PUBLISH ------------------------------------------------------------------------
@@ -132,8 +142,9 @@ class MqttOutput:
         qos = min(grant.qos, qos_of(headers))
         origin = 0 if publisher is None else publisher.capabilities
         if qos and grant.stored:
-            # The store has no copy of what comes from a service import or from a NATS client.
-            if not (message.via or origin & (LIMITED | MQTT) == LIMITED):
+            # The store has no copy of what comes from a NATS client, a service import or a stream.
+            is_direct = message.via or origin & (LIMITED | MQTT) == LIMITED
+            if not (is_direct or message.reply.startswith(b"$JS.ACK.") or is_passed_on(headers)):
                 return True
             qos = 0
         settings = link.router.settings
@@ -190,7 +201,9 @@ class MqttOutput:
         link, result = self.link, 0
         if link.closed:
             return -1
-        if outgoing.flags & 6 and not (token or packet_id or self.room):
+        must_wait = not self.room if outgoing.flags & 6 else outgoing.subject in self._held_subjects
+        if must_wait and not (token or packet_id):
+            self._held_subjects[outgoing.subject] += 1
             self._held.append(outgoing)
             self.held_bytes += outgoing.size
         else:
@@ -302,8 +315,12 @@ class MqttOutput:
             self.release(packet_id, 0)
 
     def _send_held(self) -> None:
-        while self._held and len(self._window) < self.settings.window:
-            outgoing = self._held.popleft()
+        held, subjects = self._held, self._held_subjects
+        while held and (len(self._window) < self.settings.window or not held[0].flags & 6):
+            outgoing = held.popleft()
+            subjects[outgoing.subject] -= 1
+            if not subjects[outgoing.subject]:
+                del subjects[outgoing.subject]
             self.held_bytes -= outgoing.size
             self._write(outgoing, 0, 0)
 

@@ -18,6 +18,7 @@ __all__ = [
     "correlation_line",
     "expires_at",
     "is_from_mqtt",
+    "is_passed_on",
     "is_retained",
     "parse_reply",
     "qos_of",
@@ -128,6 +129,12 @@ def qos_of(headers: bytes) -> int:
 def is_retained(headers: bytes) -> bool:
     """Whether a message was published with RETAIN."""
     return headers.startswith(_RETAIN, _START) and is_from_mqtt(headers)
+
+
+def is_passed_on(headers: bytes) -> bool:
+    """Whether a stream or a service import has published a message again, which makes no copy for
+    sessions. The headers of a PUBLISH, or from ``$MQTT.pub.``, never have these lines."""
+    return b"\r\nNats-Stream: " in headers or b"\r\nNats-Request-Info: " in headers
 
 
 def expires_at(headers: bytes) -> int:
