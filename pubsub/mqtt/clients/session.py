@@ -80,6 +80,7 @@ class ClientSession:
         "filters",
         "has_identifiers",
         "inbox",
+        "is_bridge",
         "is_closed",
         "mqtt",
         "name",
@@ -93,7 +94,7 @@ class ClientSession:
         self.client, self.mqtt, self.cid = client, client.mqtt, client.cid
         self.account = account
         self.client_id = client.connect.client_id.encode()
-        self.will = will
+        self.will, self.is_bridge = will, request.is_bridge
         self.expiry = connect.limited_expiry(connect.requested_expiry(request), options)
         self.name = self.inbox = b""
         self.filters: dict[Filter, tuple[int, int]] = {}

@@ -151,6 +151,8 @@ def subscribe(session: ClientSession, request: packets.Subscribe) -> None:
         stored = []
         for text, requested in part:
             wanted, handling = parse_filter(text), requested >> 4
+            if session.is_bridge and not wanted.queue:
+                requested |= packets.NO_LOCAL | packets.RETAIN_AS_PUBLISHED
             options, is_new = (
                 requested & 12 | min(requested & 3, highest),
                 wanted not in session.filters,

@@ -67,6 +67,10 @@ _RETURN_CODES: dict[int, int] = {
 }
 
 
+#: mosquitto sets this bit in the protocol level of a bridge with MQTT 3 (``try_private``).
+_BRIDGE = 0x80
+
+
 class Will(NamedTuple):
     """The message to publish when a connection ends without DISCONNECT."""
 
@@ -89,6 +93,8 @@ class Connect(NamedTuple):
     password: bytes | None
     will: Will | None
     properties: Properties
+    #: The client is a broker that forwards messages.
+    is_bridge: bool = False
 
 
 class Publish(NamedTuple):
@@ -163,8 +169,8 @@ def check_first_byte(first: int, body: bytes, version: int) -> None:
 def connect_version(body: bytes) -> int:
     """The version in which to answer a CONNECT, even an invalid one."""
     if body.startswith(b"\0\6MQIsdp"):
-        return 5 if body[8:9] > b"\5" else 4
-    return 5 if body.startswith(b"\0\4MQTT") and body[6:7] >= b"\5" else 4
+        return 5 if sum(body[8:9]) & ~_BRIDGE > 5 else 4
+    return 5 if body.startswith(b"\0\4MQTT") and sum(body[6:7]) & ~_BRIDGE >= 5 else 4
 
 
 def parse_connect(body: bytes) -> Connect:
@@ -173,6 +179,8 @@ def parse_connect(body: bytes) -> Connect:
     versions, (version, flags, high, low) = _PROTOCOLS.get(fields.binary()), fields.take(4)
     if versions is None:
         raise malformed("the protocol is not MQTT")
+    if is_bridge := version - _BRIDGE in (3, 4):
+        version -= _BRIDGE
     if version not in versions:
         raise MqttFault(Reason.UNSUPPORTED_PROTOCOL_VERSION, f"unknown protocol level {version}")
     keepalive = high << 8 | low
@@ -199,7 +207,9 @@ def parse_connect(body: bytes) -> Connect:
     password = fields.binary() if flags & _PASSWORD and (version > 3 or fields) else None
     fields.finish()
     clean = bool(flags & _CLEAN)
-    return Connect(version, client_id, clean, keepalive, username, password, will, properties)
+    return Connect(
+        version, client_id, clean, keepalive, username, password, will, properties, is_bridge
+    )
 
 
 def _will(fields: FieldReader, version: int, flags: int) -> Will:

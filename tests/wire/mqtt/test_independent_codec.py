@@ -69,7 +69,7 @@ def test_messages_arrive_unchanged_and_forge_no_header(backend: Any) -> None:
 def test_packets_of_clients_are_understood() -> None:
     will = mqtt5.Will("t", payload=b"w", qos=mqtt5.QoS.EXACTLY_ONCE, will_delay_interval=3)
     connect = mqtt5.ConnectPacket("é", password=b"p", will=will, receive_max=7, max_packet_size=99)
-    assert packets.parse_connect(body_of(connect)) == (
+    assert packets.parse_connect(body_of(connect)) == packets.Connect(
         5, "é".encode(), False, 0, None, b"p",
         (b"t", b"w", 2, False, {Property.WILL_DELAY_INTERVAL: 3}),
         {Property.RECEIVE_MAXIMUM: 7, Property.MAXIMUM_PACKET_SIZE: 99},

@@ -14,7 +14,9 @@ CONNECT = b"\0\4MQTT\4\xee\0\x3c\0\2id\0\1t\0\1w\0\1u\0\1\xff"
 
 def test_connect_is_parsed_in_the_old_versions() -> None:
     will = (b"t", b"w", 1, True, {})
-    assert packets.parse_connect(CONNECT) == (4, b"id", True, 60, b"u", b"\xff", will, {})
+    assert packets.parse_connect(CONNECT) == packets.Connect(
+        4, b"id", True, 60, b"u", b"\xff", will, {}
+    )
     oldest = packets.parse_connect(b"\0\6MQIsdp\3\x80\0\0\0\1i")
     assert oldest == (3, b"i", False, 0, None, None, None, {})
 
