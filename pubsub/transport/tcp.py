@@ -49,6 +49,7 @@ __all__ = [
     "input_silence",
     "listen_tcp",
     "peer_state",
+    "read_to_end",
     "round_trip",
     "watch",
 ]
@@ -106,6 +107,15 @@ def round_trip(transport: Any) -> float:
     The kernel measures it when the connection is made, so it is known before any data.
     """
     return int.from_bytes(_tcp_info(transport)[_RTT_AT:], sys.byteorder) / 1e6
+
+
+def read_to_end(transport: Any) -> None:
+    """Let the protocol of an accepted connection get all input that has arrived, even if the peer
+    resets the connection while the protocol is paused."""
+    while isinstance(transport, TransportLayer):
+        transport = transport.below
+    if isinstance(transport, AcceptedConnection):
+        transport.reads_to_end = True
 
 
 def _tcp_info(transport: Any) -> bytes:
@@ -356,6 +366,9 @@ class AcceptedConnection(NativeConnection, tcp.Server):
     # Replaces the empty list that Twisted creates for each connection: see write().
     _tempDataBuffer: Any = ()
     _tempDataLen = 0
+    #: see :func:`read_to_end`; and the error after which the connection only reads
+    reads_to_end = _is_paused = False
+    _failure: Any = None
 
     def __init__(
         self,
@@ -494,9 +507,42 @@ class AcceptedConnection(NativeConnection, tcp.Server):
             self._tempDataBuffer = []
         super()._write_later(data)
 
+    def pauseProducing(self) -> None:
+        """Stop reading."""
+        self._is_paused = True
+        self.reactor.removeReader(self)
+
+    def resumeProducing(self) -> None:
+        """Read again."""
+        self._is_paused = False
+        if self.connected and not self.disconnecting:
+            self.reactor.addReader(self)
+
+    def startWriting(self) -> None:
+        """Wait until the socket takes output, unless it never will."""
+        if self._failure is None:
+            self.reactor.addWriter(self)
+
+    def close_tcp(self) -> None:
+        """Close the connection; after an error, without waiting for its output."""
+        if self._failure is None:
+            super().close_tcp()
+        else:
+            self.abortConnection()  # type: ignore[no-untyped-call]
+
+    def readConnectionLost(self, reason: Any) -> None:
+        """Handle the end of input, which is also the time for an earlier error."""
+        if self._failure is None:
+            super().readConnectionLost(reason)
+        else:
+            self.connectionLost(reason)
+
     def input_ended(self) -> None:
         """Handle the end of input: close the connection in this turn if no output is pending."""
         protocol, link = self.protocol, self._link
+        if self._failure is not None:
+            self.connectionLost(self._failure)
+            return
         if not self.TLS and (
             link is None or link.pending_bytes or not IHalfCloseableProtocol.providedBy(protocol)
         ):
@@ -521,6 +567,18 @@ class AcceptedConnection(NativeConnection, tcp.Server):
         """Like Twisted's method, but works without a socket object."""
         descriptor = self._descriptor
         if descriptor < 0:
+            return
+        if self._failure is not None:
+            reason = self._failure
+        elif (
+            self.reads_to_end
+            and type(reason.value) is error.ConnectionLost
+            and not (self.disconnecting or self._aborting)
+        ):
+            # The reactor has removed the descriptor. The kernel keeps its input, and then the end.
+            self._failure = reason
+            if not self._is_paused:
+                self.reactor.addReader(self)
             return
         link, self._link = self._link, None
         if link is not None:

@@ -34,6 +34,7 @@ from pubsub.mqtt.clients.auth import EnhancedAuth
 from pubsub.mqtt.clients.repeats import Repeats
 from pubsub.mqtt.clients.session import ClientSession
 from pubsub.router.mqtt_interfaces import IMqttHandler
+from pubsub.transport.tcp import read_to_end
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.properties import Property
@@ -233,6 +234,7 @@ class MqttProtocol(ClientProtocol):
             self.version = packets.connect_version(body)
             raise
         self.version = request.version
+        read_to_end(self.transport)
         self.last_connect = self.context.wall()
         client_id = request.client_id or os.urandom(11).hex().encode()
         self.connect = connect.MqttConnectOptions(request, client_id)
@@ -282,7 +284,9 @@ class MqttProtocol(ClientProtocol):
     def may_publish(self, subject: bytes) -> bool:
         """Whether the permissions allow a will."""
         allows = predicates(self.permissions()).publish
-        return not subject.startswith(_RESERVED) and (allows is None or allows(subject))
+        # as for a PUBLISH, the subject after the mappings counts
+        mapped = self.context.accounts.mapped(self.identity.account, subject)
+        return not subject.startswith(_RESERVED) and (allows is None or allows(mapped))
 
     def _refusal_of(self, will: WillMessage) -> Reason:
         """Check a will now, since the client is gone when it is published."""
