@@ -399,8 +399,14 @@ class Replica:
 
     # for the group (IStateMachine)
 
-    def apply(self, position: Position, body: bytes | memoryview) -> None:
-        """Apply a committed entry."""
+    def apply(self, position: Position, bodies: Any) -> None:
+        """Apply committed entries, which end at a position."""
+        run = [bodies] if isinstance(bodies, bytes | memoryview) else bodies
+        for index, body in enumerate(run, position.index + 1 - len(run)):
+            if self.store is not None:
+                self._apply(position._replace(index=index), body)
+
+    def _apply(self, position: Position, body: bytes | memoryview) -> None:
         store = self.store
         assert store is not None, "the group is paused without a store"
         if body and self._proposed:

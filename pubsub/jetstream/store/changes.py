@@ -10,15 +10,13 @@ An entry has the changes of one or more commits of the leader. Its numbers are l
     48  .. records, as in a log (see ``files/records.py``)
 
 A follower makes the same changes to its own store, which encodes them again: with its own salt and
-numbers. Each record overwrites a part of the state without reading it, and a message is stored only
-once. So the entries of a range give the state after the last one, even if they are applied to a
-state that already has some of their effects.
+numbers. What a record means is in ``interpreter.py``.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
@@ -27,6 +25,10 @@ from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.consumers import check_progress
 from pubsub.jetstream.store.interfaces import Diverged
+from pubsub.jetstream.store.interpreter import Interpreter
+
+if COMPILED:
+    from pubsub.jetstream.native.changes import append_messages
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.records import Record
@@ -34,7 +36,15 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.interfaces import Headed
     from pubsub.jetstream.store.replicated import ReplicatedStream
 
-__all__ = ["Applier", "Totals", "encode_entry", "encode_messages", "existing", "parse_entry"]
+__all__ = [
+    "Applier",
+    "Totals",
+    "apply_entries",
+    "encode_entry",
+    "encode_messages",
+    "existing",
+    "parse_entry",
+]
 
 VERSION = 1
 HEADER_SIZE = 48
@@ -76,128 +86,141 @@ def parse_entry(body: bytes | memoryview) -> tuple[int, Totals]:
     return salt, Totals(*totals)
 
 
-class Applier:
-    """Makes the changes in the records of one entry or piece to a store.
+def apply_entries(
+    store: ReplicatedStream, last: int, bodies: Sequence[bytes | memoryview]
+) -> Applier:
+    """Make the changes in a run of entries to a store, and compare the result with the leader's.
+
+    :param last: the index of the last entry.
+    :raises Diverged: an entry is malformed, or the result differs.
+    """
+    applier, totals, changed = Applier(store, ahead=False), None, 0
+    for number, body in enumerate(bodies, last + 1 - len(bodies)):
+        if body:
+            changed, applier.ahead, applier.has_erased = number, number <= store.ahead_until, False
+            try:
+                salt, totals = parse_entry(body)
+                applier.apply(body, HEADER_SIZE, salt)
+            except Diverged as error:
+                raise Diverged(f"entry {number}: {error}") from error
+            if applier.has_erased:
+                applier.erased_at = number
+    index, applier.has_erased = applier.index, bool(applier.erased_at)
+    own = index.first_seq, index.last_seq, index.messages, index.size
+    if totals is not None and changed >= store.ahead_until and own != totals:
+        raise Diverged(f"entry {changed} gives {Totals(*own)} instead of {totals}")
+    return applier
+
+
+class Applier(Interpreter):
+    """Checks the records of another replica, and passes their changes to a store.
 
     :param ahead: whether the store may have some of the messages already.
     :ivar headed: the new messages with headers.
     :ivar added: the names and configurations of the new consumers and records.
     :ivar has_erased: whether a record has erased messages.
+    :ivar erased_at: the index of the last entry with such a record; 0 for none.
     """
 
     def __init__(self, store: ReplicatedStream, *, ahead: bool) -> None:
-        self._store = store
-        self._ahead = ahead
+        self._store, self.index = store, store.message_index
+        self.ahead = ahead
         self.headed: list[Headed] = []
         self.added: list[tuple[str, bytes]] = []
-        self.has_erased = False
+        self.has_erased, self.erased_at = False, 0
+
+    @property
+    def last_time(self) -> int:
+        """That of the store."""
+        return self._store.last_time
+
+    @last_time.setter
+    def last_time(self, time: int) -> None:
+        self._store.last_time = time
 
     def apply(self, data: bytes | memoryview, at: int, salt: int) -> None:
         """Apply the records from an offset on.
 
         :raises Diverged: one is malformed; those before it were applied.
         """
+        store, ahead = self._store, self.ahead
         while at < len(data):
+            end = at
             try:
-                at = self._apply_next(data, at, salt)
+                if len(data) - at < records.FIXED:
+                    raise ValueError("it is incomplete")
+                if COMPILED and data[at + 8] == records.MESSAGE:
+                    end = append_messages(store, data, at, salt, ahead, self.headed, blocks.BLOCK)
+                at = end if end > at else self._apply_next(data, at, salt)
             except (ValueError, OverflowError, struct.error) as error:
                 raise Diverged(f"the record at {at} is malformed: {error}") from error
-            if self._store.last_seq > _HIGHEST:
+            if self.index.last_seq > _HIGHEST:
                 raise Diverged("there is no sequence after the last one")
 
     def _apply_next(self, data: bytes | memoryview, at: int, salt: int) -> int:
-        """Apply one record, or a run of messages; return the offset after it."""
-        store = self._store
-        if len(data) - at < records.FIXED:
-            raise ValueError("it is incomplete")
-        if data[at + 8] == records.MESSAGE:
-            end = append_messages(store, data, at, salt, self._ahead, self.headed, blocks.BLOCK)
-            if end == at:
-                raise ValueError(f"the message is damaged, or not after {store.last_seq}")
-            return end
-        end = at + records.record_size(data, at)
+        """Apply one record; return the offset after it."""
+        end, last = at + records.record_size(data, at), self.index.last_seq
         record = records.read_record(bytes(data[at:end]), 0, salt)
-        if record is None:
+        if record is None or (record.kind == records.MESSAGE and not record.subject):
             raise ValueError("it is damaged")
-        self._apply(record)
+        if record.kind == records.MESSAGE and record.seq <= last and not self.ahead:
+            raise ValueError(f"the message is not after {last}")
+        # those two are about the leader's own files
+        if not self.interpret(record) and record.kind not in (records.GROUP, records.SYNCED):
+            raise ValueError(f"its kind is {record.kind}")
         return end
 
-    def _apply(self, record: Record) -> None:
-        store, kind = self._store, record.kind
-        if kind in records.OF_CONSUMERS:
-            self._apply_to_consumer(record)
-        elif kind == records.FLOOR:
-            self._raise_floor(record.seq)
-        elif kind == records.REMOVED:
-            self._remove(self._existing(record))
-        elif kind == records.ERASED:
-            self.has_erased = True
-            for seq in self._existing(record):
-                store.remove(seq, erase=True)
-        elif kind == records.SKIPPED:
-            self._pass(record.seq)
-            self._set_time(record.seq, record.time)
-        elif kind == records.STREAM:
-            first_seq, last_time, config = records.unpack_stream(record.payload)
-            self._pass(record.seq)
-            self._raise_floor(first_seq)
-            self._set_time(record.seq, last_time)
-            store.update(config)
-        elif kind not in (records.GROUP, records.SYNCED):
-            # those two are about the leader's own files
-            raise ValueError(f"its kind is {kind}")
+    def _pass(self, seq: int, *, is_implied: bool = False) -> None:
+        if seq > self.index.last_seq:
+            (self.index if is_implied else self._store).skip(seq - self.index.last_seq)
 
-    def _set_time(self, seq: int, time: int) -> None:
-        """Take the time of the last sequence. It goes back if the leader's clock does."""
-        if time and seq >= self._store.last_seq:
-            self._store.last_time = time
+    def _append(self, message: Record, place: int, size: int) -> None:
+        self._store.append(message.time, message.subject, message.headers, message.payload)
+        if message.headers:
+            self.headed.append((message.seq, message.time, message.subject, message.headers))
 
-    def _pass(self, seq: int) -> None:
-        if seq > self._store.last_seq:
-            self._store.skip(seq - self._store.last_seq)
-
-    def _existing(self, record: Record) -> list[int]:
-        """The messages in the ranges of a record, which follow each other."""
-        index, end = self._store.message_index, 0
-        found: list[int] = []
-        for first, last in records.unpack_ranges(record.payload):
+    def _remove(self, ranges: Iterable[tuple[int, int]], *, erase: bool) -> None:
+        store, index, end = self._store, self.index, 0
+        seqs: list[int] = []
+        for first, last in ranges:
             # a commit may name a message twice
             if last < first or first < end:
                 raise ValueError("its ranges are not in order")
-            add_existing(index, max(first, end + 1), min(last, index.last_seq), found, blocks.BLOCK)
+            add_existing(index, max(first, end + 1), min(last, index.last_seq), seqs, blocks.BLOCK)
             end = last
-        return found
-
-    def _remove(self, seqs: list[int]) -> None:
-        if COMPILED and len(seqs) <= _FEW * blocks.BLOCK:
-            self._store.remove_each(seqs, firsts=False)
+        if erase:
+            self.has_erased = True
+            for seq in seqs:
+                store.remove(seq, erase=True)
+        elif COMPILED and len(seqs) <= _FEW * blocks.BLOCK:
+            store.remove_each(seqs, firsts=False)
         else:
-            self._store.remove_all(seqs)
+            store.remove_all(seqs)
 
     def _raise_floor(self, seq: int) -> None:
-        store = self._store
+        index = self.index
         for _ in range(_FEW):
-            if not store.first_seq < seq <= store.last_seq:
+            if not index.first_seq < seq <= index.last_seq:
                 break
-            end = min(seq, store.first_seq + blocks.BLOCK)
-            self._remove(existing(store.message_index, store.first_seq, end - 1))
-        store.remove_before(seq)
+            end = min(seq, index.first_seq + blocks.BLOCK)
+            self._remove([(index.first_seq, end - 1)], erase=False)
+        self._store.remove_before(seq)
 
-    def _apply_to_consumer(self, record: Record) -> None:
-        name = record.subject.decode()
-        consumer = self._store.consumer(name)
-        if consumer is None:
-            # in a newer state, a later entry has deleted it
-            if record.kind == records.CONSUMER:
-                self._store.add_consumer(name, record.payload)
-                self.added.append((name, record.payload))
-        elif record.kind == records.CONSUMER:
-            consumer.update(record.payload)
-        elif record.kind == records.CONSUMER_REMOVED:
-            consumer.destroy()
-        else:
-            check_progress(record.payload)
-            consumer.apply(record.kind, record.payload)
+    def _configure(self, config: bytes) -> None:
+        self._store.update(config)
+
+    def _set_consumer(self, name: str, config: bytes | None) -> None:
+        if (consumer := self._store.consumer(name)) is not None:
+            consumer.destroy() if config is None else consumer.update(config)
+        elif config is not None:
+            self._store.add_consumer(name, config)
+            self.added.append((name, config))
+
+    def _progress(self, name: str, kind: int, payload: bytes) -> None:
+        # in a newer state, a later entry may have deleted it
+        if (consumer := self._store.consumer(name)) is not None:
+            check_progress(payload)
+            consumer.apply(kind, payload)
 
 
 def existing(index: MessageIndex, first: int, last: int) -> list[int]:
@@ -205,37 +228,6 @@ def existing(index: MessageIndex, first: int, last: int) -> list[int]:
     found: list[int] = []
     add_existing(index, first, min(last, index.last_seq), found, blocks.BLOCK)
     return found
-
-
-def append_messages(
-    store: ReplicatedStream,
-    data: bytes | memoryview,
-    at: int,
-    salt: int,
-    ahead: bool,
-    headed: list[Headed],
-    length: int,
-) -> int:
-    """Append a run of messages, and skip the gaps between them; return the offset of the first
-    record that is damaged or of another kind.
-
-    :param ahead: whether to ignore a message whose sequence was used; otherwise the run ends there.
-    :param headed: gets the new messages with headers.
-    """
-    while len(data) - at >= records.FIXED and data[at + 8] == records.MESSAGE:
-        size = records.record_size(data, at)
-        record = records.read_record(bytes(data[at : at + size]), 0, salt)
-        if record is None or not record.subject:
-            break
-        if record.seq > store.last_seq:
-            store.message_index.skip(record.seq - 1 - store.last_seq)
-            store.append(record.time, record.subject, record.headers, record.payload)
-            if record.headers:
-                headed.append((record.seq, record.time, record.subject, record.headers))
-        elif not ahead:
-            break
-        at += size
-    return at
 
 
 def add_existing(index: MessageIndex, first: int, last: int, found: list[int], length: int) -> None:
@@ -264,4 +256,4 @@ def encode_messages(
 
 
 if COMPILED and not TYPE_CHECKING:
-    from pubsub.jetstream.native.changes import add_existing, append_messages, encode_messages
+    from pubsub.jetstream.native.changes import add_existing, encode_messages

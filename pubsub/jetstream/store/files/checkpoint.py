@@ -22,7 +22,6 @@ from pubsub.jetstream.store.progress import KeptProgress
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.consumers import FileConsumer
     from pubsub.jetstream.store.files.log import StreamLog
-    from pubsub.jetstream.store.files.records import Record
     from pubsub.steps import Slices, Steps
 
 __all__ = ["Checkpoints", "RecoveredConsumers"]
@@ -173,11 +172,20 @@ class RecoveredConsumers:
             if self._newer is not None:
                 self.all, self._newer = self._newer, None
 
-    def apply(self, record: Record) -> None:
-        """Apply an entry for a consumer."""
-        _apply(self.all, record)
-        if self._newer is not None:
-            _apply(self._newer, record)
+    def put(self, name: str, config: bytes | None) -> None:
+        """Add a consumer, or replace only its configuration; delete it for ``None``."""
+        for each in (self.all,) if self._newer is None else (self.all, self._newer):
+            if config is None:
+                each.pop(name, None)
+            else:
+                each[name] = config, each[name][1] if name in each else KeptProgress()
+
+    def apply_progress(self, name: str, kind: int, payload: bytes) -> None:
+        """Change the progress of a consumer, unless its own entry is damaged, or the checkpoint
+        has not reached it."""
+        for consumers in (self.all, self._newer):
+            if consumers and (known := consumers.get(name)):
+                apply_progress(known[1], kind, payload)
 
     def apply_changes(self, name: bytes, payload: bytes) -> None:
         """The same for an entry of the kind PROGRESS_CHANGED."""
@@ -191,19 +199,3 @@ class RecoveredConsumers:
         self._newer = None
         for _, progress in self.all.values():
             progress.damaged = True
-
-
-def _apply(consumers: Consumers, record: Record) -> None:
-    name = record.subject.decode()
-    config, kept = consumers.get(name) or (b"", KeptProgress())
-    if record.kind == records.CONSUMER_REMOVED:
-        consumers.pop(name, None)
-        return
-    if record.kind == records.CONSUMER:
-        config = record.payload
-    elif name not in consumers:
-        # the entry of the consumer is damaged, or the checkpoint has not reached it
-        return
-    else:
-        apply_progress(kept, record.kind, record.payload)
-    consumers[name] = (config, kept)

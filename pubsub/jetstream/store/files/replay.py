@@ -9,7 +9,7 @@ that has to survive a restart must be such an entry; ``test_replay.py`` compares
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from itertools import chain
 from typing import TYPE_CHECKING
 from zlib import crc32
@@ -22,6 +22,7 @@ from pubsub.jetstream.store.files.erase import Erased
 from pubsub.jetstream.store.files.losses import Losses
 from pubsub.jetstream.store.files.placed import PlacedIndex, place_at
 from pubsub.jetstream.store.files.positions import RecoveredPosition
+from pubsub.jetstream.store.interpreter import Interpreter
 
 if COMPILED:
     from pubsub.jetstream.native.dropping import drop_removed
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 __all__ = ["Contents"]
 
 
-class Contents:
+class Contents(Interpreter):
     """The state of a stream, built from the entries of its log in order.
 
     :ivar name: the name of the stream; empty until an entry with the name was read.
@@ -49,7 +50,7 @@ class Contents:
     """
 
     def __init__(self) -> None:
-        self.index = PlacedIndex()
+        self.index: PlacedIndex = PlacedIndex()
         self.synced = self.marked = 0
         self.name = self.account = ""
         self.config = b""
@@ -81,30 +82,16 @@ class Contents:
         """
         self.entry += 1
         kind, seq = record.kind, record.seq
-        if kind == records.MESSAGE:
-            self._pass(seq - 1)
-            if seq > self.index.last_seq:
-                self.index.append(record.subject, size, place)
-                self.last_time = record.time
-        elif kind == records.SKIPPED:
-            self.last_time = record.time or self.last_time
-            self._pass(seq)
-        elif kind in (records.REMOVED, records.ERASED):
-            self.remove(record, self._remove_each)
-            self.index.keep()
-        elif kind == records.FLOOR:
-            self._raise_floor(seq)
-        elif kind == records.STREAM:
-            self._apply_stream(record)
-            self.state_place = place
+        # only what an entry says about these files is decided here
+        if kind == records.STREAM:
+            self._identify(record, place)
         elif kind == records.SYNCED:
             if record.payload:
                 self._pass(records.unpack_number(record.payload))
             self.apply_mark(seq, record.time, place, size + records.UNCOUNTED)
         elif kind == records.APPLIED:
             self.position.apply(record, place + size + records.UNCOUNTED)
-        elif kind != records.GROUP:
-            self.consumers.apply(record)
+        self.interpret(record, place, size)
 
     def apply_mark(self, segment: int, offset: int, place: int, size: int) -> None:
         """Apply an entry, with a place and a size, that says up to where the log was on disk."""
@@ -114,25 +101,37 @@ class Contents:
         if place == self.position.end:
             self.position.end += size
 
-    def remove(self, record: Record, remove: Callable[[Iterable[int]], object]) -> None:
-        """Remove the messages in a removal entry."""
-        ranges = [*records.unpack_ranges(record.payload)]
+    def _append(self, message: Record, place: int, size: int) -> None:
+        self.index.append(message.subject, size, place)
+
+    def _configure(self, config: bytes) -> None:
+        self.config = config
+
+    def _set_consumer(self, name: str, config: bytes | None) -> None:
+        self.consumers.put(name, config)
+
+    def _progress(self, name: str, kind: int, payload: bytes) -> None:
+        self.consumers.apply_progress(name, kind, payload)
+
+    def _remove(
+        self, ranges: Iterable[tuple[int, int]], *, erase: bool, hinted: bool = False
+    ) -> None:
+        ranges, index = [*ranges], self.index
         seqs = [range(first, last + 1) for first, last in ranges]
-        for seq in chain(*seqs) if record.kind == records.ERASED else ():
-            if place := self.index.place_of(seq):
+        for seq in chain(*seqs) if erase else ():
+            if place := index.place_of(seq):
                 self.erased.append(Erased(seq, place))
-        remove(chain(*seqs))
+        if COMPILED and not hinted:
+            remove_each(index, chain(*seqs), BLOCK, True)
+        else:
+            deque(map(index.drop if hinted else index.remove, chain(*seqs)), 0)
+        if not hinted:
+            index.keep()
         for first, last in ranges:
             if self.losses.lost:
                 self.losses.lost.discard(first, last)
             if first <= self.floor <= last:
                 self.floor_exists = False
-
-    def _remove_each(self, seqs: Iterable[int]) -> None:
-        if COMPILED:
-            remove_each(self.index, seqs, BLOCK, True)
-        else:
-            deque(map(self.index.remove, seqs), 0)
 
     def drop_all(self, removals: bytes, salt: int) -> None:
         """Apply the removal entries in a hint, before the subjects are loaded."""
@@ -144,7 +143,8 @@ class Contents:
             at, record = next(records.undamaged(removals, at, salt), (at, None))
             if record is None:
                 return
-            self.remove(record, lambda seqs: deque(map(self.index.drop, seqs), 0))
+            ranges = records.unpack_ranges(record.payload)
+            self._remove(ranges, erase=record.kind == records.ERASED, hinted=True)
             at += records.record_size(removals, at)
 
     def apply_messages(
@@ -186,8 +186,7 @@ class Contents:
         assert record is not None
         self.position.apply(record, place + at + records.record_size(data, at))
 
-    def _pass(self, seq: int) -> None:
-        """Skip to a sequence: all sequences up to this one have been used."""
+    def _pass(self, seq: int, *, is_implied: bool = False) -> None:
         last = self.index.last_seq
         if seq > last:
             if self.missing:
@@ -208,8 +207,8 @@ class Contents:
         self.missing = 1
         self._pass(seq)
 
-    def _apply_stream(self, record: Record) -> None:
-        first_seq, self.last_time, self.config = records.unpack_stream(record.payload)
+    def _identify(self, record: Record, place: int) -> None:
+        self.state_place = place
         if not self.index.last_seq:
             # older segments were deleted, as all their messages had been removed
             self.index.skip(record.seq)
@@ -217,8 +216,6 @@ class Contents:
         self.name = record.subject.decode()
         self.account = record.headers.decode()
         self.created = record.time
-        self._pass(record.seq)
-        self._raise_floor(first_seq)
         self.consumers.apply_flags(record.flags)
 
     def _raise_floor(self, seq: int) -> None:
