@@ -358,8 +358,7 @@ class _Reader:
         contents = self.contents
         found = self._next_entry(data, at)
         # a log without a name is not changed, unless a crash may have interrupted its creation
-        may_be_new = not self.evidence.closed and (later or records.parse_header(data))
-        may_end = contents.name or may_be_new or not data.strip(b"\0")
+        may_end = contents.name or self._may_be_new(segment, data, later) or not data.strip(b"\0")
         if may_end and self._is_end(segment, data, at, found, later):
             is_junk = self.evidence.closed and bool(data[at:].strip(b"\0"))
             self._cut(segment, data, at, found is not None or is_junk, later)
@@ -379,6 +378,16 @@ class _Reader:
         contents.entry += distance
         self._damaged_end = None
         return offset
+
+    def _may_be_new(self, segment: Segment, data: bytes, later: list[Segment]) -> bool:
+        """Whether a crash can explain a log without its first entries."""
+        if self.evidence.closed:
+            return False
+        if later or records.parse_header(data):
+            return True
+        # before the first sync, any sector can reach the disk ahead of the header
+        is_first = segment.number == 1
+        return is_first and self._may_be_torn(segment, 0, records.HEADER_SIZE, is_last=False)
 
     def _are_messages(self, data: bytes, at: int, end: int, following: Record) -> bool:
         """Whether the damaged entries between two offsets still show that they were messages."""
