@@ -7,7 +7,7 @@ from pubsub.wire.mqtt.packets import name_of
 from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
 from pubsub.wire.mqtt.topics import MAX_LEVELS
 
-__all__ = ["bad_alias", "check_levels", "not_committed", "too_large", "wrong_packet"]
+__all__ = ["bad_alias", "check_levels", "not_committed", "not_kept", "too_large", "wrong_packet"]
 
 
 def bad_alias(alias: int, highest: int) -> MqttFault:
@@ -40,3 +40,12 @@ def not_committed(cause: bytes, closes: bool) -> ClientFault:
     """A message was not stored. ``cause`` can be the answer of a stream."""
     detail = f"a message was not stored: {go_quote(cause[:256])}"
     return MqttFault(Reason.UNSPECIFIED_ERROR, detail) if closes else NotCommitted(detail)
+
+
+def not_kept(copy: bytes, cause: bytes) -> ClientFault:
+    """A keeper refuses a message for good, and the client would repeat it without an answer."""
+    subject = copy.rpartition(b"\n")[2]
+    return ClientFault(
+        f"A message on {go_quote(subject[:256])} is acknowledged, but a stream refuses it for good:"
+        f" {go_quote(cause[:256])}"
+    )

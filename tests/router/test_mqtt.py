@@ -15,7 +15,7 @@ from zope.interface.verify import verifyObject
 from pubsub.errors import MaximumPayloadViolation, SlowConsumer
 from pubsub.interfaces import IRouterBackend, ResponsePermission, RouterSettings
 from pubsub.router.mqtt_filters import MAX_SHAPES
-from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, ITickets
+from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, IPendingAnswer, ITickets
 from pubsub.wire.mqtt.headers import parse_reply
 from pubsub.wire.mqtt.reasons import NotCommitted
 from pubsub.wire.mqtt.topics import parse_filter
@@ -343,6 +343,39 @@ def test_qos_2_is_published_once_until_its_release(fleet: Fleet) -> None:
     answers = device.say(message * 2 + ack(PUBREL) + message)
     assert answers == ack(PUBREC) * 2 + ack(PUBCOMP) + ack(PUBREC)
     assert reader.say() == publish(b"a") * 2
+
+
+def _refusal(code: int, number: int, text: bytes) -> bytes:
+    return b'{"error":{"code":%d,"err_code":%d,"description":"%b"},"seq":0}' % (code, number, text)
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+@pytest.mark.parametrize(
+    ("keeper", "refusal", "is_final"),
+    [
+        (0, _refusal(400, 10054, b"message size exceeds maximum allowed"), True),
+        (1, _refusal(400, 10054, b"message size exceeds maximum allowed"), True),
+        (0, _refusal(400, 10003, b"no valid order"), True),
+        (2, _refusal(503, 10077, b"subject too long"), True),
+        (0, _refusal(400, 10003, b"hook schema failed"), False),
+        (0, _refusal(400, 10002, b"resource limits exceeded for account"), False),
+        (0, _refusal(503, 10077, b"maximum messages exceeded"), False),
+        (2, _refusal(400, 10071, b"wrong last sequence: 1"), False),
+    ],
+)
+def test_mqtt_3_gets_an_acknowledgement_only_for_a_final_refusal(
+    fleet: Fleet, qos: int, keeper: int, refusal: bytes, is_final: bool
+) -> None:
+    fleet.keep()
+    counted: list[int] = []
+    fleet.tickets.refused = lambda: counted.append(1)
+    device = fleet.device(session=b"name")
+    device.say(publish(b"s/a", flags=qos << 1 | 1))
+    assert verifyObject(IPendingAnswer, *fleet.tickets.pending())
+    for place, _ in enumerate(fleet.kept):
+        fleet.answer(place, *[refusal] * (place == keeper))
+    assert fleet.output(device.name) == ack(0x30 + 16 * qos) * is_final
+    assert len(counted) == is_final
 
 
 def test_a_session_holds_a_packet_id_only_after_the_stream_has_the_message(fleet: Fleet) -> None:
