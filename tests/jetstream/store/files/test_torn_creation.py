@@ -14,6 +14,8 @@ def test_a_missing_first_sector_is_damage_only_after_a_sync(make, is_confirmed):
     stream = files.create()
     for time in (1, 2, 3):
         stream.append(time, b"a", b"", b"x" * 1000)
+        # this entry names the stream again
+        stream.update(b"{}")
         stream.log.write()
         if is_confirmed:
             assert files.settle(stream.commit()) is None
