@@ -1,20 +1,27 @@
 """One replica of one stream: the state machine of its group on this server.
 
-Theory of operation. The *store* is in one of these states, and :meth:`Replica._update` moves it
-towards the one that the group, the account and the health of the store call for::
+Theory of operation. A replica has one :class:`State`, and :meth:`Replica._update` moves it towards
+the one that the group, the account and the health of the store call for::
 
                  promote                    drain
     following ─────────────▶ leading ─────────────▶ draining
-        ▲                       │ abandon               │
-        │                       ▼                       │
-        └────────────────── reopening ◀─────────────────┘
+      │ ▲                       │ abandon               │
+      │ │        resume         ▼                       │
+      │ └────────────────── reopening ◀─────────────────┘
+      └───▶ ended
 
 following   It applies the committed entries. It may also lead the group, but without a stream.
 leading     A :class:`~pubsub.jetstream.replicas.leadership.Leadership` runs the stream on it. That
             begins only when the store has all entries that the group will ever commit before.
 draining    The stream is unsubscribed, and its last commits are under way.
 reopening   It drops what was not committed, and the group applies nothing meanwhile. After a
-            drain, there is nothing to drop, and this takes no time.
+            drain, there is nothing to drop, and this takes no time. A follower that differs from
+            its leader comes here, too.
+ended       It has left its group for good. A stream that becomes a single one goes on running.
+
+Each transition is a method that refuses the wrong origin, and :meth:`Replica._verify` has the
+invariants. A violation is a bug, after which nothing in memory can be trusted: the replica ends,
+and keeps its files for the next start of the server.
 
 A store that is behind or damaged is left to :mod:`~pubsub.jetstream.replicas.catchup`. Its replica
 goes on voting, but does not lead.
@@ -25,6 +32,7 @@ This is one file because each transition depends on the whole state.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Generator, Mapping, Sequence
+from enum import Enum
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from twisted.internet.defer import Deferred, fail, inlineCallbacks, succeed
@@ -59,7 +67,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStore
 
-__all__ = ["NO_QUORUM", "Replica", "ReplicaSite"]
+__all__ = ["NO_QUORUM", "Replica", "ReplicaSite", "State"]
 
 #: Seconds without a leader after which a group has lost its quorum, as in nats-server.
 NO_QUORUM = 10.0
@@ -67,6 +75,21 @@ NO_QUORUM = 10.0
 _RETRY = 1.0
 #: Seconds that a stopping server takes to hand a stream over. The others may be stopping, too.
 _FAREWELL = 1.0
+
+
+class State(Enum):
+    """What a replica does with its store."""
+
+    FOLLOWING = "following"
+    LEADING = "leading"
+    DRAINING = "draining"
+    REOPENING = "reopening"
+    ENDED = "ended"
+
+
+FOLLOWING, LEADING, DRAINING, REOPENING, ENDED = State
+#: the states that have a stream
+_RUNNING = (LEADING, DRAINING)
 
 
 class ReplicaSite(NamedTuple):
@@ -127,11 +150,12 @@ class Replica:
         self.servers: Collection[int] = ()
         self.reserved: Collection[int] = ()
         self.desired: Mapping[str, Any] | None = None
-        self.reopening = self.is_removed = False
+        self.state, self.is_removed = FOLLOWING, False
         stores = cast("IReplicatingStore", site.stores[storage])
         self.recovery = Recovery(
             self, stores, account_name, name, created, group_id, site.clock, site.slices
         )
+        #: exactly while it leads or drains
         self._leadership: Leadership | None = None
         #: of a group that was founded here: the term before which it had no leader
         self._first_term = 0
@@ -144,10 +168,13 @@ class Replica:
         self._early: list[bytes] | None = None
         #: the number of requested transfers under way, and of streams that still have subjects
         self._transfers = self._releases = 0
+        #: what its owner has asked for; ``state`` follows when it can
         self._is_founding = self._is_retired = self._is_closed = self._is_forgotten = False
         self._is_updating = self._is_outdated = False
         #: why the store has to be rebuilt, why the stream cannot start, why the group has ended
         self._diverged = self._unstartable = self._ended = ""
+        #: the rule of this class that it has broken
+        self._violation = ""
         #: what the group was told last: whether to pause, and whether to decline
         self._switches = (False, False)
         #: since when the group has no leader; ``None`` if it has one
@@ -162,7 +189,12 @@ class Replica:
     def hosted(self) -> HostedStream | None:
         """The stream, while its account has it."""
         leadership = self._leadership
-        return None if leadership is None or leadership.is_ending else leadership.hosted
+        return leadership.hosted if leadership is not None and self.state is LEADING else None
+
+    @property
+    def reopening(self) -> bool:
+        """Whether it is about to have a store again."""
+        return self.state is REOPENING
 
     @property
     def config(self) -> StreamConfig | None:
@@ -201,6 +233,8 @@ class Replica:
     @property
     def problem(self) -> str:
         """What is wrong with this replica, for the operator; ``""`` if nothing."""
+        if self._violation:
+            return self._violation
         stalled = self.store.write_error if self.store is not None else ""
         text = self.recovery.problem or self._diverged or stalled or self._unstartable
         # without their account, the replicas begin to elect a leader only after that time
@@ -230,6 +264,8 @@ class Replica:
         """
 
         def declare(position: Position) -> Deferred[Any]:
+            if self.state is ENDED:
+                return fail(StoreFailed("the replica has ended"))
             self._first_term = position.term + 1
             account = self.account
             hosted = account.streams.get(self.name) if account is not None else None
@@ -239,18 +275,15 @@ class Replica:
                 return stored
             hosted.store_all()
             stored = store.set_position(self.group_id, position)
-            if store.applied is None:
-                # its last write has failed, and so has the result
-                return stored
-            # from now on: an entry must not become durable before the local commits that it follows
-            self._early = []
-            store.lead(self._propose)
-            self._leadership = Leadership(self, account, hosted, store)
-            self._adopt(store)
+            # without a position, its last write has failed, and so has the result
+            if store.applied is not None:
+                self._keep_running(account, hosted, store)
             return stored
 
         def failed(failure: Failure) -> Deferred[None]:
-            return self._leave_group(store).addBoth(lambda _: failure)
+            ready = self._stopped() if self.state is REOPENING else succeed(None)
+            left = ready.addCallback(lambda _: self._leave_group(self.store or store))
+            return left.addBoth(lambda _: failure)
 
         durable = self.storage == FILE
         founded: Deferred[IGroup] = self.site.host.found(
@@ -313,7 +346,7 @@ class Replica:
         """
         grows = len(self.servers) <= 1 < len(servers)
         self.servers, self.desired, self.reserved = servers, desired, reserved
-        if grows and self._leadership is not None:
+        if grows and self.state in _RUNNING:
             self.site.slices.run(info.advise_all(self, "LEADER_ELECTED"))
         if self.group is not None:
             self.group.want(servers, reserved)
@@ -330,7 +363,7 @@ class Replica:
         self._count()
 
     def _count(self) -> None:
-        self._following.update(self.store, is_running=self._leadership is not None)
+        self._following.update(self.store, is_running=self.state in _RUNNING)
         if self.store is not None and not self.recovery.busy:
             self._following.complete(self.store)
 
@@ -392,7 +425,7 @@ class Replica:
 
     def recovery_changed(self) -> None:
         """Catching up has begun or ended."""
-        if self._leadership is None:
+        if self.state not in _RUNNING:
             self._following.begin()
         self._count()
         self._update()
@@ -408,10 +441,13 @@ class Replica:
 
     def _apply(self, position: Position, body: bytes | memoryview) -> None:
         store = self.store
-        assert store is not None, "the group is paused without a store"
+        if store is None:
+            self._fail(f"it has got entry {position.index} without a store")
+        if store is None or not self._verify():
+            return
         if body and self._proposed:
             self._proposed -= 1
-            if not self._proposed and self._leadership is None:
+            if not self._proposed and self.state not in _RUNNING:
                 self._later(0, self._update)
         try:
             store.apply(position, body)
@@ -448,7 +484,8 @@ class Replica:
     def follow(self) -> None:
         """Stop the stream at once."""
         self._proposed = 0
-        self._abandon()
+        if self.state in _RUNNING:
+            self._abandon()
         self.changed()
 
     def changed(self) -> None:
@@ -494,7 +531,8 @@ class Replica:
         if reason:
             self._ended = f"its replica has ended, and joins the group again: {reason}"
             self._warn(self._ended)
-        self._abandon()
+        if self.state in _RUNNING:
+            self._abandon()
         self._later(_RETRY, self._begin_again)
         self.changed()
 
@@ -510,7 +548,7 @@ class Replica:
     def _is_unfit(self) -> bool:
         """Whether the store cannot take changes."""
         store = self.store
-        if store is None or self._diverged or self.recovery.busy:
+        if store is None or self._violation or self._diverged or self.recovery.busy:
             return True
         return bool(store.write_error or store.damage)
 
@@ -518,7 +556,7 @@ class Replica:
     def _declines(self) -> bool:
         """Whether another replica should lead. The group then hands over by itself, so a stream has
         to be drained before."""
-        if self._leadership is not None:
+        if self.state in _RUNNING:
             return False
         if self._is_retired or self._unstartable or (self._is_unfit and not self.reopening):
             return True
@@ -541,25 +579,27 @@ class Replica:
         try:
             while self._is_outdated:
                 self._is_outdated = False
-                self._change_role()
+                if self._verify():
+                    self._change_role()
                 self._set_switches()
         finally:
             self._is_updating = False
-        while self._waiting and self._leadership is None and not self.reopening:
+        while self._waiting and self.state in (FOLLOWING, ENDED):
             self._waiting.pop(0).callback(None)
 
     def _change_role(self) -> None:
-        leadership = self._leadership
-        if leadership is None:
+        if self.state is FOLLOWING:
             is_complete = self.leads and not self._proposed and not self._is_unfit
             if self._diverged and self.store is not None:
-                self._reopen(None)
+                self._distrust()
             elif is_complete and self._may_run and not self._releases:
                 self._promote()
-        elif self._is_unfit:
-            self._abandon()
-        elif self.hosted and not (self._may_run and leadership.account is self.account):
-            leadership.drain().addCallback(lambda _: self._abandon(leadership))
+        elif (leadership := self._leadership) is not None:
+            is_wanted = self._may_run and leadership.account is self.account
+            if self._is_unfit:
+                self._abandon()
+            elif self.state is LEADING and not is_wanted:
+                self._drain()
 
     def _set_switches(self) -> None:
         group, store = self.group, self.store
@@ -572,7 +612,68 @@ class Replica:
             group.pause(switches[0])
             group.decline(switches[1])
 
+    # invariants
+
+    def _verify(self) -> bool:
+        """End the replica unless its invariants hold; return whether they do."""
+        group, store, runs = self.group, self.store, self.state in _RUNNING
+        if runs != (self._leadership is not None):
+            self._fail(f"it is {self.state.value} {'without' if runs else 'with'} a stream")
+        elif self.state is FOLLOWING and store is not None and store.uncommitted:
+            self._fail("it follows, and its store has proposals")
+        # a group that has ended says so only later
+        elif group is not None and self.site.host.groups.get(self.group_id) is group:
+            applied, committed, last = group.applied.index, group.committed, group.log_range[1]
+            if not applied <= committed <= last:
+                self._fail(f"of {last} entries, {committed} are committed and {applied} applied")
+            elif not group.leads and (self._proposed or (runs and self._early is None)):
+                self._fail(f"it has {'a stream' if runs else 'proposals'}, and does not lead")
+        return not self._violation
+
+    def _may(self, transition: str, *origins: State) -> bool:
+        """End the replica unless it is in one of these states; return whether it is."""
+        if self.state in origins:
+            return True
+        self._fail(f"it cannot {transition} while it is {self.state.value}")
+        return False
+
+    def _fail(self, reason: str) -> None:
+        """Leave the stream to the other replicas."""
+        if self._violation:
+            return
+        self._violation = f"a bug has ended its replica until this server restarts: {reason}"
+        self._log.error(
+            "Stream {account} > {stream}: {text}",
+            account=self.account_name,
+            stream=self.name,
+            text=self._violation,
+        )
+        # the state itself may be what is wrong
+        if self._leadership is not None:
+            self.state = DRAINING
+        elif self.state in _RUNNING:
+            self.state = FOLLOWING
+        # it knows nothing about the group any more, and must not try to replace that
+        self._leaderless = None
+        self._halt().addCallback(lambda _: self.site.changed(self))
+
+    # transitions
+
+    def _keep_running(
+        self, account: JetStreamAccount, hosted: HostedStream, store: IReplicatedStream
+    ) -> None:
+        """Lead a new group with a stream that has been a single one."""
+        if self._may("found a group", FOLLOWING):
+            # from now on: an entry must not become durable before the local commits that it follows
+            self._early = []
+            store.lead(self._propose)
+            self.state, self._leadership = LEADING, Leadership(self, account, hosted, store)
+            self._adopt(store)
+
     def _promote(self) -> None:
+        """Start the stream."""
+        if not self._may("start its stream", FOLLOWING):
+            return
         account, store = self.account, self.store
         assert account is not None
         assert store is not None
@@ -584,14 +685,15 @@ class Replica:
         notes = self._following.notes or MessageNotes(hosted.stream.config, store, self.site.now())
         store.lead(self._propose)
         self.recovery.leads()
-        leadership = self._leadership = Leadership(self, account, hosted, store)
+        leadership = Leadership(self, account, hosted, store)
+        self.state, self._leadership = LEADING, leadership
         leadership.group, self._following.notes = self.group, None
         if self.group is not None and self.group.term != self._first_term:
             hosted.stream.context.commits.take_over(self.group.leader_changed)
         self._count()
 
         def failed(failure: Failure) -> None:
-            if not leadership.is_ending:
+            if self.hosted is hosted:
                 if not failure.check(ApiError, InvalidField, InvalidJson, StoreFailed):
                     self._log.failure("Stream {name} has failed to start", failure, name=self.name)
                 self._not_started(failure.getErrorMessage())
@@ -615,12 +717,26 @@ class Replica:
         self._warn(self._unstartable)
         self._update()
 
-    def _abandon(self, only: Leadership | None = None) -> None:
+    def _drain(self, *, deleted: bool = False) -> Deferred[None]:
+        """Take the stream out of its account, and stop it after its last commits. One that was
+        deleted has none, and the caller stops it."""
+        leadership = self._leadership
+        if not self._may("drain its stream", LEADING) or leadership is None:
+            return succeed(None)
+        self.state = DRAINING
+        if deleted:
+            return leadership.delete()
+        drained = leadership.drain()
+        return drained.addCallback(
+            lambda _: self._abandon() if self._leadership is leadership else None
+        )
+
+    def _abandon(self) -> None:
         """Stop the stream at once, and let the store follow."""
         leadership = self._leadership
-        if leadership is None or only not in (None, leadership):
+        if not self._may("stop its stream", *_RUNNING) or leadership is None:
             return
-        self._leadership, self._early, self.reopening = None, None, True
+        self.state, self._leadership, self._early = REOPENING, None, None
         self._releases += 1
 
         def released(_: None) -> None:
@@ -632,17 +748,28 @@ class Replica:
         freed.addCallback(released)
         self._later(0, self._notify)
 
+    def _distrust(self) -> None:
+        """Drop the state of a follower that differs from its leader."""
+        if self._may("read its store again", FOLLOWING):
+            self.state = REOPENING
+            self._reopen(None)
+
+    def _resume(self, store: IReplicatedStream | None, notes: MessageNotes | None = None) -> None:
+        """Follow with the store that was reopened."""
+        if self._may("take a reopened store", REOPENING):
+            self.state = FOLLOWING
+            self._adopt(store, notes)
+
     def _reopen(self, notes: MessageNotes | None) -> None:
         """Let the store have exactly the applied entries."""
-        before, self.store, self.reopening = self.store, None, True
+        before, self.store = self.store, None
         self._following.begin()
         assert before is not None
 
         def reopened(store: IReplicatedStream) -> None:
             if notes is not None and store is not before:
                 notes.revert(store, self.site.slices)
-            self.reopening = False
-            self._adopt(store, notes)
+            self._resume(store, notes)
             group, applied = self.group, store.applied
             if self._is_closed or group is None or applied is None or self._diverged:
                 return
@@ -653,8 +780,8 @@ class Replica:
 
         def failed(failure: Failure) -> None:
             failure.trap(StoreFailed)
-            self.reopening, self._diverged = False, failure.getErrorMessage()
-            self._adopt(None)
+            self._diverged = failure.getErrorMessage()
+            self._resume(None)
 
         def go_on(_: None) -> None:
             reason, self._diverged = self._diverged, ""
@@ -749,7 +876,7 @@ class Replica:
 
         :param deleted: whether the stream was deleted; otherwise other servers keep it.
         """
-        ending = self._leadership.delete() if deleted and self._leadership is not None else None
+        ending = self._drain(deleted=True) if deleted and self.state is LEADING else None
         self._is_closed = self._is_forgotten = True
         yield ending
         store = yield self._end()
@@ -762,13 +889,21 @@ class Replica:
         return self._end()
 
     @inlineCallbacks
-    def _end(self) -> Generator[Any, Any, IReplicatedStream | None]:
-        """Close the group; the result is the store, which nothing uses any more."""
+    def _halt(self) -> Generator[Any, Any, None]:
+        """Close the group, and stop all that uses the store."""
         stopping = self.recovery.stop()
         self._close_group()
-        self._abandon()
+        if self.state in _RUNNING:
+            self._abandon()
         yield stopping
         yield self._stopped()
+        if self._may("end", FOLLOWING, ENDED):
+            self.state = ENDED
+
+    @inlineCallbacks
+    def _end(self) -> Generator[Any, Any, IReplicatedStream | None]:
+        """Close the group; the result is the store, which nothing uses any more."""
+        yield self._halt()
         store = self.store
         self._adopt(None)
         if store is not None:
@@ -799,8 +934,10 @@ class Replica:
 
     def _leave_group(self, store: IReplicatedStream) -> Deferred[None]:
         """Make the store a single one."""
+        if not self._may("leave its group", FOLLOWING, *_RUNNING, ENDED):
+            return fail(StoreFailed(self._violation))
         group, self.group = self.group, None
-        leadership, self._leadership = self._leadership, None
+        leadership, self._leadership, self.state = self._leadership, None, ENDED
         self._close_group()
         self.recovery.stop()
         self._adopt(None)
