@@ -8,7 +8,7 @@ at the end (nats-server: ``processMsgResults``, ``addSubToRouteTargets``).
 
 from cpython.ref cimport PyObject
 from libc.stdlib cimport free, realloc
-from libc.string cimport memchr, memcpy
+from libc.string cimport memchr, memcmp, memcpy
 
 from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.delivery cimport deliver_to_one
@@ -21,7 +21,7 @@ from pubsub.router.native.gateway_matching cimport (
 )
 from pubsub.router.native.group_names cimport add_group, free_set, has_group
 from pubsub.router.native.imports cimport AccountMapping
-from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of
+from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of, sid_of
 from pubsub.router.native.matching cimport state_of
 from pubsub.router.native.output cimport finish_frame, release_block, reserve_frame
 from pubsub.router.native.permissions cimport expect_answer, may_receive
@@ -31,8 +31,8 @@ from pubsub.router.native.text cimport write_field, write_number
 from pubsub.router.native.trace_hops cimport begin_hop, end_hop
 from pubsub.router.native.turns cimport slice_over, spend
 from pubsub.router.native.types cimport (
-    LEAF_KIND, ORDINARY, ROUTE_KIND, SERVER, SHADOW, Account, Block, Conn, Core, Message, Result,
-    Sub, Traffic,
+    INTERNAL_KIND, LEAF_KIND, ORDINARY, ROUTE_KIND, SERVER, SHADOW, Account, Block, Conn, Core,
+    Message, Result, Sub, Traffic,
 )
 
 
@@ -164,6 +164,11 @@ cdef int deliver_to_group_for_route(
     return 0
 
 
+cdef inline bint is_near(Sub* sub) noexcept:
+    """Whether a member was subscribed by ``InternalClient.subscribe_near``."""
+    return sub.conn != NULL and sub.conn.kind == INTERNAL_KIND and sid_of(sub)[0] == c'n'
+
+
 cdef int deliver_to_group(
     Core* core, Conn* origin, Sub** subs, size_t count, Message* m, Targets* targets
 ) except -1:
@@ -173,6 +178,11 @@ cdef int deliver_to_group(
     cdef size_t start = random32(core) % count
     cdef size_t i
     cdef bytes behind
+    if subs[0].queue_len >= 5 and memcmp(queue_of(subs[0]), b"_sys_", 5) == 0:
+        for i in range(count):
+            if is_near(subs[i]):
+                start = i
+                break
     for i in range(count):
         sub = subs[(start + i) % count]
         if sub.conn == NULL:

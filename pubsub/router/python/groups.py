@@ -5,17 +5,20 @@ accepts the message. A server counts once for each of its members. Local members
 cluster are equal; leaf nodes come last. If another server forwards a message, it has chosen this
 server: other servers get the message only if no member here accepts it. (nats-server:
 ``processMsgResults``.)
+
+In the groups of the servers themselves, a local member can ask to come first.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from pubsub.interfaces import PeerKind
 from pubsub.router.python.index import Entry
 from pubsub.router.python.server_delivery import Targets
-from pubsub.router.python.subscription import RemoteSubscription
+from pubsub.router.python.subscription import RemoteSubscription, Subscription
 
 if TYPE_CHECKING:
     from pubsub.router.python.random_choice import RandomNumbers
@@ -41,7 +44,8 @@ def deliver_to_group(
     if publisher is not None and publisher.kind == PeerKind.ROUTE:
         return _deliver_to_group_for_route(members, targets, random, deliver)
     chosen: RemoteSubscription | None = None
-    for member in _from_random_member(members, random):
+    near = filter(_is_near, members) if members[0].queue.startswith(b"_sys_") else ()
+    for member in chain(near, _from_random_member(members, random)):
         if not member.active:
             continue
         if not isinstance(member, RemoteSubscription):
@@ -58,6 +62,15 @@ def deliver_to_group(
     if chosen is not None:
         targets.add(chosen)
     return False
+
+
+def _is_near(member: Entry) -> bool:
+    """Whether a member was subscribed by ``InternalClient.subscribe_near``."""
+    return (
+        isinstance(member, Subscription)
+        and member.link.kind == PeerKind.INTERNAL
+        and member.sid.startswith(b"n")
+    )
 
 
 def _is_excluded(member: RemoteSubscription, publisher: Link | None, targets: Targets) -> bool:
