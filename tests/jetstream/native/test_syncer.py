@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import errno
 import select
-import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -70,55 +68,6 @@ def test_only_one_sync_is_under_way(readers: Readers, syncer: Any) -> None:
         syncer.sync([], results.append)
     readers.read()
     assert results == [[]]
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="needs sync_file_range")
-def test_reactor_starts_a_write_only_right_after_a_quick_sync(
-    readers: Readers, syncer: Any, tmp_path: Path
-) -> None:
-    def starts_after(seconds: float) -> bool:
-        syncer.sync([], len)
-        assert not syncer.start_writing(file.fileno())
-        readers.read()
-        # the thread has no other clock than that of the system
-        time.sleep(seconds)
-        return bool(syncer.start_writing(file.fileno()))
-
-    with (tmp_path / "a").open("wb") as file:
-        assert not syncer.start_writing(file.fileno())
-        assert not starts_after(0.005)
-        assert any(starts_after(0) for _ in range(1000))
-        syncer.pace.passed(time.monotonic() - 10, time.monotonic())
-        assert not any(starts_after(0) for _ in range(100))
-
-
-@pytest.mark.parametrize(
-    ("took", "later", "is_free"), [(0.0009, 0.0019, True), (0.0011, 0, False), (0, 0.0021, False)]
-)
-def test_disk_is_free_briefly_after_a_quick_sync(
-    syncer: Any, took: float, later: float, is_free: bool
-) -> None:
-    syncer.pace.synced(10 - took, 10)
-    assert syncer.pace.is_free(10 + later) == is_free
-
-
-@pytest.mark.parametrize(
-    ("call", "took", "pause"),
-    [("passed", 0.0005, 0), ("passed", 0.05, 5), ("synced", 0.015, 0), ("synced", 0.3, 30)],
-)
-def test_reactor_leaves_a_disk_alone_that_has_stalled(
-    syncer: Any, call: str, took: float, pause: int
-) -> None:
-    getattr(syncer.pace, call)(0, took)
-    for second in range(40):
-        syncer.pace.synced(second + 0.5, second + 0.5)
-        assert syncer.pace.is_free(second + 0.5) == (second >= pause)
-
-
-def test_short_stall_does_not_end_the_pause_after_a_long_one(syncer: Any) -> None:
-    for began, ended in ((0, 1), (2, 2.03), (50, 50)):
-        syncer.pace.synced(began, ended)
-    assert not syncer.pace.is_free(50)
 
 
 def test_other_disks_and_clocks_need_python() -> None:

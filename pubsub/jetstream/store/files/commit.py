@@ -4,15 +4,15 @@ Writes are fast, syncs are slow. One thread syncs the files that were written, a
 arrive meanwhile share the next sync. So the reactor never waits for a disk, and the number of
 messages acknowledged per second hardly depends on the duration of a sync.
 
-A sync begins at the end of a turn. That of a stream which is the only one to commit begins right
-after its write, as its publishers wait for each microsecond before and after the sync.
+A sync begins at the end of a turn, and is one call however many streams have made small writes:
+that of the only stream's segment, or that of the ``journal``.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Sequence
-from itertools import zip_longest
+from itertools import compress, zip_longest
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succeed
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.interfaces import Committed
     from pubsub.jetstream.store.files.journal import Journal
-    from pubsub.jetstream.store.files.log import SyncWork
+    from pubsub.jetstream.store.files.log import SyncWork, Write
 
 __all__ = ["GroupCommit", "sync_files"]
 
@@ -49,7 +49,9 @@ _log = Logger()
 
 #: From this number of streams on, one journal is faster than a sync of each. One sync takes 0.1 ms,
 #: ten take 1.3 ms, and the journal of ten 0.2 ms.
-MANY = 4
+MANY = 2
+#: The reactor itself writes the journal for up to so many streams, which are 2 MB at most.
+_MOST_AT_ONCE = 64
 #: Seconds without commits after which a stream is notified.
 SETTLED = 1.0
 
@@ -65,21 +67,17 @@ def sync_files(
     :param journal: gets the writes of streams that wrote little.
     :param advanced: called after each stream that has needed syncs of its own.
     """
-    in_journal = [work for work in group if journal and work.writes and not work.directories]
-    if journal and in_journal:
-        writes = [write for work in in_journal for write in work.writes]
-        paths = [path for work in in_journal for path in work.paths]
+    if journal is not None:
         try:
-            journal.add(writes, paths)
+            journal.add(*_for_journal(group))
         except OSError:
             # without the journal, the files themselves have to be synced
-            in_journal = []
+            journal = None
     results: list[OSError | None] = []
     synced: set[str] = set()
-    done = {id(work) for work in in_journal if not work.has_gap}
     for work in group:
         try:
-            if id(work) not in done:
+            if journal is None or work.write is None or work.has_gap:
                 _sync_work(disk, work, synced)
                 advanced()
         except OSError as error:
@@ -87,6 +85,12 @@ def sync_files(
         else:
             results.append(None)
     return results
+
+
+def _for_journal(group: Sequence[SyncWork]) -> tuple[list[Write], list[str]]:
+    """The small writes, and the files that they belong to."""
+    writes = [work.write for work in group if work.write]
+    return writes, [path for work in group if work.write for path in work.paths]
 
 
 def _sync_work(disk: Disk, work: SyncWork, synced: set[str]) -> None:
@@ -132,8 +136,6 @@ class GroupCommit:
         self._interval = interval
         self._journal = journal
         self._syncer = compiled_syncer(clock, disk)
-        # other threads have to wait for the interpreter, so they would not begin any earlier
-        self._begins_early = self._syncer is not None and not interval
         self._retiring = DeferredLock()
         self._forgetting: list[tuple[Deferred[None], bool]] = []
         self._waiting: dict[Committed, list[Deferred[None]]] = {}
@@ -144,14 +146,8 @@ class GroupCommit:
         self.syncs = Histogram()
         self._group: dict[Committed, list[Deferred[None]]] = {}
         self._work: Sequence[SyncWork] = ()
-        #: the stream that had the last sync for itself, while no other commit waited
-        self.alone: Committed | None = None
-        #: lets the disk begin with a write of that stream, see ``Syncer.start_writing``
-        self.start_writing: Callable[[int], object] | None = (
-            self._syncer.start_writing if self._begins_early else None
-        )
-        #: see :meth:`call_first`; only during a sync
-        self._first: Callable[[], object] | None = None
+        #: what the thread without Python syncs; the journal last, if it is used
+        self._descriptors: list[int | None] = []
         # streams that commit in the same turn share the sync
         self._soon = EndOfTurnCall(clock, self._begin)
         #: begins the next sync when the interval is over
@@ -188,15 +184,6 @@ class GroupCommit:
         if self._journal is not None:
             self.forget_journal().addErrback(lambda _: None)
 
-    def written(self, stream: Committed) -> None:
-        """Begin the sync for the commit that follows, if no other stream is likely to share it.
-
-        Then the disk works during the rest of the turn. A wrong guess costs the others one sync.
-        """
-        if stream is self.alone and not self._waiting and stream.log.held is None:
-            self._waiting[stream] = []
-            self._sync()
-
     def commit(self, stream: Committed) -> Deferred[None]:
         """Fires when the stream's writes are on disk, or at once with a sync interval."""
         if not self._interval:
@@ -208,19 +195,10 @@ class GroupCommit:
     def sync(self, stream: Committed) -> Deferred[None]:
         """Fires when everything that the stream has written is on disk."""
         done: Deferred[None] = Deferred()
-        if stream in self._group and stream not in self._waiting and stream.log.is_covered:
-            self._group[stream].append(done)
-            return done
         self._waiting.setdefault(stream, []).append(done)
         if not self._syncing:
             self._soon.plan()
         return done
-
-    def call_first(self, stream: Committed, callback: Callable[[], object]) -> None:
-        """See :meth:`pubsub.jetstream.store.files.stream.FileStream.call_first`."""
-        is_alone = self._begins_early and len(self._group) == 1 and stream in self._group
-        if is_alone and stream.log.is_covered and not self._refused:
-            self._first = callback
 
     def refuse(self, stream: Committed) -> Deferred[None]:
         """Fails after the earlier commits have ended, because the stream could not write."""
@@ -235,9 +213,6 @@ class GroupCommit:
         self._settling = None
         for stream in streams:
             if stream not in self._quiet:
-                if stream is self.alone:
-                    # it may have been deleted, and must not stay in memory
-                    self.alone = None
                 stream.settle()
         self.note_ends({**streams, **self._quiet})
         if self._quiet:
@@ -343,28 +318,50 @@ class GroupCommit:
         if not group:
             return
         self._group, self._waiting = group, {}
-        self._syncing, self.alone = True, None
-        journal = self._journal if len(group) >= MANY and not self.reserve.is_short else None
-        work: list[SyncWork] = []
-        descriptors: list[int | None] = []
-        has_names = False
-        for stream in group:
-            each = stream.log.begin_sync()
-            work.append(each)
-            descriptors += each.paths.values()
-            if each.directories:
-                has_names = True
-        self._work, self._uses_journal = work, journal is not None
+        self._syncing = True
+        self._work = work = [stream.log.begin_sync() for stream in group]
         self._began = self.clock.seconds()
-        if self._syncer is None or journal is not None or has_names or None in descriptors:
-            synced = self.in_thread(sync_files, self._disk, work, journal, self._advanced)
-            synced.addErrback(_same_error, len(work)).addCallback(self._ended)
+        small = len(work) >= MANY and len([each for each in work if each.write])
+        journal = self._journal if small >= MANY and not self.reserve.is_short else None
+        self._uses_journal = journal is not None
+        if self._syncer is None or (journal and (small > _MOST_AT_ONCE or not journal.path)):
+            self._sync_in_python(journal)
+            return
+        descriptors = self._descriptors = []
+        for paths, directories, write, has_gap in work:
+            if journal is None or write is None or has_gap:
+                descriptors += (None,) if directories else paths.values()
+        if None in descriptors:
+            self._sync_in_python(journal)
+            return
+        try:
+            if journal is not None:
+                descriptors.append(journal.write(*_for_journal(work)))
+        except OSError:
+            self._sync_in_python(None)
         else:
             self._syncer.sync(descriptors, self._descriptors_synced)
 
+    def _sync_in_python(self, journal: Journal | None) -> None:
+        """Sync in a thread that can open files, but has to wait for the interpreter."""
+        synced = self.in_thread(sync_files, self._disk, self._work, journal, self._advanced)
+        synced.addCallbacks(self._ended, self._thread_failed)
+
+    def _thread_failed(self, failure: Failure) -> None:
+        self._ended([OSError(None, failure.getErrorMessage())] * len(self._work))
+
     def _descriptors_synced(self, numbers: Sequence[int]) -> None:
         """End a sync of the thread without Python, which has an error number for each file."""
-        self._ended(_errors_of(numbers, self._work) if any(numbers) else ())
+        errors = _errors_of(numbers, self._descriptors, self._work) if any(numbers) else ()
+        if self._journal is not None and self._uses_journal:
+            if numbers[-1]:
+                for stream in compress(self._group, errors):
+                    # the system reports an error only once
+                    self.distrust(stream.log.directory)
+                self._sync_in_python(None)
+                return
+            self._journal.failed = False
+        self._ended(errors)
 
     def _refuse(self) -> None:
         """Fail the commits that could not be written, of streams without an earlier commit."""
@@ -383,19 +380,12 @@ class GroupCommit:
         :param errors: the OSError of each stream, or ``None``; may be empty if there is none.
         """
         seconds = self.clock.seconds() - self._began
-        first, self._first = self._first, None
-        # if other commits wait, their sync is more urgent
-        if first is not None and not (errors or self._distrusted or self._waiting):
-            try:
-                first()
-            except Exception:  # noqa: BLE001  the commits have to end
-                _log.failure("A call after a sync failed")
         self._syncing = False
         group, self._group, self._work = self._group, {}, ()
         self.syncs.add(seconds if seconds > 0 else 0.0)
         if seconds >= NOTICEABLE:
             report_operation("sync of streams", seconds, streams=len(group))
-        failures = self._failures(group, errors) if errors or self._distrusted else {}
+        failures = self._failures(group, errors) if any(errors) or self._distrusted else {}
         for stream in group:
             stream.log.end_sync(stream not in failures)
             self._quiet[stream] = None
@@ -413,8 +403,6 @@ class GroupCommit:
                 self._sync()
             else:
                 self._begin_later()
-        elif len(group) == 1 and self._begins_early and not failures:
-            (self.alone,) = group
         if self._ending:
             ending, self._ending = self._ending, []
             for done in ending:
@@ -465,14 +453,10 @@ def _journal_ended(result: object, waiting: list[Deferred[None]]) -> None:
             done.callback(None)
 
 
-def _errors_of(numbers: Sequence[int], group: Sequence[SyncWork]) -> list[OSError | None]:
-    """The first error of each stream, from the error numbers of all files."""
-    each = iter(numbers)
-    found = [[next(each) for _ in work.paths] for work in group]
-    first = [next(filter(None, errors), 0) for errors in found]
-    return [OSError(number, os.strerror(number)) if number else None for number in first]
-
-
-def _same_error(failure: Failure, streams: int) -> list[OSError]:
-    """The error of each stream if the thread itself has failed."""
-    return [OSError(None, failure.getErrorMessage())] * streams
+def _errors_of(
+    numbers: Sequence[int], descriptors: Sequence[int | None], group: Sequence[SyncWork]
+) -> list[OSError | None]:
+    """An error of each stream, from the error numbers of the files that were synced."""
+    found = dict(zip(descriptors, numbers, strict=True))
+    own = [max((found.get(each, 0) for each in work.paths.values()), default=0) for work in group]
+    return [OSError(number, os.strerror(number)) if number else None for number in own]

@@ -442,7 +442,8 @@ class FramedDisk(Disk):
         """Write data behind all other; return where it is in the file, and its bytes there."""
         found = self._open.get(descriptor)
         if found is None:
-            return self.inner.append(descriptor, data, offset)
+            self.inner.write(descriptor, data, offset)
+            return offset, data
         made = [*found.framing.encode_all(data, offset, found.kind)]
         whole = b"".join(frame for _, frame in made)
         place = found.end

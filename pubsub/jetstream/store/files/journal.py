@@ -79,11 +79,6 @@ def _remove_witness(disk: Disk, path: str) -> None:
     disk.sync_directory(witness.rpartition("/")[0])
 
 
-def _encode(write: Write) -> bytes:
-    head = _head.pack(*write[:3])
-    return _lengths.pack(len(write.data), crc32(write.data, crc32(head))) + head
-
-
 def _decode(data: bytes, at: int, head: bytes | None = None) -> Write | None:
     """The write at an offset; ``None`` if it is damaged.
 
@@ -107,7 +102,7 @@ class Journal:
 
     :param directory: the directory of the journals.
     :ivar covered: the files that may need the journal after a crash.
-    :ivar failed: whether a write has failed. A later mark would be wrong.
+    :ivar failed: whether the last write is not known to be on disk. A later mark would be wrong.
     """
 
     def __init__(self, disk: Disk, directory: str) -> None:
@@ -132,12 +127,25 @@ class Journal:
             path = f"{self._directory}/{self._number:08x}.journal"
             self._descriptor = self._disk.open(path, create=True)
             self.path = path
+        self._disk.sync(self.write(writes, paths))
+        if new:
+            self._disk.sync_directory(self._directory)
+            with contextlib.suppress(OSError):
+                self._disk.close(self._disk.open(_witness(self.path), create=True))
+        self.failed = False
+
+    def write(self, writes: Sequence[Write], paths: Iterable[str]) -> int:
+        """Add writes to a journal that has a ``path``; return the descriptor to sync. The caller
+        resets ``failed`` after that sync.
+
+        :raises OSError: see :meth:`add`.
+        """
         self.failed = True
-        parts: list[bytes | bytearray] = [MAGIC] if new else []
-        if writes and not new:
-            parts.append(_encode(Write(*writes[0][:2], self._zeroed, b"")))
-        for write in writes:
-            parts += (_encode(write), write.data)
+        parts: list[bytes | bytearray] = [] if self.size else [MAGIC]
+        marks = [(*writes[0][:2], self._zeroed, b"")] if writes and self.size else []
+        for stream_id, segment, offset, data in (*marks, *writes):
+            head = _head.pack(stream_id, segment, offset)
+            parts += (_lengths.pack(len(data), crc32(data, crc32(head))), head, data)
         size = self.size + sum(map(len, parts))
         if size > self._zeroed:
             parts.append(bytes(_AHEAD))
@@ -145,12 +153,7 @@ class Journal:
         self._disk.write(self._descriptor, b"".join(parts), self.size)
         self.size = size
         self.covered.update(dict.fromkeys(paths))
-        self._disk.sync(self._descriptor)
-        if new:
-            self._disk.sync_directory(self._directory)
-            with contextlib.suppress(OSError):
-                self._disk.close(self._disk.open(_witness(self.path), create=True))
-        self.failed = False
+        return self._descriptor
 
     def end(self) -> tuple[str, list[str]]:
         """Close the journal; return its path and the files that it covers."""

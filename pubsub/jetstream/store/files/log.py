@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
@@ -119,16 +118,15 @@ class Write(NamedTuple):
     data: bytes | bytearray
 
 
-@dataclass(slots=True)
-class SyncWork:
+class SyncWork(NamedTuple):
     """The files and directories to sync for a log."""
 
     #: files with their descriptors; None if a file has to be opened for the sync
     paths: dict[str, int | None]
     directories: list[str]
-    #: the data written since the last sync; empty if there is too much of it
-    writes: list[Write]
-    #: An entry before ``writes`` may not be on disk. A gap there would end the log, so a journal
+    #: the data written since the last sync, unless it is much or begins a segment
+    write: Write | None = None
+    #: An entry before ``write`` may not be on disk. A gap there would end the log, so a journal
     #: does not suffice.
     has_gap: bool = False
 
@@ -171,8 +169,10 @@ class StreamLog:
         #: whole entries, which belong at the end of the active segment; a new one's header first
         self._buffer = bytearray()
         self._unsynced: dict[str, int | None] = {}
-        self._writes: list[Write] = []
-        self._write_size = 0
+        #: The bytes that were written since the last sync began, as they are in the file; ``None``
+        #: if they are not for a journal. They begin at the segment and offset ``_copy_at``.
+        self._copy: bytes | None = b""
+        self._copy_at = (0, 0)
         self._small_writes = 0
         self._new_names: list[str] = []
         #: The segments of the job that is under way (see ``upkeep``). Only that job replaces,
@@ -301,11 +301,9 @@ class StreamLog:
             entry = records.size_group(bytes(buffer[start:end]), buffer[end:], self.salt)
             buffer[start:end] = entry
 
-    def write(self, overwritten: Callable[[int], object] | None = None) -> bool:
+    def write(self) -> bool:
         """Write the buffered entries; return whether there were any.
 
-        :param overwritten: called at once with the descriptor of the file, if all that is left to
-            sync is a few bytes in the place of zeros.
         :raises OSError: some entries may be in the file, but ``active.size`` does not include them.
         """
         if not self._buffer:
@@ -319,9 +317,7 @@ class StreamLog:
         size = len(self._buffer)
         # for this write and another like it, so that the zeros are renewed before they run out
         has_room = active.size + 2 * size <= active.zeroed
-        if not has_room or size > _MUCH or self._write_size:
-            overwritten = None
-        descriptor = self.append(active, self._buffer, active.size, overwritten)
+        descriptor = self.append(active, self._buffer, active.size)
         self.take()
         self._small_writes = self._small_writes + 1 if size <= _MUCH else 0
         if not has_room and self._small_writes >= _OFTEN:
@@ -335,32 +331,26 @@ class StreamLog:
         self._written_entry, self._written_mark = self.entry, self._marked
         return data
 
-    def append(
-        self,
-        segment: Segment,
-        data: bytearray,
-        offset: int,
-        then: Callable[[int], object] | None = None,
-    ) -> int:
+    def append(self, segment: Segment, data: bytearray, offset: int) -> int:
         """Write entries at the end of a file; return its descriptor.
 
-        :param then: called with the descriptor right after the write.
         :raises OSError: some of them may be in the file.
         """
         path = segment.path
-        descriptor = self.files.descriptor(path, not offset)
+        kept = self._unsynced.get(path)
+        descriptor = self.files.descriptor(path, not offset) if kept is None else kept
         if not offset:
             self._new_names.append(self.directory)
+            self._copy = None
         at, written = self.files.disk.append(descriptor, data, offset)
-        if then is not None:
-            then(descriptor)
-        self._write_size += len(data)
-        if self._write_size <= _MUCH:
-            # the constructor of a named tuple is Python code
-            self._writes.append(tuple.__new__(Write, (self.stream_id, segment.number, at, written)))
+        copy = self._copy
+        if copy is None or len(copy) + len(data) > _MUCH:
+            self._copy = None
         else:
-            self._writes = []
-        if self._unsynced.get(path) is None:
+            self._copy = copy + written
+            if not copy:
+                self._copy_at = segment.number, at
+        if kept is None:
             # a replica syncs rarely, and must not keep one of the few descriptors so long
             self._unsynced[path] = self.files.hold(path) if self.held is None else None
         return descriptor
@@ -497,11 +487,6 @@ class StreamLog:
         return not (self._unsynced or self._syncing)
 
     @property
-    def is_covered(self) -> bool:
-        """Whether the sync that is under way leaves nothing to do for a later one."""
-        return not (self._unsynced or self._new_names) and self.held is None
-
-    @property
     def ends_synced(self) -> bool:
         """Whether everything up to the end of the active segment is on disk."""
         active = self.active
@@ -514,18 +499,20 @@ class StreamLog:
         names, self._new_names = self._new_names, []
         self._named = bool(names)
         held, active = self.held, self.active
-        self._sync_end = place_at(active.number, active.size) if held is None else held.end
-        writes, self._writes, self._write_size = self._writes, [], 0
-        work = SyncWork(self._syncing, names, writes)
+        self._sync_end = active.number << 32 | active.size if held is None else held.end
+        copy, self._copy = self._copy, b""
+        # the constructor of a named tuple is Python code
+        write = tuple.__new__(Write, (self.stream_id, *self._copy_at, copy)) if copy else None
+        has_gap = False
         if self._inherited:
             self._syncing.setdefault(self._inherited, None)
             last = self._inherited_write
-            if writes and last and writes[0][1:3] == (last.segment, last.offset + len(last.data)):
-                writes[0] = last._replace(data=last.data + writes[0].data)
+            if write and last and self._copy_at == (last.segment, last.offset + len(last.data)):
+                write = last._replace(data=last.data + write.data)
             else:
-                work.has_gap = True
+                has_gap = True
             self._inherited, self._inherited_write = "", None
-        return work
+        return tuple.__new__(SyncWork, (self._syncing, names, write, has_gap))
 
     def end_sync(self, succeeded: bool) -> None:
         """End the sync that was started."""

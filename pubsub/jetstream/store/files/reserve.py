@@ -55,6 +55,8 @@ class Reserve:
         self._became_short = became_short
         self.is_short = self._is_logged = False
         self.waiting: dict[Callable[[], object], None] = {}
+        #: the bytes that replicas have applied but not written: these cannot be refused any more
+        self.promised = 0
         self._directory = ""
         self._descriptor = -1
         #: the size of the file

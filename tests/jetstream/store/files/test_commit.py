@@ -33,7 +33,7 @@ def test_file_that_cannot_be_synced_fails_alone() -> None:
             raise OSError(errno.EIO, "Input/output error")
 
     disk.on_call = fail
-    results = sync_files(disk, [SyncWork({f"/store/{name}": None}, [], []) for name in "abc"])
+    results = sync_files(disk, [SyncWork({f"/store/{name}": None}, []) for name in "abc"])
     assert [result and result.errno for result in results] == [None, errno.EIO, None]
     assert not disk.open_files
 
@@ -117,7 +117,8 @@ def test_commit_in_the_callback_of_another_stream_knows_of_a_failed_sync() -> No
             raise OSError(errno.EIO, "Input/output error")
 
     def store_in(stream: IStreamStore) -> Deferred[None]:
-        stream.append(1, b"a", b"", b"")
+        # too much for the journal
+        stream.append(1, b"a", b"", bytes(40_000))
         return stream.commit()
 
     files.disk.on_call = fail_once

@@ -468,7 +468,8 @@ def test_messages_of_a_failed_first_sync_do_not_exist() -> None:
     assert stream.messages == 0
 
 
-def test_failed_sync_of_an_unreadable_stream_fails_alone() -> None:
+def test_failed_sync_of_an_unreadable_stream_fails_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(commit, "MANY", 3)
     files = Files()
     streams = [files.create(name) for name in ("S", "T")]
     for stream in streams:

@@ -1,4 +1,4 @@
-"""A lone publisher gets its answer when the sync has ended, before the commit ends."""
+"""A publisher gets its answer when the sync has ended, in order with all other answers."""
 
 import errno
 
@@ -8,20 +8,17 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import commit
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.router.native.backend import NativeBackend
-from tests.jetstream.store.files.test_lone_writer import Syncs
+from tests.jetstream.store.files.test_syncing import Syncs
 from tests.jetstream.world import Received, World
 
 pytestmark = pytest.mark.skipif(not COMPILED, reason="not compiled: pip install -e .")
 
 
 class Site:
-    """The streams S and T with a message each. A sync ends when the test says so.
-
-    :ivar early: for each message in ``got``, whether the sync of S was still recorded as running.
-    """
+    """The streams S and T with a message each. A sync ends when the test says so."""
 
     def __init__(self, path, syncs):
-        self.syncs, self.got, self.early = syncs, [], []
+        self.syncs, self.got = syncs, []
         self.store = FileStore(str(path), syncs.clock, syncs.in_thread)
         self.world = World(files=lambda clock: self.store, clock=syncs.clock)
         self.client = self.world.internal_client("A")
@@ -34,7 +31,6 @@ class Site:
 
     def _received(self, message):
         self.got.append(Received.of(message))
-        self.early.append(not self.stream.store.log.is_synced)
 
     def publish(self, subject="S", payload="", reply=b"got.answer"):
         self.client.publish(subject.encode(), payload.encode(), reply)
@@ -69,7 +65,7 @@ def test_each_answer_comes_once_and_right_after_its_sync(site):
         site.publish()
         assert site.seqs() == [*range(2, seq)]
         site.finish()
-    assert (site.seqs(), site.early) == ([2, 3, 4], [True] * 3)
+    assert site.seqs() == [2, 3, 4]
     assert site.stream.context.visible == 4
 
 
