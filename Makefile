@@ -31,7 +31,7 @@ install: .venv/with-test compile
 compile: $(INSTALLED)
 	@.venv/bin/python setup.py --quiet build_ext --inplace
 
-.venv/with-%: setup.py pyproject.toml pubsub/_version.py .venv/bin/pip
+.venv/with-%: setup.py pyproject.toml pubsub/_release.py .venv/bin/pip
 	@echo "pubsub: installing the libraries into .venv ($*)"
 	@PUBSUB_EXTENSIONS=no $(PIP) install --quiet --editable '.[compile,$*]'
 	@touch $@ .venv/with-compile

@@ -34,7 +34,7 @@ from setuptools.command.build_py import build_py
 from setuptools.modified import newer_group
 
 HERE = Path(__file__).parent
-VERSION: str = runpy.run_path(str(HERE / "pubsub" / "_version.py"))["VERSION"]
+VERSION: str = runpy.run_path(str(HERE / "pubsub" / "_release.py"))["VERSION"]
 
 
 def choice(variable: str, default: str) -> str:
@@ -509,6 +509,7 @@ setup(
     ],
     keywords="nats messaging publish subscribe twisted broker",
     packages=[*find_packages(include=["pubsub", "pubsub.*"]), "twisted.plugins"],
+    py_modules=["pytest_txpubsub"],
     # Exactly this makes `pip install -e` write a plain .pth file, which is how twistd
     # finds twisted/plugins/pubsub_plugin.py in a checkout.
     package_dir={"": "."},
@@ -564,7 +565,7 @@ setup(
             "pubsub-passwd = pubsub.passwd:main",
             "pubsub-admin = pubsub.admin.main:main",
         ],
-        "pytest11": ["pubsub = pubsub.testing.plugin"],
+        "pytest11": ["pubsub = pytest_txpubsub"],
     },
     zip_safe=False,
 )

@@ -6,7 +6,7 @@ import importlib.util
 import sys
 from pathlib import Path
 
-from pubsub._version import VERSION
+from pubsub._release import VERSION
 
 sys.path[:0] = [str(Path(__file__).parent / "_ext")]
 

@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Sequence
 
-from pubsub._version import NATS_VERSION, VERSION
+from pubsub._release import NATS_VERSION, VERSION
 from pubsub.config.flags import PROGRAM, Action, CommandLine, parse_command_line
 from pubsub.config.help import usage
 from pubsub.config.signaling import find_processes, send_signal

@@ -24,7 +24,7 @@ MAX_BODY_LINES = 60
 #: the same layer.
 LAYERS = (
     (
-        "_version",
+        "_release",
         "deprecation",
         "durable",
         "extensions",
@@ -92,8 +92,6 @@ REACTOR = (
 
 #: Public functions that nothing in the package calls, and their callers.
 CALLED_FROM_OUTSIDE = {
-    "pytest_addoption": "pytest",
-    "pytest_configure": "pytest",
     "monitoring_port": "programs with a server inside",
 }
 

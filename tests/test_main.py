@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pubsub import main as main_module
-from pubsub._version import NATS_VERSION, VERSION
+from pubsub._release import NATS_VERSION, VERSION
 from pubsub.config.options import Options
 from pubsub.main import main, read_file
 from pubsub.process.early import EarlySignals

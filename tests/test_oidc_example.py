@@ -26,7 +26,16 @@ from tests.patience import PATIENCE
 ROOT = Path(__file__).parent.parent
 EXAMPLE = ROOT / "examples" / "oidc_authenticator"
 #: the files that setup.py needs
-_OURS = ("LICENSE", "README.md", "pyproject.toml", "setup.py", "MANIFEST.in", "pubsub", "twisted")
+_OURS = (
+    "LICENSE",
+    "README.md",
+    "pyproject.toml",
+    "setup.py",
+    "MANIFEST.in",
+    "pubsub",
+    "pytest_txpubsub.py",
+    "twisted",
+)
 _EXCLUDED = shutil.ignore_patterns(
     "__pycache__", "*.so", "*.c", "dropin.cache", "build", "*.egg-info"
 )

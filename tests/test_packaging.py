@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 import pubsub
-from pubsub._version import VERSION
+from pubsub._release import VERSION
 from pubsub.consensus import library
 
 ROOT = Path(__file__).parent.parent
@@ -47,7 +47,7 @@ def copy_tree(target: Path) -> Path:
     """Copy the sources as in a fresh clone, since an old SOURCES.txt would hide files that
     MANIFEST.in lacks."""
     target.mkdir()
-    for name in TREE:
+    for name in (*TREE, "pytest_txpubsub.py"):
         shutil.copy(ROOT / name, target)
     left = shutil.ignore_patterns("__pycache__", "*.so", "*.pyd", "dropin.cache", "*.c")
     shutil.copytree(ROOT / "pubsub", target / "pubsub", ignore=left)
@@ -119,7 +119,7 @@ def test_wheel_without_compiled_modules_is_for_any_python(wheel: tuple[str, set[
 def test_wheel_installs_only_our_names(wheel: tuple[str, set[str]]) -> None:
     """No top-level auth or cluster, and no package in the place of Twisted's namespace."""
     tops = {name.partition("/")[0] for name in wheel[1]}
-    assert tops == {"pubsub", "twisted", f"txpubsub-{VERSION}.dist-info"}
+    assert tops == {"pubsub", "pytest_txpubsub.py", "twisted", f"txpubsub-{VERSION}.dist-info"}
     assert {name for name in wheel[1] if name.startswith("twisted/")} == PLUGINS
 
 
@@ -377,7 +377,7 @@ def test_installed_distribution_has_this_version_and_its_entry_points() -> None:
     points = {(point.group, point.name): point for point in installed.entry_points}
     for script in ("pubsub-server", "pubsub-passwd"):
         assert callable(points["console_scripts", script].load())
-    assert points["pytest11", "pubsub"].load().__name__ == "pubsub.testing.plugin"
+    assert points["pytest11", "pubsub"].load().__name__ == "pytest_txpubsub"
 
 
 #: distributions by import name, if these differ
@@ -501,3 +501,13 @@ def test_each_module_with_a_level_of_optimization_exists() -> None:
 def test_modules_for_linux_are_left_out_on_other_systems() -> None:
     linux, darwin = _options("linux").keys(), _options("darwin").keys()
     assert linux - darwin == {"pubsub.router.native.accepting", "pubsub.router.native.poller"}
+
+
+def test_server_starts_with_the_files_that_pypubsub_overwrites(tmp_path: Path) -> None:
+    tree = copy_tree(tmp_path / "tree")
+    (tree / "pubsub/__init__.py").write_text("from ._version import version as __version__\n")
+    (tree / "pubsub/_version.py").write_text("version = '4.0.7'\n")
+    command = [sys.executable, "-m", "pubsub", "--version"]
+    assert f"v{VERSION}" in subprocess.check_output(
+        command, cwd=tree, stderr=subprocess.STDOUT, text=True
+    )

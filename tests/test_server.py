@@ -22,7 +22,7 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import LogEvent, Logger, formatEvent, globalLogPublisher
 from zope.interface.verify import verifyObject
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.config.options import AuthorizationOptions, ClusterOptions, Options, TlsOptions
 from pubsub.errors import BackendUnavailable, InvalidOption, ListenError, PubSubError
 from pubsub.parts.clients import Clients

@@ -16,7 +16,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.config.blocks.cluster.read import FLAGS
 from pubsub.config.blocks.jetstream.read import STORE_DIR
 from pubsub.config.build import Loaded, configure

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from twisted.logger import Logger
 
-from pubsub._version import VERSION
+from pubsub._release import VERSION
 from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.errors import BadMonitorQuery, go_quote
 from pubsub.gojson import go_json

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
-from pubsub._version import NATS_VERSION, VERSION
+from pubsub._release import NATS_VERSION, VERSION
 from pubsub.errors import InvalidOption
 from pubsub.process import startup
 from pubsub.process.files import ServerPorts, listener_urls

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.config.flags import Action, CommandLine, parse_command_line
 from pubsub.config.options import AuthorizationOptions, Options, TlsOptions
 from pubsub.errors import ConfigError, InvalidOption, UsageError

@@ -122,7 +122,7 @@ def test_examples_and_tables_are_current(page: Path) -> None:
 
 
 def test_stale_parts_are_replaced_and_other_text_stays() -> None:
-    head = '1. Step\n\n   .. copy of pubsub/_version.py from "VERSION =" before "#:"\n'
+    head = '1. Step\n\n   .. copy of pubsub/_release.py from "VERSION =" before "#:"\n'
     head += "   .. code-block:: python\n\n"
     tail = "\n   More\n\n.. generated: stream_changes\n\n"
     text = fill(f"{head}      old\n\n      older\n{tail}stale\n\n.. end of generated\n\nEnd\n")

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import pytest
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from pubsub.testing.plugin import ServerFactory
 from tests.certs import Authority

@@ -25,7 +25,7 @@ from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
 from itertools import count, islice
 from typing import NamedTuple
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from tests.interop.conftest import version_of
 from tests.oracle.findings import explore, is_confirmed, shrink
 from tests.oracle.run import Programs

@@ -10,7 +10,7 @@ import pytest
 import pytest_twisted
 from twisted.internet import reactor
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ListenError, ReloadRefused

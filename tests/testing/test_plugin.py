@@ -179,14 +179,14 @@ def test_servers_end_when_pytest_is_killed(
 
 def test_unused_plugin_imports_no_server_code(pytester: pytest.Pytester) -> None:
     """Every pytest run with this package installed loads the plugin."""
+    pytester.makepyfile(pubsub="OWN = True")
     pytester.makepyfile("""
         import sys
 
         def test_light():
-            loaded = {name for name in sys.modules if name.startswith("pubsub")}
-            assert loaded == {
-                "pubsub", "pubsub.testing", "pubsub.testing.child", "pubsub.testing.interfaces",
-        "pubsub.testing.plugin"
-            }
+            assert "pytest_txpubsub" in sys.modules
+            assert not [name for name in sys.modules if name.startswith(("pubsub", "twisted"))]
+            import pubsub
+            assert pubsub.OWN
     """)
     pytester.runpytest_subprocess(*_WITHOUT_TWISTED).assert_outcomes(passed=1)

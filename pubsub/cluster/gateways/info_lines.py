@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.wire.server_lines import TRACING_PROTOCOL, GatewayInfo
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from twisted.internet.protocol import connectionDone
 from twisted.logger import LogLevel
 from twisted.python.failure import Failure
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.cluster.leafnodes.credentials import credentials
 from pubsub.cluster.leafnodes.permissions import as_solicited
 from pubsub.cluster.leafnodes.protocol import LeafProtocol

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.config.options import RouteUrl
 from pubsub.values.addresses import split_advertised
 from pubsub.wire.server_lines import TRACING_PROTOCOL, Lists, RouteInfo

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from twisted.logger import Logger
 
-from pubsub._version import VERSION
+from pubsub._release import VERSION
 from pubsub.client.control import kick
 from pubsub.monitor.dashboard.inspector import Inspector, read_login, read_subject
 from pubsub.monitor.dashboard.samples import Sampler

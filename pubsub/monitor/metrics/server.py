@@ -10,7 +10,7 @@ import platform
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from pubsub._version import VERSION
+from pubsub._release import VERSION
 from pubsub.monitor.healthz import OK, HealthzOptions, healthz
 from pubsub.monitor.metrics.table import (
     SERVER,

@@ -8,7 +8,7 @@ import bcrypt
 import pytest
 from twisted.internet.defer import Deferred, succeed
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.errors import ClosedState
 from tests.cluster.gateways.raw import CONNECT, INFO, a_server, accepted, dialled, inbound, outbound
 from tests.cluster.gateways.world import World

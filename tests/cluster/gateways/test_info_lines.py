@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.cluster.gateways.info_lines import (
     ALL_SUBS_COMPLETE,
     ALL_SUBS_START,

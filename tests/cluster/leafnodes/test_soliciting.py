@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.credentials.signatures import is_signed_by

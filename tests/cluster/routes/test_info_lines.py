@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.cluster.routes.info_lines import permission_lists, server_info_line
 from pubsub.cluster.routes.members import ClusterMembers
 from pubsub.interfaces import Permissions

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.values.jetstream import JetStreamLimits
 from tests.jetstream.world import World

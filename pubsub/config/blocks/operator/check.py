@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.config.blocks.authorization.read import shown_key
 from pubsub.config.options import Options
 from pubsub.config.places import Places

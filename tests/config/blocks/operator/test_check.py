@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub._version import NATS_VERSION
+from pubsub._release import NATS_VERSION
 from pubsub.config.blocks.authorization.check import validate_security
 from pubsub.config.options import (
     AuthorizationOptions,

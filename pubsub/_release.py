@@ -1,4 +1,7 @@
-"""The version of this server, and that of the nats-server whose behaviour it follows."""
+"""The version of this server, and that of the nats-server whose behaviour it follows.
+
+This file is not ``_version.py``, which an installation of PyPubSub overwrites.
+"""
 
 __all__ = ["NATS_VERSION", "VERSION"]
 
