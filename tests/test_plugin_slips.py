@@ -192,9 +192,9 @@ def test_invalid_identity_refuses_the_client(fields, reason):
     assert authenticators(common).policy().common_identity is None
 
 
-def test_async_authenticator_returns_an_identity_from_a_database_row():
-    async def find(attempt):
-        return await succeed(Identity(7, expires=Decimal(5), limits=None, tags="staff"))
+def test_deferred_authenticator_returns_an_identity_from_a_database_row():
+    def find(attempt):
+        return succeed(Identity(7, expires=Decimal(5), limits=None, tags="staff"))
 
     assert outcome(find) == Identity("7", expires=5.0, tags=("staff",))
 

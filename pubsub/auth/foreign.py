@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import inspect
+import os
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from twisted.internet.defer import Deferred, ensureDeferred
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -33,18 +34,19 @@ class ForeignAuthenticator:
     """Calls the methods that an object has, whichever interfaces it declares.
 
     :param given: an object with a method ``authenticate``, or such a function.
-    :param run: runs what an ``async def`` returns.
+    :param run: runs what an ``async def`` returns; by default, the asyncio loop of plugins does.
     :raises UnfitPlugin: the object would not work as it is meant.
     """
 
     _log = Logger()
 
     def __init__(
-        self, name: str, given: object, run: Callable[[Any], Deferred[Any]] = ensureDeferred
+        self, name: str, given: object, run: Callable[[Any], Deferred[Any]] | None = None
     ) -> None:
         self._label = f"authenticator {name}"
         self._given = given
-        self._run = run
+        self._run = run or self._run_in_loop
+        self._reactor: object = None
         self._methods = methods_of(given, self._label, _METHODS, ["authenticate"], ["authenticate"])
         self._has_warned = False
         checked(self.auth_methods, tuple[str, ...], f"{self._label}: auth_methods")
@@ -105,7 +107,14 @@ class ForeignAuthenticator:
 
     def use_server(self, server: IServerAccess) -> None:
         """Pass on the server."""
+        self._reactor = server.clock
         self._call("use_server", server)
+
+    def _run_in_loop(self, awaitable: Any) -> Deferred[Any]:
+        # imported here, since asyncio takes time and memory
+        from pubsub.auth.coroutines import CoroutineRunner, plugin_loop
+
+        return CoroutineRunner(self._reactor, plugin_loop(os.getpid())).run(awaitable)
 
     def stop(self) -> None:
         """Stop the object."""

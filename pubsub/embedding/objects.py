@@ -14,10 +14,10 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
+from pubsub.auth.coroutines import CoroutineRunner
 from pubsub.auth.foreign import ForeignAuthenticator
 from pubsub.config.blocks.authorization.options import PluginInstance
 from pubsub.config.options import Options
-from pubsub.embedding.coroutines import CoroutineRunner
 from pubsub.hooks.chain import hook_methods
 from pubsub.interfaces import (
     IServerAccess,

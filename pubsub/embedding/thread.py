@@ -28,9 +28,9 @@ from twisted.internet.defer import ensureDeferred
 from twisted.internet.error import ReactorNotRunning
 from twisted.logger import ILogObserver, Logger, globalLogPublisher
 
+from pubsub.auth.coroutines import CoroutineRunner
 from pubsub.config.options import Options
 from pubsub.configured import make_server
-from pubsub.embedding.coroutines import CoroutineRunner
 from pubsub.embedding.log import EmbeddedLog
 from pubsub.embedding.objects import ApplicationObjects
 from pubsub.embedding.options import load_options

@@ -16,9 +16,9 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from zope.interface.verify import verifyObject
 
+from pubsub.auth.coroutines import CoroutineRunner
 from pubsub.config.options import Options
 from pubsub.embed import serve
-from pubsub.embedding.coroutines import CoroutineRunner
 from pubsub.embedding.objects import ApplicationObjects
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation, InvalidOption
 from pubsub.hooks.chain import HookChain

@@ -1,17 +1,27 @@
-"""Runs the asyncio code of an application on behalf of the server's thread."""
+"""Runs the asyncio code of an authenticator on behalf of the server's thread."""
 
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Awaitable
 from concurrent.futures import Future
+from functools import cache
 from typing import Any
 
 from twisted.internet.defer import Deferred
 
 from pubsub.threads import OwnedThread
 
-__all__ = ["CoroutineRunner"]
+__all__ = ["CoroutineRunner", "plugin_loop"]
+
+
+@cache
+def plugin_loop(process: int) -> asyncio.AbstractEventLoop:
+    """The loop of all plugins in a process. It outlives reloads, as their pools may."""
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, name=f"pubsub plugins {process}", daemon=True).start()
+    return loop
 
 
 class CoroutineRunner:
