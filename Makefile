@@ -1,6 +1,7 @@
 # make run      a server with JetStream on port 4222, with its streams in ./data; FLAGS='-m 8222'
 # make test     all tests but the slow ones; TESTS=tests/wire
 # make install  only what both begin with: the environment .venv, and all that is compiled
+# make dist     a wheel in dist/ that installs without Go or a compiler
 #
 # EXTRAS=dev adds extras, PYTHON=python3.13 selects the Python of a new environment, and
 # PUBSUB_EXTENSIONS=no skips compiling; PUBSUB_RAFT=no only the Raft library, which needs Go.
@@ -15,7 +16,7 @@ PIP = .venv/bin/python -m pip --disable-pip-version-check
 # Each file .venv/with-EXTRA records an installation. The extra "compile" is what setup.py needs.
 INSTALLED = $(addprefix .venv/with-,$(EXTRAS) compile)
 
-.PHONY: run test install compile
+.PHONY: run test install compile dist
 # Two runs of pip must not share an environment.
 .NOTPARALLEL:
 
@@ -26,6 +27,10 @@ test: install
 	.venv/bin/python -m pytest -n auto $(TESTS)
 
 install: .venv/with-test compile
+
+dist: .venv/bin/pip
+	@$(PIP) install --quiet 'auditwheel; sys_platform == "linux"' 'patchelf; sys_platform == "linux"'
+	PATH="$(CURDIR)/.venv/bin:$$PATH" .venv/bin/python -m tests.wheels --current
 
 # Not by pip, which hides the progress. setup.py knows which modules are current.
 compile: $(INSTALLED)

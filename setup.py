@@ -52,6 +52,7 @@ ENGINE = "pubsub/consensus/engine"
 RAFT_LIBRARY = f"{ENGINE}/libraft.so"
 #: In its place, if it could not be built: the reason, for the error of a server that needs it.
 RAFT_FAILURE = f"{ENGINE}/build-failure.txt"
+RAFT_UNWANTED = "PUBSUB_EXTENSIONS=no" if WANTED == "no" else "PUBSUB_RAFT=no"
 
 NATIVE = "pubsub/router/native"
 #: The folders with compiled modules; later ones use the declarations of earlier ones.
@@ -181,12 +182,15 @@ class BuildModules(build_py):
     def run(self) -> None:
         remove_leftovers(Path(self.build_lib))
         super().run()
+        if WANTED == "no":
+            note = (HERE if self.editable_mode else Path(self.build_lib)) / RAFT_FAILURE
+            note.parent.mkdir(parents=True, exist_ok=True)
+            note.write_text(f"{RAFT_UNWANTED}\n", encoding="utf-8")
         if self.editable_mode:
             compile_bytecode()
             if WANTED == "no":
                 # of an earlier attempt
                 (HERE / FAILURE).unlink(missing_ok=True)
-                (HERE / RAFT_FAILURE).unlink(missing_ok=True)
 
 
 def tell(text: str, end: str = "\n") -> None:
@@ -300,9 +304,10 @@ def build_raft(root: Path, temporary: Path, *, force: bool) -> None:
         return
     # an outdated one may disagree with the Python code about their records
     library.unlink(missing_ok=True)
-    if RAFT_WANTED == "no":
-        return
     library.parent.mkdir(parents=True, exist_ok=True)
+    if RAFT_WANTED == "no":
+        note.write_text(f"{RAFT_UNWANTED}\n", encoding="utf-8")
+        return
     reason = run_go(library, temporary)
     if not reason:
         return

@@ -166,3 +166,33 @@ def test_make_says_that_venv_is_missing(clone: Path) -> None:
     (clone / "venv.py").write_text("raise SystemExit('ensurepip is not available')")
     output = run("make", "-C", clone, "test", f"PYTHON={sys.executable}", status=2)
     assert "apt-get install python3-venv" in output
+
+
+@pytest.mark.slow
+@pytest.mark.time_limit(1500)
+def test_make_dist_gives_a_cluster_without_go_or_a_compiler(
+    clone: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    need("go", "https://go.dev/doc/install")
+    (clone / "tests").mkdir()
+    shutil.copy(ROOT / "tests" / "wheels.py", clone / "tests")
+    with monkeypatch.context() as online:
+        for name in OFFLINE:
+            online.delenv(name)
+        run("make", "-C", clone, "dist", f"PYTHON={sys.executable}")
+    (wheel,) = (clone / "dist").iterdir()
+    assert "-linux_" not in wheel.name
+    programs = environment(tmp_path / "venv")
+    monkeypatch.setenv("PATH", str(programs))
+    run("python", "-m", "pip", "install", wheel)
+    shutil.rmtree(clone)
+    Path("test_replicas.py").write_text(
+        "import asyncio, nats\n"
+        "async def store(url):\n"
+        "    async with await nats.connect(url) as client:\n"
+        "        await client.jetstream().add_stream(name='S', num_replicas=3)\n"
+        "        return await client.jetstream().publish('S', b'')\n"
+        "def test_stored(pubsub_cluster):\n"
+        "    assert asyncio.run(store(pubsub_cluster.urls)).seq == 1\n"
+    )
+    assert "1 passed" in run("python", "-m", "pytest", "test_replicas.py")

@@ -247,6 +247,7 @@ def test_extensions_no_compiles_nothing(tmp_path: Path) -> None:
     path = _build("wheel", _tiny(tmp_path), "no")
     assert path.name.endswith("py3-none-any.whl")
     assert _compiled(path) == []
+    assert _engine_files(path) == {"build-failure.txt": b"PUBSUB_EXTENSIONS=no\n"}
 
 
 ENGINE = "pubsub/consensus/engine"

@@ -1,6 +1,6 @@
 """Builds wheels with the compiled modules and the Raft library, for each supported CPython.
 
-    python -m tests.wheels [--allow-missing] [folder]
+    python -m tests.wheels [--allow-missing | --current] [folder]
 
 builds one wheel for each Python of :data:`VERSIONS` on PATH, by default into dist/. Each wheel is
 installed in a separate environment without a compiler, and the server is started from it. On Linux,
@@ -8,6 +8,7 @@ auditwheel adds the oldest supported C library to the name, as PyPI requires. ``
 calls this.
 
 If a Python is missing, it builds nothing and fails. With ``--allow-missing`` it builds the others.
+``make dist`` passes ``--current``, for only the Python that runs this.
 """
 
 from __future__ import annotations
@@ -72,7 +73,11 @@ def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.wheels")
     parser.add_argument("folder", nargs="?", type=Path, default=ROOT / "dist")
     parser.add_argument("--allow-missing", action="store_true", help="skip missing Pythons")
+    parser.add_argument("--current", action="store_true", help="only for this Python")
     options = parser.parse_args(arguments)
+    if options.current:
+        sys.stdout.write(f"{build(sys.executable, options.folder.absolute())}\n")
+        return 0
     pythons = {version: interpreter(version) for version in VERSIONS}
     missing = [f"python{version}" for version, python in pythons.items() if not python]
     if len(missing) == len(VERSIONS) or (missing and not options.allow_missing):

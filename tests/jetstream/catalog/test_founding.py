@@ -12,7 +12,7 @@ from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.founding import Founding
 from pubsub.jetstream.catalog.meta import Report
-from pubsub.jetstream.catalog.presence import Hello, Presence, Presence
+from pubsub.jetstream.catalog.presence import Hello, Presence
 from pubsub.jetstream.catalog.records import ServerRecord
 from pubsub.jetstream.catalog.snapshot import MetaMembership
 from pubsub.jetstream.replicas import raft_log
