@@ -19,6 +19,8 @@ _MEMORY: Final = 768
 #: Bodies are in memory from their arrival until they are applied, up to this many bytes for all
 #: groups: what the leaders of four streams leave uncommitted. The others are read from the log.
 _CACHED: Final = 32 << 20
+#: what applying an entry takes of a turn's budget beside its bytes
+ENTRY_COST: Final = 8 << 10
 
 
 def body_size(entry: LoggedEntry) -> int:
@@ -133,13 +135,27 @@ class GroupLog:
                 raise LogFailed(f"entry {index} is missing")
         return body
 
-    def take(self, index: int) -> bytes:
-        """Like :meth:`body`, for an entry that is being applied."""
-        body = self._bodies.pop(index, None)
-        if body is None:
-            return self.body(index)
-        self._budget.cached -= len(body)
-        return body
+    def take(self, first: int, last: int, budget: int) -> tuple[list[bytes], int]:
+        """The bodies of a run that is being applied, and the rest of the budget. The run ends
+        early with the budget, and before another term or a change of members.
+
+        :raises LogFailed: one is damaged or missing.
+        """
+        entries, start = self.entries, self.base + 1
+        term = entries[first - start].term
+        bodies: list[bytes] = []
+        for index in range(first, last + 1):
+            entry = entries[index - start]
+            if bodies and (budget <= 0 or entry.kind or entry.term != term):
+                break
+            body = self._bodies.pop(index, None)
+            if body is None:
+                body = self.body(index)
+            else:
+                self._budget.cached -= len(body)
+            bodies.append(body)
+            budget -= len(body) + ENTRY_COST
+        return bodies, budget
 
     def drop_bodies(self) -> None:
         """Read all bodies from the log from now on."""

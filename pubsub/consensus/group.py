@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
-from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.consensus.compaction import LogCompaction
-from pubsub.consensus.entries import GroupLog
+from pubsub.consensus.entries import ENTRY_COST, GroupLog
 from pubsub.consensus.interfaces import (
     Follower,
     IGroup,
@@ -31,7 +31,6 @@ from pubsub.consensus.interfaces import (
 from pubsub.consensus.library import Command, Condition, Event
 from pubsub.consensus.limits import MAX_BODY
 from pubsub.consensus.members import FollowerProgress, Members, Membership, decode_members
-from pubsub.consensus.reads import PendingReads, refuse_reads
 
 if TYPE_CHECKING:
     from pubsub.consensus.host import RaftHost
@@ -43,8 +42,9 @@ _PROGRESS: Final = struct.Struct("<QQ????B")
 _RETRY_TICKS: Final = 3
 #: the ticks that the machine on a slow disk has to finish its work before the group hands over
 _DRAIN_TICKS: Final = 15
-#: what applying an entry takes of a turn's budget beside its bytes
-_ENTRY_COST: Final = 8 << 10
+
+#: what to call when a read may be answered, and when it is refused
+_Read = tuple[Callable[[], object], Callable[[], object]]
 
 
 @implementer(IGroup)
@@ -85,7 +85,12 @@ class RaftGroup:
         self._is_cut_off = self._is_behind = False
         #: whether the log has durably noted that the machine may get ahead of it
         self._may_restore = False
-        self._reads = PendingReads(host.random.getrandbits(62))
+        #: The reads of each turn: with the number of their question to the leader, and then with
+        #: the index that has to be applied. An answer also holds for all earlier questions.
+        self._asked: deque[tuple[int, list[_Read]]] = deque()
+        self._answered: deque[tuple[int, list[_Read]]] = deque()
+        #: The last question, and its turn. An answer to an earlier opening must match none.
+        self._question, self._question_turn = host.random.getrandbits(62), 0
         #: the result, the server and the last tick of each transfer
         self._transfers: list[tuple[Deferred[bool], int, int]] = []
         #: the tick at which a slow leader stops waiting for its machine; 0 unless it is leaving
@@ -195,14 +200,27 @@ class RaftGroup:
         self._proposed.append(body)
         self._host.command(Command.PROPOSE, self.handle, self._leading_term, len(body))
 
-    def read(self) -> Deferred[None]:
-        """Fire when all that was committed before the call is applied."""
+    def confirm(self, done: Callable[[], object], refused: Callable[[], object]) -> None:
+        """Call ``done`` when all that was committed before the call is applied."""
         # A machine that has yet to be told of its deposition must not read as a follower.
-        if not self.leader or (self.leads and not self._still_leads):
-            return fail(NotLeader("the group has no leader"))
-        result: Deferred[None] = Deferred()
-        if self._reads.add(self._host.turns, result):
+        if not self.leader or (
+            self.leads and (self.leader, self.term) != (self.replica, self._leading_term)
+        ):
+            refused()
+        elif self._asked and self._question_turn == self._host.turns:
+            self._asked[-1][1].append((done, refused))
+        else:
+            self._question, self._question_turn = self._question + 1, self._host.turns
+            self._asked.append((self._question, [(done, refused)]))
             self._request_read_index()
+
+    def read(self) -> Deferred[None]:
+        """Like :meth:`confirm`."""
+        result: Deferred[None] = Deferred()
+        self.confirm(
+            lambda: result.callback(None),
+            lambda: result.errback(NotLeader("the group has no leader, or a new one")),
+        )
         return result
 
     def transfer(self, server: int = 0) -> Deferred[bool]:
@@ -395,7 +413,8 @@ class RaftGroup:
     def handle_event(self, kind: int, flag: int, a: int, b: int, c: int, data: bytes) -> None:
         """Take one of the events that do not come with each entry."""
         if kind == Event.READ:
-            self._reads.confirm(a, b)
+            while self._asked and self._asked[0][0] <= a <= self._question:
+                self._answered.append((b, self._asked.popleft()[1]))
             self._host.attend_soon(self)
         elif kind == Event.STATE:
             self._entries.write_state(a, b, c)
@@ -413,8 +432,11 @@ class RaftGroup:
             self.review_soon()
 
     def _set_leader(self, leader: int, term: int) -> None:
-        if (leader, term) != (self.leader, self.term) and self._reads.batches:
-            self._host.call_soon(refuse_reads, self._reads.take())
+        if (leader, term) != (self.leader, self.term):
+            for reads in self._answered, self._asked:
+                while reads:
+                    for _, refused in reads.popleft()[1]:
+                        self._host.call_soon(refused)
         if leader != self.leader:
             self.leader_changed = self._host.clock.seconds()
             if leader:
@@ -436,21 +458,23 @@ class RaftGroup:
             if self.leads and entry.term != self._leading_term:
                 self._follow()
                 continue
+            last = self.committed
+            if entry.kind or entry.term != term:
+                last, self._needs_review = entry.index, True
+                members = self._changes.pop(last, members)
             try:
-                body = entries.take(entry.index)
+                bodies, budget = entries.take(entry.index, last, budget)
             except LogFailed as error:
                 self.end(f"the Raft log is damaged: {error}", True)
                 break
-            if entry.kind or entry.term != term:
-                members, self._needs_review = self._changes.pop(entry.index, members), True
-            self.applied = Position(entry.index, entry.term, members)
-            machine.apply(self.applied, body)
-            budget -= len(body) + _ENTRY_COST
-        if self._reads.batches:
-            self._reads.finish(self.applied.index)
+            self.applied = Position(index + len(bodies), entry.term, members)
+            machine.apply(self.applied, bodies)
+        while self._answered and self._answered[0][0] <= self.applied.index:
+            for done, _ in self._answered.popleft()[1]:
+                done()
         if self._needs_review:
             self._needs_review = False
-            budget -= 2 * _ENTRY_COST
+            budget -= 2 * ENTRY_COST
             # Each step may call the machine, which may close the group.
             for step in self._review_role, self._review_members, self._review_work:
                 if not self.is_closed:
@@ -460,10 +484,6 @@ class RaftGroup:
     @property
     def _is_applying(self) -> bool:
         return not (self.is_paused or self._is_cut_off or self.is_closed)
-
-    @property
-    def _still_leads(self) -> bool:
-        return self.is_elected and self.term == self._leading_term
 
     @property
     def _condition(self) -> int:
@@ -492,7 +512,7 @@ class RaftGroup:
         self._machine.follow()
 
     def _review_role(self) -> None:
-        if self.leads and not self._still_leads:
+        if self.leads and (self.leader, self.term) != (self.replica, self._leading_term):
             self._follow()
         if not self.is_elected:
             return
@@ -535,7 +555,7 @@ class RaftGroup:
             self._machine.changed()
 
     def _review_work(self) -> None:
-        if self._reads.is_unconfirmed:
+        if self._asked:
             if self._host.ticks - self._read_tick >= _RETRY_TICKS:
                 self._request_read_index()
             self.remind(_RETRY_TICKS)
@@ -548,8 +568,8 @@ class RaftGroup:
 
     def _request_read_index(self) -> None:
         self._read_tick = self._host.ticks
-        self._host.command(Command.READ, self.handle, self._reads.number)
-        if not self.is_elected:
+        self._host.command(Command.READ, self.handle, self._question)
+        if self.leader != self.replica:
             # A leader repeats its heartbeats by itself.
             self.remind(_RETRY_TICKS)
 

@@ -165,9 +165,9 @@ class IStateMachine(Interface):
     """What a group replicates. The host calls it, never from within one of its own calls to the
     group."""
 
-    def apply(position: Position, body: bytes | memoryview) -> None:
-        """Apply the next committed entry, also on the leader. The body is empty for the first
-        entry of a leader, and for a change of members."""
+    def apply(position: Position, bodies: Sequence[bytes | memoryview]) -> None:
+        """Apply the next committed entries, which end at ``position``; also on the leader. The
+        first entry of a leader and a change of members come alone, and have an empty body."""
 
     def lead() -> None:
         """This replica leads, and has applied all entries of earlier leaders."""
@@ -237,9 +237,13 @@ class IGroup(Interface):
         :raises NotLeader: ``leads`` is false.
         """
 
+    def confirm(done: Callable[[], object], refused: Callable[[], object]) -> None:
+        """Call ``done`` when this replica has applied everything that was committed before the
+        call; on followers, too. Call ``refused`` if the leader changes, or at once if there is
+        none. The calls of one turn share one question to a quorum."""
+
     def read() -> Deferred[None]:
-        """Fires when this replica has applied everything that was committed before the call; on
-        followers, too. Fails with NotLeader if the leader changes or there is none."""
+        """Like :meth:`confirm`; fails with NotLeader."""
 
     def successor(servers: Collection[int] = ()) -> int:
         """The voter that should lead next, on these servers if any; 0 if none can."""

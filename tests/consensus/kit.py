@@ -13,7 +13,7 @@ Other machines use ``cluster["a"].host`` directly.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import count
 from random import Random
 from typing import Any, TypeVar
@@ -239,6 +239,7 @@ class ListMachine:
         self.group: RaftGroup
         self.leads = self.is_catching_up = False
         self.calls: list[str] = []
+        self.runs: list[int] = []
         self.end: str | None = None
 
     def store(self, position: Position) -> Deferred[Any]:
@@ -247,7 +248,13 @@ class ListMachine:
             self.node.stores[self.id] = position, tuple(self.bodies)
         return succeed(None)
 
-    def apply(self, position: Position, body: bytes | memoryview) -> None:
+    def apply(self, position: Position, bodies: Sequence[bytes | memoryview]) -> None:
+        assert len(bodies) == 1 or all(bodies)
+        self.runs.append(len(bodies))
+        for index, body in enumerate(bodies, position.index - len(bodies) + 1):
+            self._apply(position._replace(index=index), body)
+
+    def _apply(self, position: Position, body: bytes | memoryview) -> None:
         assert self.position is not None
         assert position.index == self.position.index + 1
         history = self.node.cluster.history.setdefault(self.id, {})

@@ -68,6 +68,11 @@ def _messages(body: bytes) -> Iterator[tuple[bytes, int]]:
         at += size
 
 
+def _each_entry(check: Any, machine: Any, position: Position, bodies: list[bytes]) -> None:
+    for index, body in enumerate(bodies, position.index - len(bodies) + 1):
+        check(machine, position._replace(index=index), bytes(body))
+
+
 def _difference(one: dict[Any, Any], other: dict[Any, Any]) -> str:
     keys = [key for key in {**one, **other} if one.get(key) != other.get(key)]
     return "".join(
@@ -99,9 +104,9 @@ class Watch:
         hooks.before(RaftHost, "_refuse", lambda _, reason: require(False, 4, reason))
         hooks.before(RaftGroup, "end", self._ended)
         hooks.before(LogReplay, "_put_aside", partial(self._damaged, "Raft logs lost"))
-        hooks.before(MetaGroup, "apply", self._meta_applying)
+        hooks.before(MetaGroup, "apply", partial(_each_entry, self._meta_applying))
         hooks.after(Replica, "__init__", self._replica_created)
-        hooks.before(Replica, "apply", self._applying)
+        hooks.before(Replica, "apply", partial(_each_entry, self._applying))
         hooks.after(Replica, "apply", self._compare)
         hooks.after(Replica, "_adopt", self._adopted)
         hooks.before(Replica, "_promote", self._promoting)

@@ -519,11 +519,12 @@ class MetaGroup:
 
     # IStateMachine
 
-    def apply(self, position: Position, body: bytes | memoryview) -> None:
-        """Apply an entry, soon."""
-        self.applied_bytes += len(body)
-        applied = self._enqueue(self._apply(self.membership, position, bytes(body)))
-        applied.addErrback(self._not_applied, position.index)
+    def apply(self, position: Position, bodies: Sequence[bytes | memoryview]) -> None:
+        """Apply entries, soon."""
+        for index, body in enumerate(bodies, position.index - len(bodies) + 1):
+            self.applied_bytes += len(body)
+            steps = self._apply(self.membership, position._replace(index=index), bytes(body))
+            self._enqueue(steps).addErrback(self._not_applied, index)
 
     def _not_applied(self, failure: Failure, index: int) -> None:
         self._failed(failure)
