@@ -93,13 +93,9 @@ class IReplication(Interface):
     def drained() -> Steps[None]:
         """Wait until the stream is not congested any more."""
 
-    def commit() -> Deferred[None]:
-        """Commit the changes of the store. The Deferred fires when a quorum has them, and has
-        confirmed this leader after the call. Otherwise it never fires."""
-
-    def confirm() -> Deferred[None]:
-        """The Deferred fires when a quorum has confirmed this leader after the call, which may be
-        before earlier commits end. Otherwise it never fires."""
+    def confirm(done: Callable[[], object]) -> None:
+        """Call ``done`` when a quorum has confirmed this leader after the call, which may be
+        before earlier commits end. Otherwise there is no call."""
 
     def describe() -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""

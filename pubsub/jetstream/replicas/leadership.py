@@ -10,6 +10,7 @@ Afterwards the stream neither changes the store nor commits, whatever its remain
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -17,15 +18,12 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.defer import TimeoutError as TimedOut
 from zope.interface import implementer
 
-from pubsub.consensus.interfaces import NotLeader
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.interfaces import IReplication
 from pubsub.jetstream.replicas import info
 
 if TYPE_CHECKING:
-    from twisted.python.failure import Failure
-
     from pubsub.consensus.interfaces import IGroup
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.host import HostedStream
@@ -71,7 +69,7 @@ class Leadership:
         self._is_ending = self._is_concealed = False
         self._concealing: list[Deferred[None]] = []
         #: the commits that wait for a read index, and the publishers that wait for commits
-        self._unconfirmed: dict[Deferred[None], None] = {}
+        self._unconfirmed: dict[Callable[[], object], None] = {}
         self._congested: Deferred[None] | None = None
         #: fires when the account can run the stream again
         self._released: Deferred[None] = succeed(None)
@@ -104,37 +102,23 @@ class Leadership:
         if waiting is not None:
             waiting.callback(None)
 
-    def commit(self) -> Deferred[None]:
-        """Commit the changes of the store, or only confirm this leader if there are none."""
-        before = self._store.uncommitted
-        stored: Deferred[None] = self._store.commit()
-        if self._store.uncommitted > before:
-            # a quorum accepts an entry only from its leader
-            return stored
-        confirmed = self.confirm()
-        return stored.addCallback(lambda _: confirmed)
-
-    def confirm(self) -> Deferred[None]:
+    def confirm(self, done: Callable[[], object]) -> None:
         """Let a quorum confirm this leader."""
         if self.group is None:
-            return succeed(None)
-        confirmed: Deferred[None] = Deferred()
-        self._unconfirmed[confirmed] = None
-        self._confirm(confirmed)
-        return confirmed
+            done()
+        else:
+            self._unconfirmed[done] = None
+            self._confirm(done)
 
-    def _confirm(self, confirmed: Deferred[None]) -> None:
-        def refused(failure: Failure) -> None:
-            failure.trap(NotLeader)
-            self.account.clock.callLater(_RETRY, self._confirm, confirmed)
+    def _confirm(self, done: Callable[[], object]) -> None:
+        if done in self._unconfirmed and self.group is not None:
+            again = partial(self.account.clock.callLater, _RETRY, self._confirm, done)
+            self.group.read().addCallbacks(lambda _: self._confirmed(done), lambda _: again())
 
-        if confirmed in self._unconfirmed and self.group is not None:
-            self.group.read().addCallbacks(partial(self._confirmed, confirmed), refused)
-
-    def _confirmed(self, confirmed: Deferred[None], _: object = None) -> None:
-        if confirmed in self._unconfirmed:
-            del self._unconfirmed[confirmed]
-            confirmed.callback(None)
+    def _confirmed(self, done: Callable[[], object]) -> None:
+        if done in self._unconfirmed:
+            del self._unconfirmed[done]
+            done()
 
     def describe(self) -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""

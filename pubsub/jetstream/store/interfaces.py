@@ -95,6 +95,9 @@ class IReplicatedStream(IStreamStore):
         "IReplicatedStream | None: the stream in memory that :meth:`follow` has replaced by this "
         "empty one, until the first piece. It may be the last copy: see :meth:`drop_position`."
     )
+    on_removal = Attribute(
+        "Callable | None: told the sequences of messages before a follower removes them"
+    )
     observer = Attribute("IReplicaObserver | None: set by the owner; reopening keeps it")
 
     def set_position(group: int, position: Position | None, erased_at: int = 0) -> Deferred[None]:
@@ -125,6 +128,10 @@ class IReplicatedStream(IStreamStore):
         :raises Diverged: also if the index is not the next one. Nothing of the entry is written.
             Only ``follow``, ``close`` and ``destroy`` may be called after that.
         """
+
+    def apply_run(position: Position, bodies: Sequence[bytes | memoryview]) -> None:
+        """The same for several entries, up to a position whose term and members all of them have.
+        A follower writes all of them or none."""
 
     def follow() -> Deferred[IReplicatedStream]:
         """Stop leading: commits under way fail with :class:`CommitAbandoned`, as on ``close``.

@@ -11,12 +11,13 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.jetstream.store import blocks, changes
+from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.index import MessageIndex
 from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
 from pubsub.jetstream.store.progress import KeptProgress
-from pubsub.jetstream.store.proposals import Proposal, Proposals, end_unknown
+from pubsub.jetstream.store.proposals import Proposals
 from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.steps import Slices
 from pubsub.store_interfaces import (
@@ -79,7 +80,7 @@ class MemoryStream(ReplicatedStream):
     """The messages of one stream, as Python objects."""
 
     lost: Sequence[int] = ()
-    damage = write_error = ""
+    damage = ""
     #: ``None`` unless this is the leader of a group
     _unproposed: _Unproposed | None = None
 
@@ -88,6 +89,7 @@ class MemoryStream(ReplicatedStream):
         self.config = config
         self.created = created
         self.last_time = 0
+        self.commit_queue = CommitQueue()
         self._index = MessageIndex(first_seq)
         self._messages: dict[int, StoredMessage] = {}
         self._consumers: dict[str, MemoryConsumer | FileConsumer] = {}
@@ -160,13 +162,15 @@ class MemoryStream(ReplicatedStream):
         """Replace the configuration."""
         self.config = config
 
-    def commit(self) -> Deferred[None]:
+    def begin_commit(self, commit: Commit) -> None:
         """Propose the changes of a leader. Otherwise do nothing, as memory is never durable."""
-        if self._proposals is not None:
-            return self._propose(self._proposals)
+        if self.proposals is not None:
+            self._encode(commit)
+            self.proposals.add(commit)
+            return
         if self._progressed:
             self._write_applied()
-        return succeed(None)
+        self.commit_queue.durable(commit.number)
 
     # reading
 
@@ -227,33 +231,32 @@ class MemoryStream(ReplicatedStream):
 
     def drop_position(self) -> Deferred[None]:
         """Become a single stream."""
-        waiting = self._step_down()
+        last = self._step_down()
         self._divergence = ""
         self._move_to(0, None, 0)
-        for done in waiting:
-            done.callback(None)
+        self.commit_queue.durable(last)
         return succeed(None)
 
     def lead(self, propose: Callable[[bytes], object]) -> None:
         """Become the leader."""
         assert self.applied is not None
-        assert self._proposals is None
-        self._proposals = Proposals(propose, 0)
-        self._proposed = self.last_seq, self.messages
+        assert self.proposals is None
+        self.proposals = Proposals(self.commit_queue, self._index, propose, 0)
         self._unproposed = _Unproposed(self._totals, self.config)
 
     def _add_record(self, kind: int, name: bytes, payload: bytes) -> None:
         if self._unproposed is not None:
             records.add_record(self._unproposed.records, kind, 0, 0, 0, name, payload=payload)
 
-    def _propose(self, proposals: Proposals) -> Deferred[None]:
+    def _encode(self, commit: Commit) -> None:
+        """Give a commit the records of the changes since the last one."""
         own, out = self._unproposed, bytearray()
         assert own is not None
         (before, config), now = own.state, self._totals
-        work = self._work_since_commit(self._progressed)
         for name, consumer in self._progressed.items():
             # a deleted consumer may still be in use
             if self._consumers.get(name) is consumer:
+                commit.work += consumer.unwritten
                 consumer.write()
         self._write_applied()
         seqs = changes.existing(self._index, before.last_seq + 1, now.last_seq)
@@ -268,10 +271,8 @@ class MemoryStream(ReplicatedStream):
         if self.config != config:
             payload = records.pack_stream(now.first_seq, self.last_time, self.config)
             records.add_record(out, records.STREAM, 0, now.last_seq, 0, payload=payload)
-        if out:
-            proposals.add(Proposal(memoryview(out), now, work, own.erases))
+        commit.records, commit.size, commit.erases = out, len(out), own.erases
         self._unproposed = _Unproposed(now, self.config)
-        return proposals.wait()
 
     def _write_applied(self) -> None:
         for consumer in self._progressed.values():
@@ -284,22 +285,22 @@ class MemoryStream(ReplicatedStream):
         is_changed = own is not None and (own.records or own.state != (self._totals, self.config))
         return bool(is_changed or self._progressed)
 
-    def _step_down(self) -> list[Deferred[None]]:
-        """End the leadership; return the commits that are under way."""
-        proposals = self._proposals
-        if proposals is not None and (proposals.size or self._has_own_changes):
-            self._divergence = "the leadership has ended with uncommitted changes"
-        self._proposals = self._unproposed = None
-        return [] if proposals is None else proposals.abandon()
+    def stop_writing(self) -> None:
+        """Let nothing build on the present state, which is not committed."""
+        self._divergence = "the leadership has ended with uncommitted changes"
+
+    def _step_down(self) -> int:
+        last, self._unproposed = super()._step_down(), None
+        return last
 
     def follow(self) -> Deferred[IReplicatedStream]:
         """Stop leading; the result is empty if this stream has changes that are not committed."""
-        waiting, result = self._step_down(), self
+        last, result = self._step_down(), self
         if self._divergence:
             result = MemoryStream(self.name, self.config, self.created, 1)
             result.discard_with(self._index.discard)
             result.group, result.observer, result.former = self.group, self.observer, self
-        end_unknown(waiting)
+        self._end_unknown(last)
         return succeed(result)
 
     def sync(self) -> Deferred[int]:
@@ -314,12 +315,12 @@ class MemoryStream(ReplicatedStream):
 
     def close(self) -> Deferred[None]:
         """End the commits of a leader; there are no files to close."""
-        end_unknown(self._step_down())
+        self._end_unknown(self._step_down())
         return succeed(None)
 
     def destroy(self) -> Deferred[None]:
         """Free the messages."""
-        end_unknown(self._step_down())
+        self._end_unknown(self._step_down())
         self._destroy_former()
         self.remove_before(self.last_seq + 1)
         return succeed(None)

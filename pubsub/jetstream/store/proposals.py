@@ -1,17 +1,18 @@
-"""The commits of a leader, from their changes until their entries come back."""
+"""Makes entries of the commits in a leader's queue, and recognizes them when they come back."""
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
-
-from twisted.internet.defer import Deferred, succeed
+from typing import TYPE_CHECKING
 
 from pubsub.consensus.interfaces import NotLeader
 from pubsub.jetstream.store.changes import Totals, encode_entry
-from pubsub.jetstream.store.interfaces import CommitAbandoned
 
-__all__ = ["Proposal", "Proposals", "end_unknown"]
+if TYPE_CHECKING:
+    from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
+    from pubsub.jetstream.store.index import MessageIndex
+
+__all__ = ["Proposals"]
 
 #: The number of entries that are under way at most. The next ones wait, and grow meanwhile: an
 #: entry costs as much as a hundred messages.
@@ -20,109 +21,90 @@ UNDER_WAY = 4
 #: deliveries: a follower applies it in a few milliseconds. A single commit is never divided.
 _SHARED_BYTES = 256 * 1024
 _SHARED_WORK = 16_384
-#: What a commit adds to that work, as the leader writes each one separately.
+#: What a commit adds to that work, as the leader ends each one separately.
 _COMMIT = 64
 
 
-class Proposal:
-    """The commits in one entry.
-
-    :param part: the records of the first one.
-    :param work: the number of messages and deliveries that they change.
-    :param erases: whether they erase a message.
-    :ivar last: the number of the last one, for a store in files.
-    :ivar segment: where that store writes them: an entry is atomic only within one segment.
-    :ivar body: the entry, once it is proposed.
-    """
-
-    __slots__ = ("body", "erases", "last", "parts", "segment", "size", "totals", "waiting", "work")
-
-    def __init__(self, part: bytes | memoryview, totals: Totals, work: int, erases: bool) -> None:
-        self.parts = [part]
-        self.size = len(part)
-        self.totals = totals
-        self.work = work + _COMMIT
-        self.erases = erases
-        self.last = self.segment = 0
-        self.body = b""
-        self.waiting: list[Deferred[None]] = []
-
-
 class Proposals:
-    """The uncommitted entries of one leader, in their order.
+    """The uncommitted entries of one leader.
 
     :param salt: that of the records.
-    :ivar size: the bytes of the records in all entries.
+    :ivar size: the bytes of the records that are not committed.
+    :ivar is_behind: whether some of them are not proposed either.
     :ivar is_stopped: whether nothing is proposed, and no commit succeeds that begins now.
     """
 
-    def __init__(self, propose: Callable[[bytes], object], salt: int) -> None:
+    def __init__(
+        self, queue: CommitQueue, index: MessageIndex, propose: Callable[[bytes], object], salt: int
+    ) -> None:
+        self._queue = queue
+        self._index = index
         self._propose = propose
         self._salt = salt
-        self._under_way: deque[Proposal] = deque()
-        self._queued: deque[Proposal] = deque()
-        self._too_late: list[Deferred[None]] = []
-        self.size = 0
-        self.is_stopped = False
+        #: the numbers of commits, with taken <= _proposed <= _added
+        self.taken = self._proposed = self._added = queue.begun
+        #: rises by one for each message that is added or removed
+        self._turnover = 2 * index.last_seq - index.messages
+        self.size = self._under_way = 0
+        self.is_behind = self.is_stopped = False
 
-    def add(self, entry: Proposal) -> None:
-        """Queue a commit, if possible in the entry of the one before it."""
-        self.size += entry.size
-        last = self._queued[-1] if self._queued else None
-        if (
-            last is None
-            or last.segment != entry.segment
-            or last.size + entry.size > _SHARED_BYTES
-            or last.work + entry.work > _SHARED_WORK
-        ):
-            self._queued.append(entry)
+    def add(self, commit: Commit) -> None:
+        """Take the last commit, which has its records; and propose what is due."""
+        self.size += commit.size
+        if self.is_stopped:
             return
-        last.parts += entry.parts
-        last.last, last.totals = entry.last, entry.totals
-        last.size += entry.size
-        last.work += entry.work
-        last.erases |= entry.erases
-
-    def wait(self) -> Deferred[None]:
-        """Propose what is due; fires when all commits so far are committed."""
-        entries = self._queued or self._under_way
-        if not entries and not self.is_stopped:
-            return succeed(None)
-        done: Deferred[None] = Deferred()
-        (self._too_late if self.is_stopped else entries[-1].waiting).append(done)
+        if not commit.size:
+            self._queue.skip(commit)
+            return
+        index = self._index
+        # the constructor of a named tuple is Python code
+        totals = index.first_seq, index.last_seq, index.messages, index.size
+        commit.totals = tuple.__new__(Totals, totals)
+        before, self._turnover = self._turnover, 2 * index.last_seq - index.messages
+        commit.work += self._turnover - before + _COMMIT
+        # a quorum accepts an entry only from its leader
+        commit.is_confirmed = True
+        self._added, self.is_behind = commit.number, True
         self.propose()
-        return done
 
     def propose(self) -> None:
-        """Propose the queued entries for which there is room."""
-        while self._queued and len(self._under_way) < UNDER_WAY and not self.is_stopped:
-            entry = self._queued.popleft()
-            self._under_way.append(entry)
-            entry.body, entry.parts = encode_entry(self._salt, entry.totals, entry.parts), []
+        """Propose the entries for which there is room."""
+        while self.is_behind and self._under_way < UNDER_WAY and not self.is_stopped:
+            shared: list[Commit] = []
+            size = work = 0
+            for commit in self._queue.commits:
+                if commit.number > self._proposed and commit.size:
+                    size += commit.size
+                    work += commit.work
+                    is_full = size > _SHARED_BYTES or work > _SHARED_WORK
+                    if shared and (is_full or commit.segment != shared[0].segment):
+                        break
+                    shared.append(commit)
+            last = shared[-1]
+            # no view may outlast this, since the held writes still extend these buffers
+            last.body = encode_entry(
+                self._salt, last.totals, [memoryview(each.records)[: each.size] for each in shared]
+            )
+            self._proposed, self.is_behind = last.number, last.number < self._added
+            self._under_way += 1
             try:
-                self._propose(entry.body)
+                self._propose(last.body)
             except NotLeader:
                 self.is_stopped = True
 
-    def take(self, body: bytes | memoryview) -> Proposal | None:
-        """Remove the oldest entry, which is committed; ``None`` if it has another body."""
-        own = self._under_way[0].body if self._under_way else b""
+    def take(self, body: bytes | memoryview) -> list[Commit]:
+        """The commits of the oldest entry, which is committed; none if it has another body."""
+        shared: list[Commit] = []
+        size, own = 0, b""
+        for commit in self._queue.commits:
+            if commit.number > self.taken and commit.size:
+                shared.append(commit)
+                size += commit.size
+                if own := commit.body:
+                    break
         if own is not body and not (len(own) == len(body) and own.startswith(body)):
-            return None
-        self.size -= self._under_way[0].size
-        return self._under_way.popleft()
-
-    def abandon(self) -> list[Deferred[None]]:
-        """Forget all entries; return the Deferreds of their commits, in order."""
-        entries = (*self._under_way, *self._queued)
-        waiting = [done for each in entries for done in each.waiting] + self._too_late
-        self._under_way.clear()
-        self._queued.clear()
-        self._too_late, self.size, self.is_stopped = [], 0, True
-        return waiting
-
-
-def end_unknown(waiting: list[Deferred[None]]) -> None:
-    """End commits whose entries another leader may commit."""
-    for done in waiting:
-        done.errback(CommitAbandoned("the leadership has ended"))
+            return []
+        self.taken = shared[-1].number
+        self.size -= size
+        self._under_way -= 1
+        return shared

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NoReturn
+
+from twisted.internet.defer import Deferred
 
 from pubsub.jetstream.store import blocks, changes
 from pubsub.jetstream.store.changes import Applier, Totals
+from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.indexed import IndexedStream
-from pubsub.jetstream.store.interfaces import Diverged
+from pubsub.jetstream.store.interfaces import CommitAbandoned, Diverged
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.store.files.consumers import FileConsumer
     from pubsub.jetstream.store.interfaces import IReplicaObserver, IReplicatedStream
-    from pubsub.jetstream.store.proposals import Proposal, Proposals
+    from pubsub.jetstream.store.proposals import Proposals
     from pubsub.store_interfaces import StoredMessage
 
 __all__ = ["ReplicatedStream"]
@@ -28,19 +31,21 @@ _READS, _BLOCKS = 32, 4
 
 class ReplicatedStream(IndexedStream):
     """The methods of :class:`~pubsub.jetstream.store.interfaces.IReplicatedStream` that do not
-    depend on the medium. A single stream uses none of them."""
+    depend on the medium."""
 
     group = ahead_until = erased_at = 0
     applied: Position | None = None
     observer: IReplicaObserver | None = None
     former: IReplicatedStream | None = None
+    #: told the sequences of messages before an entry removes them from a follower
+    on_removal: Callable[[Sequence[int]], object] | None = None
+    write_error = ""
     last_time: int
+    commit_queue: CommitQueue
     #: the entries that are not committed yet; ``None`` unless this is the leader
-    _proposals: Proposals | None = None
+    proposals: Proposals | None = None
     #: why the state is that of no position; ``""`` if it is
     _divergence = ""
-    #: the last sequence and the number of messages after the leader's last commit
-    _proposed = (0, 0)
 
     # what the medium decides
 
@@ -80,20 +85,29 @@ class ReplicatedStream(IndexedStream):
         """Load an existing message; ``None``, without a report, if it cannot be read at once."""
         raise NotImplementedError
 
+    def begin_commit(self, commit: Commit) -> None:
+        """Make all earlier changes durable, and report that to the queue."""
+        raise NotImplementedError
+
     def _write_applied(self) -> None:
         """Write the changes of an entry or a piece on a follower."""
         raise NotImplementedError
 
-    def _write_committed(self, entry: Proposal, before: Position | None) -> None:
-        """Write the commits of an entry on the leader, whose position was ``before``."""
+    def _write_committed(self, commits: Sequence[Commit], before: Position | None) -> None:
+        """Release the commits of an entry on the leader, whose position was ``before``."""
 
     @property
     def _has_own_changes(self) -> bool:
         """Whether there are changes since the last commit or entry."""
         raise NotImplementedError
 
+    def stop_writing(self) -> None:
+        """Let nothing build on the present state, which is not committed."""
+        raise NotImplementedError
+
     def _diverge(self, reason: str) -> NoReturn:
         """Refuse all further entries, as the state may be that of no position."""
+        self.stop_writing()
         self._divergence = reason
         raise Diverged(reason)
 
@@ -102,7 +116,7 @@ class ReplicatedStream(IndexedStream):
     @property
     def uncommitted(self) -> int:
         """The bytes of the commits that wait for their entries."""
-        return 0 if self._proposals is None else self._proposals.size
+        return 0 if self.proposals is None else self.proposals.size
 
     @property
     def is_committed(self) -> bool:
@@ -116,7 +130,7 @@ class ReplicatedStream(IndexedStream):
 
     def _move_to(self, group: int, position: Position | None, erased_at: int) -> None:
         """Take a position without an entry."""
-        assert self._proposals is None
+        assert self.proposals is None
         assert not self._divergence
         if group != self.group:
             # the indexes of another group mean nothing
@@ -124,65 +138,81 @@ class ReplicatedStream(IndexedStream):
         self.group, self.applied = group, position
         self.erased_at = max(self.erased_at, erased_at)
 
-    def _work_since_commit(self, consumers: Mapping[str, FileConsumer]) -> int:
-        """The number of messages that the leader has added and removed since the last call, and of
-        the deliveries and acknowledgements that these consumers have to write."""
-        last_seq, messages = self._proposed
-        self._proposed = self.last_seq, self.messages
-        added = self.last_seq - last_seq
-        progress = sum(each.unwritten for each in consumers.values()) if consumers else 0
-        return 2 * added + messages - self.messages + progress
+    # commits
+
+    def commit(self) -> Deferred[None]:
+        """Make all earlier changes durable."""
+        done: Deferred[None] = Deferred()
+        self.begin_commit(Commit(self.commit_queue, _fire, done))
+        return done
+
+    def _step_down(self) -> int:
+        """End the leadership; return the number of its last commit, 0 if there was none."""
+        if self.proposals is None:
+            return 0
+        if not self.is_committed:
+            self.stop_writing()
+        self.proposals = None
+        return self.commit_queue.begun
+
+    def _end_unknown(self, last: int) -> None:
+        """End the commits up to a number, whose entries another leader may commit."""
+        self.commit_queue.fail(CommitAbandoned("the leadership has ended"), last)
 
     # entries
 
     def apply(self, position: Position, body: bytes | memoryview) -> None:
         """Apply the next committed entry."""
+        self.apply_run(position, (body,))
+
+    def apply_run(self, position: Position, bodies: Sequence[bytes | memoryview]) -> None:
+        """Apply the next committed entries, up to a position whose term and members all have."""
         if self._divergence:
             raise Diverged(self._divergence)
-        if self.applied is None or position.index != self.applied.index + 1:
+        first = position.index + 1 - len(bodies)
+        if self.applied is None or first != self.applied.index + 1:
             after = "no entry" if self.applied is None else f"entry {self.applied.index}"
-            self._diverge(f"entry {position.index} follows {after}")
-        if not body:
+            self._diverge(f"entry {first} follows {after}")
+        if not any(bodies):
             self._advance(position)
-        elif self._proposals is not None:
-            self._apply_own(self._proposals, position, body)
+        elif self.proposals is None:
+            self._apply_other(position, bodies)
         else:
-            self._apply_other(position, body)
+            self._apply_own(self.proposals, position, bodies)
 
     def _advance(self, position: Position) -> None:
         self.applied = position
 
     def _apply_own(
-        self, proposals: Proposals, position: Position, body: bytes | memoryview
+        self, proposals: Proposals, last: Position, bodies: Sequence[bytes | memoryview]
     ) -> None:
-        entry, before = proposals.take(body), self.applied
-        if entry is None:
-            self._diverge(f"the leader has not proposed entry {position.index}")
-        self._advance(position)
-        if entry.erases:
-            self.erased_at = position.index
-        self._write_committed(entry, before)
-        # the next entry travels while the answers to this one are sent
-        proposals.propose()
-        if entry.erases and self.observer is not None:
+        erased_at = self.erased_at
+        for index, body in enumerate(bodies, last.index + 1 - len(bodies)):
+            commits, before = proposals.take(body) if body else (), self.applied
+            if body and not commits:
+                self._diverge(f"the leader has not proposed entry {index}")
+            self._advance(last if index == last.index else last._replace(index=index))
+            for commit in commits:
+                if commit.erases:
+                    self.erased_at = index
+            self._write_committed(commits, before)
+        if proposals.is_behind:
+            # the next entries travel while the answers to these are sent
+            proposals.propose()
+        if self.erased_at != erased_at and self.observer is not None:
             self.observer.erased()
-        for done in entry.waiting:
-            done.callback(None)
+        # only now, as an answer may end the leadership
+        self.commit_queue.durable(proposals.taken)
 
-    def _apply_other(self, position: Position, body: bytes | memoryview) -> None:
+    def _apply_other(self, position: Position, bodies: Sequence[bytes | memoryview]) -> None:
         if self._has_own_changes:
             self._diverge("the follower has changes of its own")
-        applier = Applier(self, ahead=position.index <= self.ahead_until)
         try:
-            salt, totals = changes.parse_entry(body)
-            applier.apply(body, changes.HEADER_SIZE, salt)
+            applier = changes.apply_entries(self, position.index, bodies)
         except Diverged as error:
-            self._diverge(f"entry {position.index}: {error}")
-        if position.index >= self.ahead_until and self._totals != totals:
-            self._diverge(f"entry {position.index} gives {self._totals} instead of {totals}")
+            self._diverge(str(error))
         self._advance(position)
-        if applier.has_erased:
-            self.erased_at = max(self.erased_at, position.index)
+        self.erased_at = max(self.erased_at, applier.erased_at)
         self._write_applied()
         self._report(applier)
 
@@ -198,7 +228,7 @@ class ReplicatedStream(IndexedStream):
     def apply_piece(self, piece: bytes | memoryview, until: int) -> None:
         """Apply records of another replica."""
         assert self.group
-        assert self._proposals is None
+        assert self.proposals is None
         if self._divergence:
             raise Diverged(self._divergence)
         self._destroy_former()
@@ -258,3 +288,10 @@ class ReplicatedStream(IndexedStream):
         if block.live == length:
             return b"\1" * length
         return bytes(map(bool, block.subject)).ljust(length, b"\0")
+
+
+def _fire(commit: Commit) -> None:
+    if commit.error is None:
+        commit.waiting.callback(None)
+    else:
+        commit.waiting.errback(commit.error)

@@ -1,8 +1,8 @@
 """Delays messages to clients until the changes that they depend on are durable.
 
 A stream changes its store at once, and continues with the new state. The resulting messages
-(acknowledgements, answers, messages for consumers) wait here until the store has committed all
-earlier changes. So no client is notified of a change that a crash then reverts.
+(acknowledgements, answers, messages for consumers) wait with a commit in the store's queue until
+all earlier changes are durable. So no client is notified of a change that a crash then reverts.
 
 The changes of one reactor turn are committed together. During a commit, the next group collects.
 The progress of consumers, when no client requested a confirmation, is committed with the next
@@ -17,7 +17,6 @@ that has a number and a place among the commits, but the store takes no part in 
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 from operator import itemgetter
@@ -29,6 +28,7 @@ from twisted.python.failure import Failure
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.errors import OutcomeUnknown
+from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
 from pubsub.jetstream.streams.due_calls import DueCalls
 from pubsub.store_interfaces import StoreFailed
 
@@ -36,10 +36,11 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
     from pubsub.jetstream.interfaces import IReplication
+    from pubsub.jetstream.store.replicated import ReplicatedStream
     from pubsub.steps import Slices
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["CONFIRMED", "Commits", "Waiting"]
+__all__ = ["CONFIRMED", "Commits", "Waiting", "ignore"]
 
 #: Seconds until changes are committed that no client waits for. A crash before the commit causes
 #: redeliveries.
@@ -57,7 +58,7 @@ Waiting: TypeAlias = tuple[Callable[[], object] | None, Callable[[StoreFailed], 
 _CALLBACK = itemgetter(0)
 
 
-def _ignore(failure: StoreFailed) -> None:
+def ignore(failure: StoreFailed) -> None:
     """No client waits for an answer."""
 
 
@@ -70,6 +71,7 @@ class Commits:
     :ivar before_commit: called once, just before the next commit, to add changes that were
         collected for it.
     :ivar begun: the number of commits so far.
+    :ivar ended: the number of those that have succeeded or failed.
     :ivar durable: the number of the last commit that succeeded after all earlier ones had ended.
     :ivar failed_last: the number of the last commit that failed. Earlier ones may be under way.
     :ivar broken: set for good when a commit has failed with another exception than StoreFailed. The
@@ -86,13 +88,18 @@ class Commits:
         failed: Callable[[StoreFailed], object],
     ) -> None:
         self._store = store
-        self._commit: Callable[[], Deferred[None]] | None = None
-        self._confirm: Callable[[], Deferred[None]] = Deferred
+        # the store of a plugin may be a subclass of ours, with a ``commit`` of its own
+        if "begin_commit" in vars(type(store)) and hasattr(store, "commit_queue"):
+            own = cast("ReplicatedStream", store)
+            self._queue, self._begin = own.commit_queue, own.begin_commit
+        else:
+            self._queue, self._begin = CommitQueue(), self._begin_with_deferred
+        self._replication: IReplication | None = None
         #: the pending results of :meth:`outcome`; ``None`` after :meth:`abandon`
         self._outcomes: dict[Deferred[None], None] | None = {}
         self._clock = clock
         self._failed = failed
-        self.begun = self.durable = self.failed_last = 0
+        self.begun = self.ended = self.durable = self.failed_last = 0
         self._failure = StoreFailed("")
         self.broken: StoreFailed | None = None
         self._confirmed_until = 0.0
@@ -104,7 +111,8 @@ class Commits:
         self._touched = 0
         self._held = False
         self._collecting: list[Waiting] = []
-        self._under_way: deque[list[Waiting]] = deque()
+        #: what waits for the last commit that is under way
+        self._last: list[Waiting] | None = None
         self._due = DueCalls(slices, clock)
         self._soon = EndOfTurnCall(clock, self.flush)
         #: Outlasts a commit, as it is cheaper to postpone a timer than to replace it.
@@ -113,19 +121,14 @@ class Commits:
     @property
     def idle(self) -> bool:
         """Whether all changes are durable."""
-        return not self._changed and not self._under_way
-
-    @property
-    def ended(self) -> int:
-        """The number of commits that have succeeded or failed."""
-        return self.begun - len(self._under_way)
+        return not self._changed and self._last is None
 
     @property
     def is_in_doubt(self) -> bool:
         """Whether another server may act as the leader: the previous one, or a later one, as no
         commit that began lately has succeeded."""
         return self._takeover is not None or (
-            self._commit is not None and self._clock.seconds() >= self._confirmed_until
+            self._replication is not None and self._clock.seconds() >= self._confirmed_until
         )
 
     def take_over(self, elected: float) -> None:
@@ -142,7 +145,7 @@ class Commits:
         self._due.add(postponed)
 
     def after_takeover(
-        self, callback: Callable[[], object], failed: Callable[[StoreFailed], object] = _ignore
+        self, callback: Callable[[], object], failed: Callable[[StoreFailed], object] = ignore
     ) -> None:
         """The same as :meth:`after`, but also after the previous leader has stopped acting."""
         self.after(callback if self._takeover is None else partial(self._defer, callback), failed)
@@ -155,10 +158,7 @@ class Commits:
 
     def replicate(self, replication: IReplication | None) -> None:
         """Commit to a group from now on; to the store again for ``None``."""
-        if replication is None:
-            self._commit, self._confirm = None, Deferred
-        else:
-            self._commit, self._confirm = replication.commit, replication.confirm
+        self._replication = replication
 
     def hold(self) -> None:
         """Schedule nothing until :meth:`flush`, which has to follow in this turn."""
@@ -196,7 +196,7 @@ class Commits:
     def after(
         self,
         callback: Callable[[], object],
-        failed: Callable[[StoreFailed], object] = _ignore,
+        failed: Callable[[StoreFailed], object] = ignore,
         since: int | None = None,
         *,
         confirmed: bool = True,
@@ -213,13 +213,13 @@ class Commits:
             self._due.add([partial(failed, failure)])
         elif self._changed or self._collecting:
             self._collecting.append((callback, failed))
-        elif (self._commit is not None and confirmed) or self.broken:
+        elif (self._replication is not None and confirmed) or self.broken:
             # a commit that is under way shows only who led before the request arrived
             self._collecting.append((callback, failed))
             if not self._held:
                 self._soon.plan()
-        elif self._under_way:
-            self._under_way[-1].append((callback, failed))
+        elif self._last is not None:
+            self._last.append((callback, failed))
         elif self._due.busy:
             self._due.add([callback])
         else:
@@ -241,7 +241,7 @@ class Commits:
                 del outcomes[done]
                 done.errback(failure) if failure else done.callback(None)
 
-        if self._commit is not None:
+        if self._replication is not None:
             # a replica relies on this for all that its store shows, whoever has changed that
             self.changed()
         self.after(end, end, since)
@@ -251,8 +251,8 @@ class Commits:
         """Call ``revert`` as soon as changes so far are lost, even if earlier callbacks wait."""
         if self._changed:
             self._collecting.append((None, revert))
-        elif self._under_way:
-            self._under_way[-1].append((None, revert))
+        elif self._last is not None:
+            self._last.append((None, revert))
 
     def failure_since(self, begun: int) -> StoreFailed | None:
         """Why a commit has failed, if one of those after the first ``begun`` ones has.
@@ -265,11 +265,13 @@ class Commits:
         """Commit the changes now.
 
         :param waiting: stands for a call of :meth:`changed`, and one of :meth:`after` for each
-            item. It is read after the store's write, so a generator does not keep the disk waiting.
+            item.
         """
         self._held = False
         if self._soon.is_planned:
             self._soon.cancel()
+        if self._outcomes is None:
+            return
         if waiting is not None:
             self._changed = True
         elif not (self._changed or self._touched or self._collecting):
@@ -280,67 +282,71 @@ class Commits:
             prepare()
         self._changed, self._touched = False, 0
         group, self._collecting = self._collecting, []
-        self._under_way.append(group)
-        self.begun += 1
-        given = (group, self.begun)
-        try:
-            if self.broken:
-                when_ended = fail(self.broken).addCallbacks
-            elif self._commit is None:
-                when_ended = self._store.commit().addCallbacks
-            else:
-                began = self._clock.seconds()
-                confirmed = self._commit() if has_changes else self._confirm()
-                when_ended = confirmed.addCallback(self._confirmed, began).addCallbacks
-        except Exception:  # noqa: BLE001  it is passed on
-            when_ended = fail().addCallbacks
         if waiting is not None:
             group += waiting
-        when_ended(self._committed, self._lost, callbackArgs=given, errbackArgs=given)
+        self._last, replication = group, self._replication
+        self.begun += 1
+        until = 0.0 if replication is None else self._clock.seconds() + CONFIRMED
+        commit = Commit(self._queue, self._ended, (group, self.begun, until))
+        commit.is_confirmed = replication is None
+        try:
+            if self.broken:
+                self._queue.fail(self.broken, commit.number, commit.number)
+                return
+            if has_changes or replication is None:
+                self._begin(commit)
+            else:
+                commit.is_passed = True
+            if replication is not None and not commit.is_confirmed:
+                replication.confirm(partial(self._confirmed, commit, until))
+        except Exception as error:  # noqa: BLE001  it is passed on
+            self._queue.fail(error, commit.number, commit.number)
 
-    def _confirmed(self, _: object, began: float) -> None:
-        self._confirmed_until = max(self._confirmed_until, began + CONFIRMED)
+    def _begin_with_deferred(self, commit: Commit) -> None:
+        """Commit to a store without a queue, whose commits may end in any order."""
+        queue, number = self._queue, commit.number
+        self._store.commit().addCallbacks(
+            lambda _: queue.skip(commit), lambda failure: queue.fail(failure.value, number, number)
+        )
 
-    def _committed(self, _: object, group: list[Waiting], number: int) -> None:
-        if self.broken:
-            self._lost(Failure(self.broken), group, number)
-            return
-        under_way = self._under_way
-        if under_way and under_way[0] is group:
-            under_way.popleft()
-        elif (at := self._position(group)) > 0:
-            # A commit without changes can end while earlier ones are under way. What waits for it
-            # depends on their changes, too.
-            under_way[at - 1] += group
-            del under_way[at]
+    def _confirmed(self, commit: Commit, until: float) -> None:
+        self._confirmed_until = max(self._confirmed_until, until)
+        commit.is_confirmed = True
+        self._queue.durable()
+
+    def _under_way(self) -> list[list[Waiting]]:
+        """What waits for each commit. Others may commit to the store, too."""
+        return [each.waiting[0] for each in self._queue.commits if each.ended == self._ended]
+
+    def _ended(self, commit: Commit) -> None:
+        group, number, until = commit.waiting
+        self.ended += 1
+        if group is self._last:
+            self._last = None if self.ended == self.begun else self._under_way()[-1]
+        error = self.broken or commit.error
+        if error is not None:
+            self._lost(error, group, number)
             return
         self.durable = number
+        if until > self._confirmed_until:
+            self._confirmed_until = until
         if group:
             self._due.add(filter(None, map(_CALLBACK, group)))
 
-    def _position(self, group: list[Waiting]) -> int:
-        """The number of groups before this one; -1 if it is not under way any more."""
-        return next((at for at, each in enumerate(self._under_way) if each is group), -1)
-
-    def _end(self, group: list[Waiting]) -> list[Waiting]:
-        """Remove a group, and return it."""
-        at = self._position(group)
-        if at >= 0:
-            del self._under_way[at]
-        return group
-
-    def _lost(self, failure: Failure, group: list[Waiting], number: int) -> None:
+    def _lost(self, cause: BaseException, group: list[Waiting], number: int) -> None:
         if self._outcomes is None:
             return
-        if not failure.check(StoreFailed) and not self.broken:
-            self._log.failure("Cannot commit stream {stream}", failure, stream=self._store.name)
-            self.broken = StoreFailed(
-                f"its store has raised {type(failure.value).__name__}; "
+        if isinstance(cause, StoreFailed):
+            error = cause
+        else:
+            name = self._store.name
+            self._log.failure("Cannot commit stream {stream}", Failure(cause), stream=name)
+            error = self.broken = StoreFailed(
+                f"its store has raised {type(cause).__name__}; "
                 "the stream is stopped until the server restarts"
             )
-        error = self._failure = self.broken or cast("StoreFailed", failure.value)
-        self.failed_last = number
-        for callback, revert in self._end(group):
+        self._failure, self.failed_last = error, number
+        for callback, revert in group:
             if not callback:
                 revert(error)
         self._due.add([partial(failed, error) for callback, failed in group if callback])
@@ -356,7 +362,7 @@ class Commits:
         :return: the result of ``destroy``, after the last callback.
         """
         done: Deferred[None] = Deferred()
-        groups = (*self._under_way, self._collecting)
+        groups = (*self._under_way(), self._collecting)
         waiting = [(call, failed) for group in groups for call, failed in group if call]
         self.stop()
 
@@ -374,8 +380,7 @@ class Commits:
         """Commit nothing any more, and call only the callbacks of ended commits: this server has
         stopped leading the stream, and does not know the outcome of the others."""
         self.stop()
-        self._commit, self._confirm, self._changed = Deferred, Deferred, True
-        self.before_commit = None
+        self._changed, self.before_commit = True, None
         outcomes, self._outcomes = self._outcomes, None
         while outcomes:
             outcomes.popitem()[0].errback(OutcomeUnknown())
@@ -393,5 +398,5 @@ class Commits:
         if self._takeover is not None and self._takeover.active():
             self._takeover.cancel()
         self._collecting.clear()
-        for group in self._under_way:
+        for group in self._under_way():
             group.clear()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -22,6 +22,7 @@ from pubsub.jetstream.status import status
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.answers import Answers
 from pubsub.jetstream.streams.checks import Checks, Duplicate
+from pubsub.jetstream.streams.commits import ignore
 from pubsub.jetstream.streams.groups import Groups
 from pubsub.jetstream.streams.last_sequences import LastSequences
 from pubsub.jetstream.streams.republishing import Republisher
@@ -185,7 +186,8 @@ class Intake:
             return self._wait(stream.replication)
         if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
             return self._ids.read()
-        store, commits, waiting = stream.store, stream.commits, None
+        store, commits = stream.store, stream.commits
+        waiting: list[Waiting] | None = None
         before = store.last_seq
         commits.hold()
         try:
@@ -195,21 +197,16 @@ class Intake:
             else:
                 if stream.config.allow_msg_schedules:
                     self.scheduler.mark()
-                waiting = self._confirmations(answers, last, commits.begun)
+                waiting = [(partial(stream.show, last, commits.begun), ignore)]
+                if answers and not stream.config.no_ack:
+                    waiting.append((answers.send, partial(self._refuse, answers)))
+                else:
+                    self.unanswered_at = stream.clock.seconds()
         finally:
             commits.flush(waiting)
             if not stream.closed:
-                # after the commit has begun, so that the disk works meanwhile
                 stream.count()
         return self.held and self._store_held(self.held)
-
-    def _confirmations(self, answers: Answers, last: int, begun: int) -> Iterator[Waiting]:
-        """The calls that wait for the commit of the messages up to ``last``."""
-        yield partial(self._stream.show, last, begun), lambda failure: None
-        if answers and not self._stream.config.no_ack:
-            yield answers.send, partial(self._refuse, answers)
-        else:
-            self.unanswered_at = self._stream.clock.seconds()
 
     def _wait(self, replication: IReplication) -> Steps[None]:
         """Wait for the followers, and refuse the messages for which there is no room meanwhile."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from unittest import mock
 
 import pytest
-from twisted.internet.task import deferLater
 
 from pubsub.jetstream.replicas.leadership import Leadership
 from pubsub.jetstream.streams.commits import Commits
@@ -91,10 +90,10 @@ def test_a_confirmation_from_before_a_stall_allows_no_delivery(
 
 def test_a_leader_whose_commits_are_always_slow_delivers(monkeypatch: pytest.MonkeyPatch) -> None:
     def slow(method):
-        return lambda self: method(self).addCallback(lambda _: deferLater(self.account.clock, 0.7))
+        return lambda self, *given: self._clock.callLater(0.7, method, self, *given)
 
-    monkeypatch.setattr(Leadership, "commit", slow(Leadership.commit))
-    monkeypatch.setattr(Leadership, "confirm", slow(Leadership.confirm))
+    monkeypatch.setattr(Commits, "_ended", slow(Commits._ended))
+    monkeypatch.setattr(Commits, "_confirmed", slow(Commits._confirmed))
     with Cluster() as cluster:
         client = cluster.client()
         client.stream()

@@ -286,8 +286,9 @@ def test_write_before_the_commit_is_noticed(monkeypatch: pytest.MonkeyPatch) -> 
     hold = held.HeldWrites.hold
 
     def write_at_once(self: held.HeldWrites) -> None:
+        self.unstamped = None
         hold(self)
-        self.release_all()
+        self.flush()
 
     monkeypatch.setattr(held.HeldWrites, "hold", write_at_once)
     with pytest.raises(AssertionError, match="State"):

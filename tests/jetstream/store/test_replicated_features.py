@@ -73,8 +73,9 @@ class Replicated(Scene):
             hosted.stream.context.commits.changed()
             hosted.stream.context.commits.flush()
             state = state_of(stream)
-            for entry in [*stream._proposals._under_way, *stream._proposals._queued]:
-                self.apply(stream, entry.body)
+            for entry in [*stream.commit_queue.commits]:
+                if entry.body:
+                    self.apply(stream, entry.body)
             assert state_of(self.copies[stream]) == state
         assert any(copy.applied != FIRST for copy in self.copies.values())
 

@@ -289,22 +289,23 @@ def test_commit_is_durable_only_when_all_earlier_ones_have_ended(setting: _Setti
     for at in (1, 0, 2):
         setting.store.commits[at].callback(None)
         numbers.append(setting.commits.durable)
-    assert numbers == [0, 1, 3]
+    assert numbers == [0, 2, 3]
 
 
 @pytest.mark.parametrize("at_once", [False, True])
 @pytest.mark.parametrize("fails", [False, True])
-def test_callbacks_that_join_after_the_write_get_its_outcome(setting, at_once, fails):
+def test_callbacks_that_are_passed_with_a_commit_get_its_outcome(setting, at_once, fails):
+    commit = Deferred()
+    setting.store.commit = lambda: commit
+
     def end():
-        (commit,) = setting.store.commits
         commit.errback(StoreFailed("full")) if fails else commit.callback(None)
 
     def waiting():
-        assert setting.store.commits
-        if at_once:
-            end()
         yield lambda: setting.called.append("b"), lambda failure: setting.called.append("not b")
 
+    if at_once:
+        end()
     setting.commits.changed()
     setting.call_after("a")
     setting.commits.flush(waiting())
@@ -317,7 +318,14 @@ def test_callbacks_that_join_after_the_write_get_its_outcome(setting, at_once, f
 def _replicate(setting: _Setting) -> list[Deferred[None]]:
     """Return the list that will contain the questions whether this server leads."""
     quorum = _Store()
-    group: Any = SimpleNamespace(commit=setting.store.commit, confirm=quorum.commit)
+    group: Any = SimpleNamespace(confirm=lambda done: quorum.commit().addCallback(lambda _: done()))
+    begin = setting.commits._begin
+
+    def propose(commit: Any) -> None:
+        commit.is_confirmed = True
+        begin(commit)
+
+    setting.commits._begin = propose
     setting.commits.replicate(group)
     return quorum.commits
 

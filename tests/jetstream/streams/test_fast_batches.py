@@ -6,7 +6,6 @@ import json
 from typing import Any
 
 import pytest
-from twisted.internet.defer import fail
 
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.streams.fast_batches import FastReply, read_reply
@@ -193,7 +192,8 @@ def test_lost_messages_are_not_acknowledged(world: World, monkeypatch: pytest.Mo
     client.send(1, 2, 3)
     client.answers()
     stream = world.jetstream.accounts["A"].find("S").stream
-    monkeypatch.setattr(stream.store, "commit", lambda: fail(StoreFailed("no space", full=True)))
+    queue, full = stream.store.commit_queue, StoreFailed("no space", full=True)
+    monkeypatch.setattr(stream.context.commits, "_begin", lambda it: queue.fail(full, it.number))
     client.send(4)
     assert client.answers()[0]["error"]["err_code"] in (10023, 10077)
     monkeypatch.undo()

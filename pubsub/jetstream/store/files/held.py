@@ -5,17 +5,17 @@ may begin. Only the files lag behind, and :meth:`HeldWrites.sync` waits for them
 segments awaits a sync before it acts, so it depends on committed changes only.
 
 A write is *released* when the commit that it contains or follows is committed; on a follower at
-once. It then learns its position (see ``positions``), and goes to the file. If that fails, it stays
-here and is repeated: a replica never reverts a change.
+once. It then learns its position (see ``positions``). No client waits for the file, as the Raft
+log has the entry, so many released writes go there together. If that fails, they stay here and are
+repeated: a replica never reverts a change.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from twisted.internet.defer import Deferred, fail
 from twisted.logger import Logger
@@ -23,245 +23,278 @@ from twisted.logger import Logger
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
-from pubsub.jetstream.store.files.positions import blank_payload, stamp
+from pubsub.jetstream.store.files.positions import BLANK, stamp
+from pubsub.jetstream.store.files.reserve import BASE
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.consensus.interfaces import Position
+    from pubsub.jetstream.store.commit_queue import Commit
     from pubsub.jetstream.store.files.commit import GroupCommit
-    from pubsub.jetstream.store.files.interfaces import Holding
     from pubsub.jetstream.store.files.log import Segment
+    from pubsub.jetstream.store.files.stream import FileStream
 
-__all__ = ["HeldWrites"]
+__all__ = ["HeldWrites", "Unstamped"]
 
 #: Seconds after which written entries are synced even if nothing waits for that: an idle stream
 #: reclaims its space only after a sync, and a restart has less to replay.
 _SYNC_AFTER = 10.0
 #: Seconds until a failed write is repeated.
 _AGAIN = 1.0
+#: Released writes wait for others for so many seconds, and up to so many bytes in the whole store:
+#: if the disk is full by then, they have to fit into its reserve.
+_LATE, _MOST = 0.25, BASE // 2
 
 _place = attrgetter("place")
 
 
-class _Write:
-    """Entries for one place in a segment.
+class _Piece:
+    """Writes that follow each other in a segment.
 
-    :ivar stamp: the offset in ``data`` of the entry of the kind APPLIED; -1 if there is none.
-    :ivar commit: the number of the leader's last commit up to these entries.
-    :ivar position: the last position with the members that the log has at this place, if they have
-        changed since; after the release, the recorded one.
-    :ivar waiting: the syncs that wait for this write.
+    :ivar written: the number of bytes that are in the file; at most ``released``.
+    :ivar position: that of the log after the released bytes.
     """
 
-    __slots__ = ("commit", "data", "place", "position", "segment", "stamp", "waiting")
+    __slots__ = ("data", "place", "position", "released", "segment", "written")
 
-    def __init__(self, segment: Segment, data: bytearray, stamp: int, commit: int) -> None:
+    def __init__(self, segment: Segment, data: bytearray) -> None:
         self.segment, self.place = segment, place_at(segment.number, segment.size - len(data))
-        self.data, self.stamp, self.commit = data, stamp, commit
+        self.data = data
+        self.written = self.released = 0
         self.position: Position | None = None
-        self.waiting: list[Deferred[None]] = []
+
+
+#: A write that is not released: its piece; the offsets there of its entry of the kind APPLIED (if
+#: any) and of its end; the last position with the members of that entry, if they have changed.
+Unstamped: TypeAlias = "tuple[_Piece, int, int, Position | None]"
 
 
 class HeldWrites:
-    """The writes of one log that are not in its files.
+    """The writes of one log that are not in its files. This sets ``write_error`` of the stream.
 
-    :param changed: called when ``error`` has changed.
-    :ivar commit: the number of the leader's last commit.
+    :ivar unstamped: ``writes`` of the leader's last commit with records, until it is committed.
     :ivar end: the place up to which the files are written.
     :ivar written: the position that they record.
-    :ivar error: why released writes are still here; ``""`` if there are none.
     :ivar is_broken: whether nothing may be written any more.
     """
 
     _log = Logger()
 
-    def __init__(self, stream: Holding, group: GroupCommit, changed: Callable[[], object]) -> None:
+    def __init__(self, stream: FileStream, group: GroupCommit) -> None:
         self._stream = stream
         self._group = group
-        self._changed = changed
         log = stream.log
-        #: both are in the order of the log, the released ones first
-        self._released: deque[_Write] = deque()
-        self._held: deque[_Write] = deque()
-        self.commit = self._committed = 0
+        self._pieces: deque[_Piece] = deque()
+        self.unstamped: list[Unstamped] | None = None
         self.end = place_at(log.active.number, log.active.size)
-        self.written = stream.standing.applied
+        self.written = stream.applied
         #: the standing at the last release
-        self._recorded = stream.standing
+        self._recorded = stream.group, stream.applied, stream.ahead_until, stream.erased_at
         #: the members in the log, and the segment that has them
         self._members: tuple[bytes, int] | None = None
-        self.error = ""
+        #: the bytes that were released since the last attempt to write
+        self._promised = 0
+        #: the syncs that wait until the files reach a place
+        self._syncs: list[tuple[int, Deferred[None]]] = []
         self.is_broken = False
-        self._timer: IDelayedCall | None = None
+        self._write_timer: IDelayedCall | None = None
+        self._sync_timer: IDelayedCall | None = None
 
     @property
     def is_empty(self) -> bool:
         """Whether the files have all writes."""
-        return not (self._released or self._held)
+        return not self._pieces
 
     @property
     def is_complete(self) -> bool:
         """Whether the files have all committed writes."""
-        return not self._released
+        return not self._pieces or self._pieces[0].written == self._pieces[0].released
 
     # holding and releasing
 
     def hold(self) -> None:
         """Take the buffer of the log, with a last entry for the position."""
-        log, at = self._stream.log, -1
+        log, applied, size = self._stream.log, self._stream.applied, 0
         # a mark of a sync stays alone, so that recovery finds that nothing follows it
         if not log.has_only_mark:
-            applied = self._stream.standing.applied
             members = applied.members if applied else b"", log.active.number
-            at = log.buffered
-            payload = blank_payload(b"" if members == self._members else members[0])
+            payload = BLANK if members == self._members else BLANK + members[0]
             log.add(records.APPLIED, payload=payload)
-            self._members = members
-        self._held.append(_Write(log.active, log.take(), at, self.commit))
-        if self.commit == self._committed:
-            self.release(self.commit, None)
+            self._members, size = members, records.FIXED + len(payload)
+        data, piece = log.take(), self._pieces[-1] if self._pieces else None
+        if piece and piece.segment is log.active and len(piece.data) + len(data) <= _MOST:
+            piece.data += data
+        else:
+            piece = _Piece(log.active, data)
+            self._pieces.append(piece)
+        write = piece, len(piece.data) - size, len(piece.data), None
+        if self.unstamped is not None:
+            self.unstamped.append(write)
+        elif self._release(write, None):
+            self.flush()
 
     def record_position(self) -> None:
-        """Write the position if only entries without changes have moved it. The buffer is empty."""
-        if not self._held and self._recorded != self._stream.standing:
+        """Add the position if only entries without changes have moved it. The buffer is empty."""
+        stream = self._stream
+        standing = stream.group, stream.applied, stream.ahead_until, stream.erased_at
+        if self.unstamped is None and self._recorded != standing:
             self.hold()
 
     def members_change(self, last: Position) -> None:
         """Note the last position with the present members: held writes have no room for others."""
-        for each in self._held:
-            each.position = each.position or last
+        for commit in self._stream.commit_queue.commits:
+            if isinstance(commit.writes, list):
+                commit.writes[:] = [(*each[:3], each[3] or last) for each in commit.writes]
 
-    def release(self, commit: int, before: Position | None) -> None:
-        """Write the commits up to a number, which are those of the stream's last entry.
+    def release(self, commit: Commit, before: Position | None = None) -> None:
+        """Release the writes of a commit in the stream's last entry.
 
-        :param before: the position before that entry.
+        :param before: the position before that entry, if more of its commits follow.
         """
-        self._committed = commit
-        now, salt = self._stream.standing, self._stream.log.salt
-        while self._held and self._held[0].commit <= commit:
-            write = self._held.popleft()
-            self._released.append(write)
-            if write.stamp < 0:
-                continue
-            standing, is_last = now, write.commit == commit
-            older = write.position or (None if is_last else before)
-            if older is not None and now.applied is not None:
-                until = max(now.ahead_until, now.applied.index)
-                standing = now._replace(applied=older, ahead_until=until)
-            stamp(write.data, write.stamp, standing, 0 if is_last else records.CONTINUED, salt)
-            write.position, self._recorded = standing.applied, standing
-        if not self.error:
-            self._flush()
+        writes, commit.writes = commit.writes, ()
+        if writes is self.unstamped:
+            self.unstamped = None
+        for write in writes:
+            if self._release(write, before) and self._write_timer is not None:
+                # after the answers
+                self._write_timer.reset(0)
 
-    def release_all(self) -> None:
-        """Write everything, as the stream is a single one."""
-        for each in self._held:
-            each.commit = self.commit
-        self.release(self.commit, None)
+    def _release(self, write: Unstamped, before: Position | None) -> bool:
+        """Give a write its position; return whether it is time to write the file."""
+        piece, at, end, older = write
+        stream, reserve = self._stream, self._group.reserve
+        if at < end:
+            applied, until = stream.applied, stream.ahead_until
+            if (older or before) and applied is not None:
+                applied, until = older or before, max(until, applied.index)
+            self._recorded = stream.group, applied, until, stream.erased_at
+            flags = 0 if before is None else records.CONTINUED
+            stamp(piece.data, at, self._recorded, flags, stream.log.salt)
+        size, piece.released, piece.position = end - piece.released, end, self._recorded[1]
+        if stream.write_error or self.is_broken:
+            return False
+        self._promised += size
+        reserve.promised += size
+        if self._write_timer is None:
+            self._write_timer = self._group.clock.callLater(_LATE, self._write_released)
+        if self._sync_timer is None and at < end:
+            self._sync_timer = self._group.clock.callLater(_SYNC_AFTER, self._sync_late)
+        return reserve.promised > _MOST or reserve.is_short or bool(self._syncs)
 
     # writing
 
-    def _flush(self) -> None:
-        error, waiting = "", []
-        while self._released and not self.is_broken:
-            write = self._released[0]
+    def flush(self) -> None:
+        """Write what is released, unless a failed write waits for its next attempt."""
+        if self._promised:
+            self._write_released()
+
+    def _write_released(self) -> None:
+        if self._write_timer is not None and self._write_timer.active():
+            self._write_timer.cancel()
+        self._group.reserve.promised -= self._promised
+        self._write_timer, self._promised, error = None, 0, ""
+        if self.is_broken:
+            return
+        while not self.is_complete:
+            piece = self._pieces[0]
+            is_whole = piece.released - piece.written == len(piece.data)
+            data = piece.data if is_whole else piece.data[piece.written : piece.released]
             try:
-                self._write(write)
+                self._write(piece, data)
             except OSError as failure:
-                error = str(store_failed(f"write {write.segment.path}", failure))
+                error = str(store_failed(f"write {piece.segment.path}", failure))
+                self._write_timer = self._group.clock.callLater(_AGAIN, self._write_released)
                 break
-            self._released.popleft()
-            self.end = write.place + len(write.data)
-            if write.stamp >= 0:
-                self.written = write.position
-                self._plan(_SYNC_AFTER)
-            waiting += write.waiting
-        for done in waiting:
-            self._group.sync(self._stream).chainDeferred(done)
-        if error:
-            self._plan(_AGAIN)
-        if bool(error) != bool(self.error) and not self.is_broken:
+            piece.written = piece.released
+            self.end, self.written = piece.place + piece.written, piece.position
+            if piece.written == len(piece.data):
+                self._pieces.popleft()
+        while self._syncs and self._syncs[0][0] <= self.end:
+            self._group.sync(self._stream).chainDeferred(self._syncs.pop(0)[1])
+        if bool(error) != bool(self._stream.write_error):
             self._report(error)
 
-    def _write(self, write: _Write) -> None:
+    def _write(self, piece: _Piece, data: bytearray) -> None:
         """Append a write to its file, on a full disk into the reserve: unlike a commit, it cannot
         be refused, and the removals that free space have to follow it."""
-        reserve, size = self._group.reserve, len(write.data)
+        reserve, size = self._group.reserve, len(data)
         try:
-            self._append(write)
+            self._append(piece, data)
         except OSError as error:
             if not is_full(error):
                 raise
-            kept = reserve.kept_from(messages=False, removal=not _has_message(write.data))
+            kept = reserve.kept_from(messages=False, removal=not _has_message(data))
             if not reserve.release(size, kept):
                 reserve.refused(size)
                 raise
-            self._append(write)
+            self._append(piece, data)
 
-    def _append(self, write: _Write) -> None:
-        log, offset = self._stream.log, offset_of(write.place)
+    def _append(self, piece: _Piece, data: bytearray) -> None:
+        log, offset = self._stream.log, offset_of(piece.place) + piece.written
         try:
-            log.append(write.segment, write.data, offset)
+            log.append(piece.segment, data, offset)
         except OSError:
             try:
-                log.remove_remains(write.segment, offset)
+                log.remove_remains(piece.segment, offset)
             except OSError:
                 # the same bytes overwrite them, or the next start treats them like those of a crash
                 self._group.failed.add(log.directory)
             raise
 
-    def _plan(self, seconds: float) -> None:
-        if self._timer is None:
-            self._timer = self._group.clock.callLater(seconds, self._later)
-        elif seconds == _AGAIN:
-            self._timer.reset(seconds)
-
-    def _later(self) -> None:
-        self._timer = None
-        if self.error:
-            self._flush()
+    def _sync_late(self) -> None:
+        self._sync_timer = None
+        self.flush()
+        if self.is_broken:
+            return
+        if self._stream.write_error:
+            self._sync_timer = self._group.clock.callLater(_SYNC_AFTER, self._sync_late)
         elif not self._stream.log.is_synced:
             # the group commit tells the stream about a failure
             self._group.sync(self._stream).addErrback(lambda failure: failure.trap(StoreFailed))
 
     def _report(self, error: str) -> None:
-        stream, self.error = self._stream, error
+        stream = self._stream
+        stream.write_error = error
         if error:
             self._log.error("{text}", text=error)
             self._group.troubles[self] = StoreProblem(error, stream.account, stream.name)
         else:
             self._log.info("{path} can be written again", path=stream.log.directory)
             self._group.troubles.pop(self, None)
-        self._changed()
+        if stream.observer is not None:
+            stream.observer.stalled()
 
     def sync(self) -> Deferred[None]:
         """Fires when all writes so far are committed, written and durable."""
         if self.is_broken:
-            return fail(StoreFailed(self.error or f"{self._stream.log.directory} is closed"))
+            stream = self._stream
+            return fail(StoreFailed(stream.write_error or f"{stream.log.directory} is closed"))
+        self.flush()
         if self.is_empty:
             return self._group.sync(self._stream)
         done: Deferred[None] = Deferred()
-        (self._held or self._released)[-1].waiting.append(done)
+        self._syncs.append((self._pieces[-1].place + len(self._pieces[-1].data), done))
         return done
 
     # reading
 
     def first_offset(self, segment: Segment) -> int:
         """The offset in a segment from which on its bytes are not in the file."""
-        if self.is_empty or segment.number < segment_of(self.end):
+        if not self._pieces or segment.number < segment_of(self.end):
             return segment.size
         return offset_of(self.end) if segment.number == segment_of(self.end) else 0
 
     def read(self, place: int, size: int) -> bytes | None:
-        """Up to ``size`` bytes from a place on, of one write; ``None`` if they are in the file."""
-        writes = self._held if self._held and self._held[0].place <= place else self._released
-        at = bisect_right(writes, place, key=_place) - 1
-        if at < 0 or writes[at].segment.key != segment_of(place):
+        """Up to ``size`` bytes from a place on, of one piece; ``None`` if they are in the file."""
+        if place < self.end or not self._pieces:
             return None
-        start = place - writes[at].place
-        return bytes(memoryview(writes[at].data)[start : start + size])
+        piece = self._pieces[bisect_right(self._pieces, place, key=_place) - 1]
+        start = place - piece.place
+        if not 0 <= start < len(piece.data):
+            return None
+        return bytes(memoryview(piece.data)[start : start + size])
 
     # the end
 
@@ -273,21 +306,19 @@ class HeldWrites:
             self._fail_syncs()
 
     def close(self) -> None:
-        """Drop the writes that are not in the files."""
-        if self.error:
-            self._flush()
+        """Drop the writes that are not released, or cannot be written."""
+        self._write_released()
         self.is_broken = True
         self._group.troubles.pop(self, None)
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        for timer in (self._write_timer, self._sync_timer):
+            if timer is not None:
+                timer.cancel()
+        self._write_timer = self._sync_timer = None
         self._fail_syncs()
 
     def _fail_syncs(self) -> None:
-        for each in (*self._released, *self._held):
-            waiting, each.waiting = each.waiting, []
-            for done in waiting:
-                self.sync().chainDeferred(done)
+        while self._syncs:
+            self.sync().chainDeferred(self._syncs.pop(0)[1])
 
 
 def _has_message(data: bytearray) -> bool:

@@ -8,18 +8,19 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
+    from pubsub.jetstream.store.commit_queue import CommitQueue
     from pubsub.jetstream.store.files.log import StreamLog
-    from pubsub.jetstream.store.files.positions import ReplicaStanding
     from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["Committed", "Containing", "Holding", "Maintained"]
+__all__ = ["Committed", "Containing", "Maintained"]
 
 
 class Committed(Protocol):
     """The methods of a stream that the group commit calls."""
 
     log: StreamLog
+    commit_queue: CommitQueue
 
     def revert(self) -> StoreFailed:
         """Revert the changes that could not be written; return the reason."""
@@ -40,14 +41,6 @@ class Maintained(Committed, Protocol):
     @property
     def is_written(self) -> bool:
         """Whether the log has all removals, and the beginning of the active segment."""
-
-
-class Holding(Maintained, Protocol):
-    """What the held writes need to know about a stream."""
-
-    @property
-    def standing(self) -> ReplicaStanding:
-        """Its present position."""
 
 
 class Containing(Protocol):

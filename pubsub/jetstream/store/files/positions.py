@@ -23,9 +23,11 @@ from pubsub.jetstream.store.files import records
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.records import Record
 
-__all__ = ["RecoveredPosition", "ReplicaStanding", "blank_payload", "stamp"]
+__all__ = ["BLANK", "RecoveredPosition", "ReplicaStanding", "stamp"]
 
 _fields = struct.Struct("<QQQI")
+#: The payload of an entry, before its members, until :func:`stamp` completes it.
+BLANK = bytes(_fields.size)
 
 
 class ReplicaStanding(NamedTuple):
@@ -37,20 +39,18 @@ class ReplicaStanding(NamedTuple):
     erased_at: int = 0
 
 
-def blank_payload(members: bytes) -> bytes:
-    """The payload of an entry until :func:`stamp` completes it."""
-    return bytes(_fields.size) + members
-
-
-def stamp(data: bytearray, at: int, standing: ReplicaStanding, flags: int, salt: int) -> None:
-    """Complete the entry at an offset, which is the last one of ``data``."""
-    _, _, kind, before, _, entry, _, _ = records.unpack_record(data, at)
-    index, term, members = standing.applied or (0, 0, b"")
-    payload = _fields.pack(standing.group, standing.ahead_until, standing.erased_at, crc32(members))
-    payload += data[at + records.FIXED + _fields.size :]
+def stamp(
+    data: bytearray, at: int, standing: tuple[int, Position | None, int, int], flags: int, salt: int
+) -> None:
+    """Complete the entry at an offset, with the fields of a :class:`ReplicaStanding`."""
+    size, _, kind, before, _, entry, _, _ = records.unpack_record(data, at)
+    group, applied, until, erased_at = standing
+    index, term, members = applied or (0, 0, b"")
+    payload = _fields.pack(group, until, erased_at, crc32(members))
+    payload += data[at + records.FIXED + _fields.size : at + size]
     out = bytearray()
     records.add_record(out, kind, entry, index, term, b"", b"", payload, before | flags, salt)
-    data[at:] = out
+    data[at : at + size] = out
 
 
 class RecoveredPosition:

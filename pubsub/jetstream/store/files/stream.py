@@ -1,7 +1,7 @@
 """One stream in files: combines the index, the log, and the progress of consumers.
 
-This is one file because a commit writes the changes of all three together, or reverts them all,
-or proposes them as an entry of a group (see ``held``).
+This is one file because a commit writes the changes of all three together, or reverts them all.
+What makes that write durable is up to the stream's committer (see ``committers``).
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import contextlib
 import errno
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
 from twisted.internet.defer import fail, inlineCallbacks, succeed
 from twisted.logger import Logger
@@ -18,26 +18,26 @@ from zope.interface import implementer
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store import blocks
+from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.checkpoint import Checkpoints
+from pubsub.jetstream.store.files.committers import LocalCommitter, ReplicaCommitter
 from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.erase import Erased, Eraser
 from pubsub.jetstream.store.files.framed import FramedDisk
-from pubsub.jetstream.store.files.held import HeldWrites
 from pubsub.jetstream.store.files.hint_writer import HintWriter
 from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
-from pubsub.jetstream.store.files.positions import ReplicaStanding
 from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
-from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream
-from pubsub.jetstream.store.proposals import Proposal, Proposals, end_unknown
+from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.jetstream.store.proposals import Proposals
 from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
@@ -84,6 +84,13 @@ class FileStream(ReplicatedStream):
     _log = Logger()
     #: whether the state of a replica differs from its files, in a way that no entry mends
     _must_reopen = False
+    #: the error of the last write, if it failed
+    failure: StoreFailed | None = None
+    #: the value of ``_changes`` at the last failed commit
+    _refused_at = (0, 0)
+    #: whether the log cannot be written any more
+    is_broken = False
+    _closed = False
 
     def __init__(
         self,
@@ -97,6 +104,8 @@ class FileStream(ReplicatedStream):
         self._group = group
         self._reserve = group.reserve
         self._home = home
+        self.commit_queue = CommitQueue()
+        self.committer: LocalCommitter | ReplicaCommitter = LocalCommitter(self, group)
         self._index: PlacedIndex
         self._consumers: dict[str, FileConsumer] = {}
         self._changed: dict[str, FileConsumer] = {}
@@ -106,13 +115,6 @@ class FileStream(ReplicatedStream):
         self._undo: list[Callable[[], object]] = []
         #: consumers that were deleted since the last write
         self._deleted: list[FileConsumer] = []
-        #: the error of the last write, if it failed
-        self._failure: StoreFailed | None = None
-        #: the value of ``_changes`` at the last failed commit
-        self._refused_at = (0, 0)
-        #: whether the log cannot be written any more
-        self._broken = False
-        self._closed = False
         self.losses = losses = contents.losses
         self._upkeep = upkeep = SegmentUpkeep(self, group)
         self._packer = packer = Packer(log, upkeep, losses, lambda: eraser.segments(), kept)
@@ -136,10 +138,10 @@ class FileStream(ReplicatedStream):
         )
         self._adopt(contents)
         eraser.erase(contents.erased)
-        losses.found = self._damage_found
+        losses.found = self.damage_found
         if contents.position.standing.group:
             self.group, self.applied, self.ahead_until, self.erased_at = contents.position.standing
-            self._hold_writes()
+            self.committer = self.committer.replicated()
         if log.segments:
             # the last run may have ended before it had reclaimed the space of its removals
             stored = sum(each.size for each in log.segments.values())
@@ -265,25 +267,21 @@ class FileStream(ReplicatedStream):
         self.config = config
         self._add_state()
 
-    def commit(self) -> Deferred[None]:
-        """Make all earlier changes durable."""
-        if self.log.held is not None:
-            return self._commit_replica(self.log.held)
-        if self._failure is None:
-            self._write()
-        if self._failure is not None:
-            self._refused_at = self._changes()
-            return self._group.refuse(self)
-        return succeed(None) if self.log.is_synced else self._group.commit(self)
+    def begin_commit(self, commit: Commit) -> None:
+        """Make all earlier changes durable, and report that to the queue."""
+        self.committer.commit(commit)
+
+    def refused(self) -> None:
+        """Note that a commit has failed for all changes so far."""
+        self._refused_at = self._changes()
 
     def _changes(self) -> tuple[int, int]:
         """A value that differs after each change."""
         return self.log.entry, self._index.freed
 
-    def _write(self) -> None:
-        """Write all changes to the active segment."""
+    def write(self) -> None:
+        """Write all changes to the active segment, after :meth:`add_changes`."""
         log = self.log
-        self._add_changes()
         has_checkpoint = log.checkpoint == log.active.number
         if not has_checkpoint:
             self._checkpoints.advance()
@@ -292,7 +290,7 @@ class FileStream(ReplicatedStream):
         except OSError as error:
             wrote = self._write_into_reserve(error, removes=self._index.can_revert)
             if not wrote:
-                self._failure = store_failed(f"write {self.log.active.path}", error)
+                self.failure = store_failed(f"write {self.log.active.path}", error)
                 return
         self._keep()
         due = bool(self._erased)
@@ -345,8 +343,9 @@ class FileStream(ReplicatedStream):
         if self._closed:
             return
         self.log.shorten()
+        self.committer.flush()
         was_synced = self.log.is_synced
-        if not self._upkeep.closing and not self._has_changes and not self._changed:
+        if not self._upkeep.closing and not self.has_changes and not self._changed:
             self._reclaim_rest()
         if self.log.is_synced and self.log.unmarked > SMALL_MARK:
             self._write_mark()
@@ -393,7 +392,7 @@ class FileStream(ReplicatedStream):
     def _mark(self) -> Generator[Any, Any, None]:
         """Record durably that all writes so far are on disk, as a part of a job."""
         yield self._upkeep.sync()
-        while self._has_changes:
+        while self.has_changes:
             yield self._upkeep.next_write()
         if not self._write_mark():
             raise StoreFailed("the log cannot be written")
@@ -401,21 +400,22 @@ class FileStream(ReplicatedStream):
 
     def _write_mark(self) -> bool:
         """Record how much is on disk, unless there are changes; return whether that succeeded."""
-        if self._has_changes:
+        if self.has_changes:
             return False
         self.log.mark(self.last_seq, 1)
         return self._write_more()
 
     def _write_step(self) -> bool:
         """Write a step of a checkpoint, unless there are changes; return whether that succeeded."""
-        if self._has_changes or self._changed:
+        if self.has_changes or self._changed:
             return False
         self._checkpoints.advance()
         return self._write_more()
 
     @property
-    def _has_changes(self) -> bool:
-        return self._failure is not None or self.log.has_entries or self._index.can_revert
+    def has_changes(self) -> bool:
+        """Whether the next write has to be that of a commit."""
+        return self.failure is not None or self.log.has_entries or self._index.can_revert
 
     @property
     def is_written(self) -> bool:
@@ -432,6 +432,7 @@ class FileStream(ReplicatedStream):
             if not self._write_into_reserve(error, removes=is_small):
                 self._renew_segment()
                 return False
+        self.committer.flush()
         self._checkpoints.written()
         return True
 
@@ -444,8 +445,8 @@ class FileStream(ReplicatedStream):
                 self.begin()
         except OSError as error:
             # recovery might take the remains of the failed write for entries
-            self._failure = store_failed(f"cut {self.log.active.path}", error)
-            self._broken = True
+            self.failure = store_failed(f"cut {self.log.active.path}", error)
+            self.is_broken = True
             self._upkeep.halt()
 
     def _keep(self) -> None:
@@ -463,12 +464,18 @@ class FileStream(ReplicatedStream):
         #: the last sequence, as long as no message is appended
         self._no_messages_until = self._index.last_seq
 
-    def _add_changes(self) -> None:
+    def add_changes(self, proposed: Commit | None = None) -> None:
         """Add entries for the changes since the last commit.
 
         Removals follow the messages that replace the removed ones, and progress follows removals:
         nothing is lost if a crash leaves only the first entries of a commit.
+
+        :param proposed: learns what these changes mean for the followers.
         """
+        if proposed is not None:
+            proposed.erases = bool(self._erased)
+            for consumer in self._changed.values():
+                proposed.work += consumer.unwritten
         if self._removed or self._floor_rose:
             self._add_removed()
         if self._changed:
@@ -513,10 +520,10 @@ class FileStream(ReplicatedStream):
 
     def revert(self) -> StoreFailed:
         """Revert the changes that could not be written; return the reason."""
-        failure = self._failure
+        failure = self.failure
         assert failure is not None
         # this also reverts changes that are not committed yet: then their commit has to fail, too
-        self._failure = None if self._changes() == self._refused_at else failure
+        self.failure = None if self._changes() == self._refused_at else failure
         self._index.revert()
         self._no_messages_until = self._index.last_seq
         self.config, self.last_time = self._kept
@@ -533,8 +540,8 @@ class FileStream(ReplicatedStream):
         for consumer in touched.values():
             if self._consumers.get(consumer.name) is consumer:
                 consumer.write_again()
-        if self._broken:
-            self._failure = failure
+        if self.is_broken:
+            self.failure = failure
             self.log.revert()
         else:
             self._renew_segment()
@@ -543,18 +550,18 @@ class FileStream(ReplicatedStream):
         return failure
 
     def sync_failed(self, failure: StoreFailed) -> None:
-        """Stop writing, and reload the durable state: data since the last sync may be lost.
+        """Stop writing: data since the last sync may be lost.
 
         The sync is not repeated: it could succeed even though the system has dropped the data.
         """
-        self._failure = failure
-        self._broken = True
+        self.failure = failure
+        self.is_broken = True
         self._checkpoints.stop()
         self._upkeep.halt()
-        if self.log.held is not None:
-            self.log.held.sync_failed(failure)
-            self._damage_found()
-            return
+        self.committer.sync_failed(failure)
+
+    def reload(self) -> None:
+        """Return to the state that is on disk."""
         for consumer in self._consumers.values():
             consumer.keeps_lost_changes = False
         segments = self.log.synced_segments()
@@ -727,50 +734,27 @@ class FileStream(ReplicatedStream):
     # as a replica
 
     @property
-    def standing(self) -> ReplicaStanding:
-        """The position, as the log records it."""
-        return ReplicaStanding(self.group, self.applied, self.ahead_until, self.erased_at)
-
-    @property
     def damage(self) -> str:
         """What is lost or cannot be trusted."""
-        is_broken = self._broken and self.group
-        return self.losses.text or (str(self._failure) if is_broken else "")
-
-    @property
-    def write_error(self) -> str:
-        """Why applied entries cannot be written."""
-        return "" if self.log.held is None else self.log.held.error
+        is_broken = self.is_broken and self.group
+        return self.losses.text or (str(self.failure) if is_broken else "")
 
     @property
     def _has_own_changes(self) -> bool:
         return self.log.has_entries or self._floor_rose or bool(self._removed or self._changed)
 
-    def _hold_writes(self) -> HeldWrites:
-        if self.log.held is None:
-            self.log.shorten()
-            self.log.held = HeldWrites(self, self._group, self._write_error_changed)
-        return self.log.held
-
-    def _write_error_changed(self) -> None:
-        if self.observer is not None:
-            self.observer.stalled()
-
-    def _damage_found(self) -> None:
+    def damage_found(self) -> None:
+        """Let a replica propose nothing until it is read again."""
         if self.group:
             self._must_reopen = True
-            if self._proposals is not None:
-                self._proposals.is_stopped = True
+            if self.proposals is not None:
+                self.proposals.is_stopped = True
             if self.observer is not None:
                 self.observer.damaged()
 
-    def _diverge(self, reason: str) -> NoReturn:
-        self._stop_writing()
-        super()._diverge(reason)
-
-    def _stop_writing(self) -> None:
+    def stop_writing(self) -> None:
         """Let nothing write the present state, which is not committed."""
-        self._failure = self._failure or StoreFailed(f"{self.log.directory} has to be read again")
+        self.failure = self.failure or StoreFailed(f"{self.log.directory} has to be read again")
         self._must_reopen = True
         self._checkpoints.stop()
         self._upkeep.halt()
@@ -779,132 +763,59 @@ class FileStream(ReplicatedStream):
         self, group: int, position: Position | None, erased_at: int = 0
     ) -> Deferred[None]:
         """Declare the state to be that of a position."""
-        if self._failure is not None:
-            return fail(self._failure)
-        held = self._hold_writes()
+        if self.failure is not None:
+            return fail(self.failure)
+        committer = self.committer = self.committer.replicated()
         self._move_to(group, position, erased_at)
-        return self._write_position(held)
+        return committer.write_position()
 
     def drop_position(self) -> Deferred[None]:
         """Become a single stream."""
-        held = self.log.held
-        if self._failure is not None:
-            return fail(self._failure)
-        if held is None:
-            return succeed(None) if self.log.is_synced else self._group.sync(self)
-        proposals, self._proposals = self._proposals, None
+        if self.failure is not None:
+            return fail(self.failure)
+        self.proposals = None
         self._move_to(0, None, 0)
-        held.release_all()
-        for done in proposals.abandon() if proposals is not None else ():
-            held.sync().addErrback(self._not_synced).chainDeferred(done)
-        written = self._write_position(held)
-        if held.is_empty:
-            self._end_holding(held)
-        return written
-
-    def _write_position(self, held: HeldWrites) -> Deferred[None]:
-        self._write()
-        held.record_position()
-        return fail(StoreFailed(held.error)) if held.error else held.sync()
-
-    def _end_holding(self, held: HeldWrites) -> None:
-        held.close()
-        self.log.held = None
+        return self.committer.dissolve()
 
     def lead(self, propose: Callable[[bytes], object]) -> None:
         """Become the leader."""
         assert self.applied is not None
-        assert self._proposals is None
-        self._proposals = Proposals(propose, self.log.salt)
-        self._proposals.is_stopped = self._must_reopen
-        self._proposed = self.last_seq, self.messages
-
-    def _commit_replica(self, held: HeldWrites) -> Deferred[None]:
-        proposals, log = self._proposals, self.log
-        if proposals is None:
-            return self._commit_locally(held)
-        if self._failure is not None:
-            proposals.is_stopped = True
-            return proposals.wait()
-        work = self._work_since_commit(self._changed)
-        self._add_changes()
-        # what the write adds is about these files only: a step of a checkpoint, and the position
-        buffer, size, erases = log.buffer, log.buffered, bool(self._erased)
-        segment = log.active.number
-        held.commit += bool(size)
-        self._write()
-        if size:
-            entry = Proposal(memoryview(buffer)[:size], self._totals, work, erases)
-            entry.last, entry.segment = held.commit, segment
-            proposals.add(entry)
-        return proposals.wait()
-
-    def _commit_locally(self, held: HeldWrites) -> Deferred[None]:
-        if self._failure is not None:
-            return fail(CommitAbandoned(str(self._failure)))
-        if not self.group and held.is_empty:
-            self._end_holding(held)
-            return self.commit()
-        self._write()
-        if held.is_empty and self.log.is_synced:
-            return succeed(None)
-        return held.sync().addErrback(self._not_synced)
-
-    def _not_synced(self, failure: Failure) -> Failure:
-        """Unlike a single stream, a replica does not revert the changes that it could not sync."""
-        if self.log.held is not None and failure.check(StoreFailed):
-            raise CommitAbandoned(failure.getErrorMessage())
-        return failure
+        assert self.proposals is None
+        self.proposals = Proposals(self.commit_queue, self._index, propose, self.log.salt)
+        self.proposals.is_stopped = self._must_reopen
 
     def _advance(self, position: Position) -> None:
         assert self.applied is not None
         if position.members != self.applied.members:
-            self._hold_writes().members_change(self.applied)
+            self.committer.replicated().members_change(self.applied)
         self.applied = position
 
     def _write_applied(self) -> None:
-        self._write()
+        self.add_changes()
+        self.write()
 
-    def _write_committed(self, entry: Proposal, before: Position | None) -> None:
-        self._hold_writes().release(entry.last, before)
+    def _write_committed(self, commits: Sequence[Commit], before: Position | None) -> None:
+        assert isinstance(self.committer, ReplicaCommitter)
+        for commit in commits:
+            self.committer.release(commit, None if commit.body else before)
 
     def follow(self) -> Deferred[IReplicatedStream]:
         """Stop leading; the result has exactly the applied entries."""
-        waiting = self._step_down()
+        last = self._step_down()
         is_exact = not (self._must_reopen or self._closed)
         result: Deferred[Any] = succeed(self) if is_exact else self._home.reopen(self)
-        end_unknown(waiting)
+        self._end_unknown(last)
         return result
-
-    def _step_down(self) -> list[Deferred[None]]:
-        """End the leadership; return the commits that are under way."""
-        proposals, self._proposals = self._proposals, None
-        if proposals is None:
-            return []
-        if proposals.size or self._has_own_changes:
-            self._stop_writing()
-        return proposals.abandon()
 
     def sync(self) -> Deferred[int]:
         """Make the written entries durable; the result is the index of the last one."""
-        held = self.log.held
-        if held is None:
-            return fail(StoreFailed(f"{self.log.directory} is not replicated"))
-        if held.is_broken:
-            return held.sync().addCallback(lambda _: 0)
-        if not self._has_changes:
-            held.record_position()
-        index = held.written.index if held.written else 0
-        done = succeed(None) if self.log.is_synced else self._group.sync(self)
-        return done.addCallback(lambda _: index)
+        return self.committer.sync_position()
 
     def replace(self, old: FileStream) -> None:
         """Take the place of a closed stream with the same files."""
         self.observer = old.observer
         self.compress(old._packer.compressed)
-        held, known = old.log.held, self.standing
-        # the files lack only entries without changes
-        if held is not None and held.is_complete and held.written == known.applied:
+        if old.committer.lacks_only_position(self.applied):
             self.applied = old.applied
 
     # shutdown
@@ -915,34 +826,15 @@ class FileStream(ReplicatedStream):
         if self._closed:
             return succeed(None)
         self._checkpoints.stop()
-        if self.log.held is None:
-            return self._upkeep.close(self._commit_durably).addBoth(self._end)
-        waiting = self._step_down()
-        closed = self._upkeep.close(partial(self._close_replica, self.log.held)).addBoth(self._end)
-        end_unknown(waiting)
+        last = self._step_down()
+        closed = self._upkeep.close(self.committer.finish).addBoth(self._end)
+        self._end_unknown(last)
         return closed
-
-    def _close_replica(self, held: HeldWrites) -> Deferred[None]:
-        if self._failure is None:
-            self._write()
-            held.record_position()
-        if self._failure is not None or held.error:
-            self._stop_writing()
-            held.close()
-        # a sync after a failed one would succeed without the lost data
-        return succeed(None) if self._broken or self.log.is_synced else self._group.sync(self)
-
-    def _commit_durably(self) -> Deferred[None]:
-        """Commit, and wait for the disk even with a sync interval."""
-        return self.commit().addCallback(
-            lambda _: None if self.log.is_synced else self._group.sync(self)
-        )
 
     def _end(self, result: Failure | None) -> Failure | None:
         self.settle()
         self._closed = True
-        if self.log.held is not None:
-            self.log.held.close()
+        self.committer.close()
         self.log.close()
         self._group.troubles.pop(self.log, None)
         return result

@@ -213,7 +213,7 @@ class Scene:
     def observe(self, patch: pytest.MonkeyPatch) -> None:
         """Pass each write to a follower, and compare the two whenever they have to agree. The
         classes are changed, since compiled code does not accept a subclass."""
-        write, commit, renew = StreamLog.write, FileStream.commit, FileStream.renew
+        write, commit, renew = StreamLog.write, FileStream.begin_commit, FileStream.renew
 
         def write_and_send(log: StreamLog, *arguments: Any) -> bool:
             place, data = place_at(log.active.number, log.active.size), bytes(log._buffer)
@@ -221,11 +221,10 @@ class Scene:
                 self._follower_of(log).receive(place, data)
             return wrote
 
-        def commit_and_compare(store: FileStream) -> Any:
-            done = commit(store)
-            if store._failure is None:
+        def commit_and_compare(store: FileStream, begun: Any) -> None:
+            commit(store, begun)
+            if store.failure is None:
                 self._compare("commit", store, self._follower_of(store.log))
-            return done
 
         def compare_and_renew(store: FileStream) -> None:
             # a new segment repeats the state, which would hide what the commit has left out
@@ -234,7 +233,7 @@ class Scene:
 
         patch.setattr(FileStream, "renew", compare_and_renew)
         patch.setattr(StreamLog, "write", write_and_send)
-        patch.setattr(FileStream, "commit", commit_and_compare)
+        patch.setattr(FileStream, "begin_commit", commit_and_compare)
         self._observe_failures(patch)
 
     def _observe_failures(self, patch: pytest.MonkeyPatch) -> None:
@@ -244,7 +243,7 @@ class Scene:
         def revert_and_compare(store: FileStream) -> StoreFailed:
             failure = revert(store)
             follower = self._follower_of(store.log)
-            if follower.writes and not store._broken:
+            if follower.writes and not store.is_broken:
                 # consumers keep their progress, and write it with the next commit
                 self._compare("revert", store, follower, progress=False)
             return failure
@@ -453,7 +452,7 @@ class Scene:
         """Stop the server or kill it, and start it again."""
         self._failing_writes = 0
         # until a failed write is reverted, its first entries are in the file
-        if not kill or any(each.stream.store._failure for each in self._hosted().values()):
+        if not kill or any(each.stream.store.failure for each in self._hosted().values()):
             self.wait()
         if not kill:
             self.world.close()

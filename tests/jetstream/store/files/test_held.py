@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pubsub.jetstream.store.files import records, recovery
+from pubsub.jetstream.store.files import held, records, recovery
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.interfaces import CommitAbandoned
 from pubsub.store_interfaces import StoreFailed
@@ -15,6 +15,14 @@ from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.interleavings import use_small_segments
 from tests.jetstream.store.replicas import FIRST, GROUP, Group, Member, results_of, state_of
 from tests.jetstream.store.stores import CREATED, CompressedFiles, Files
+
+
+class Small(Files):
+    disk: Disk  # type: ignore[assignment]
+
+    def open(self) -> None:
+        self.disk = SmallDisk(1_000_000)
+        super().open()
 
 
 @pytest.fixture
@@ -27,11 +35,17 @@ def publish(stream: Any, count: int = 1, size: int = 60) -> None:
         stream.append(CREATED, b"a", b"", (b"message %d;" % (stream.last_seq + 1)).ljust(size))
 
 
+def wait_for_writes(member: Member) -> None:
+    member.home.clock.advance(held._LATE)
+
+
 def bytes_of(member: Member) -> bytes:
+    wait_for_writes(member)
     return b"".join(bytes(file.data) for file in member.home.disk.tree.values() if file)
 
 
 def damage(member: Member, text: bytes) -> None:
+    wait_for_writes(member)
     for path, file in member.home.disk.tree.items():
         if file and path.endswith(".log") and text in file.data:
             file.data[file.data.index(text)] ^= 1
@@ -72,15 +86,79 @@ def test_entries_are_not_synced_until_the_log_asks_or_time_passes(group: Group) 
     follower.home.disk.on_call = lambda name, path: calls.append(name)
     publish(group.stream)
     group.commit()
+    wait_for_writes(follower)
     assert calls == ["write"]
     group.add(members=b"three")
     group.apply(follower)
     assert follower.settle(follower.stream.sync()) == group.last.index
     follower.home.crash(0)
     assert follower.stream.applied == group.last
+    wait_for_writes(group.leader)
     assert not group.stream.log.is_synced
     group.leader.home.clock.advance(10)
     assert group.stream.log.is_synced
+
+
+@pytest.mark.parametrize("number", [0, 1])
+def test_many_entries_share_a_write_after_their_answers(group: Group, number: int) -> None:
+    member, calls = group.members[number], []
+    member.home.disk.on_call = lambda name, path: calls.append(name)
+    for _ in range(50):
+        publish(group.stream)
+        group.commit()
+    assert (len(state_of(member.stream).messages), calls) == (50, [])
+    # this one shares their buffer on the leader
+    publish(group.stream)
+    group.stream.commit()
+    written = bytes_of(member)
+    assert (b"message 50;" in written, b"message 51;" in written, calls) == (True, False, ["write"])
+    group.commit()
+    member.home.reopen()
+    assert (member.stream.applied, len(state_of(member.stream).messages)) == (group.last, 51)
+
+
+def test_large_entry_is_answered_first_and_written_next(group: Group) -> None:
+    calls = []
+    group.leader.home.disk.on_call = lambda name, path: calls.append(name)
+    publish(group.stream, 1, held._MOST)
+    group.stream.commit().addCallback(lambda _: calls.append("answer"))
+    group.commit()
+    assert calls == ["answer", "write"]
+
+
+@pytest.mark.parametrize("control", [False, True])
+def test_late_writes_of_many_streams_fit_into_the_reserve(
+    control: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The control has no bound for them."""
+    if control:
+        monkeypatch.setattr(held, "_MOST", 2**30)
+    home = Small()
+    streams = [home.create(f"S{number}") for number in range(20)]
+    for stream in streams:
+        home.settle(stream.set_position(GROUP, FIRST))
+    for stream in streams:
+        if not home.store.is_full():
+            piece = bytearray()
+            records.add_record(piece, records.MESSAGE, 0, 1, CREATED, b"a", b"", bytes(60_000))
+            stream.apply_piece(bytes(piece), 0)
+    home.clock.advance(held._LATE)
+    assert home.store.is_full()
+    assert any(stream.write_error for stream in streams) == control
+
+
+def test_run_of_entries_ends_the_commits_in_all_of_them(group: Group) -> None:
+    results = []
+    for _ in range(3):
+        publish(group.stream)
+        results.append(results_of(group.stream.commit()))
+    bodies, last = [b"", *group.proposed[:2], b""], FIRST._replace(index=FIRST.index + 4)
+    for member in group.members:
+        member.stream.apply_run(last, bodies)
+    assert results == [[None], [None], []]
+    for member in group.members:
+        member.follow()
+        assert (member.stream.applied, member.stream.messages) == (last, 2)
 
 
 def test_sync_of_a_leader_does_not_wait_for_the_group(group: Group) -> None:
@@ -110,6 +188,7 @@ def test_crash_leaves_whole_entries(
         group.apply(group.leader)
         group.apply(follower)
         states[group.last.index] = state_of(follower.stream)
+    wait_for_writes(group.leader)
     found, are_whole = set(), True
     for size in range(start, group.stream.log.active.size + 23, 23):
         copy = group.leader.home.copy()
@@ -129,6 +208,7 @@ def test_members_that_change_behind_held_writes_are_not_lost(group: Group) -> No
     group.apply(group.leader)
     group.commit()
     state, home = state_of(group.stream), group.leader.home
+    wait_for_writes(group.leader)
     home.disk.kill()
     home.restart()
     assert (group.stream.applied, group.stream.ahead_until) == (FIRST, 3)
@@ -213,6 +293,7 @@ def test_failed_write_is_no_error_of_the_commit_and_is_repeated(group: Group, nu
     for _ in range(2):
         publish(group.stream)
         group.commit()
+        wait_for_writes(member)
     assert (member.observer.events, member.stream.messages) == (["stalled"], 2)
     assert "Input/output error" in member.stream.write_error
     assert [each.text for each in member.home.store.problems()] == [member.stream.write_error]
@@ -238,13 +319,6 @@ def test_replica_that_stops_with_a_write_error_continues_from_the_log(group: Gro
 
 
 def test_full_disks_take_the_entries_under_way_and_a_purge() -> None:
-    class Small(Files):
-        disk: Disk  # type: ignore[assignment]
-
-        def open(self) -> None:
-            self.disk = SmallDisk(1_000_000)
-            super().open()
-
     group = Group(Small(), Small())
     while not group.leader.home.store.is_full():
         publish(group.stream, 20, 1000)
@@ -302,6 +376,7 @@ def test_leader_does_not_pass_a_damaged_message_over(group: Group) -> None:
 def test_leader_that_cannot_read_its_disk_stops_until_it_can(group: Group) -> None:
     publish(group.stream)
     group.commit()
+    wait_for_writes(group.leader)
     fail_calls(group.leader, "read")
     with pytest.raises(StoreFailed):
         group.stream.load(1)
