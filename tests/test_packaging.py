@@ -392,7 +392,7 @@ _DISTRIBUTIONS = {
 _EXTRAS = {"argon2", "botocore", "opentelemetry", "psycopg"}
 #: required only by pubsub.testing, whose users already have them
 _FROM_THE_USER = {"pytest", "pytest_twisted"}
-_WITHOUT = {"pubsub"} | _EXTRAS | _FROM_THE_USER
+_WITHOUT = {"pubsub", "pytest_txpubsub"} | _EXTRAS | _FROM_THE_USER
 
 
 def test_every_imported_package_is_required() -> None:
