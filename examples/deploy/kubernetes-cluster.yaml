@@ -97,7 +97,7 @@ spec:
       containers:
         - name: pubsub
           # built from examples/deploy/Dockerfile
-          image: registry.example.com/pubsub:0.1.0
+          image: registry.example.com/pubsub:0.2.0
           args: ["-c", "/etc/pubsub/server.conf"]
           env:
             - name: POD_NAME
