@@ -25,6 +25,7 @@ MEGABYTE = 1 << 20
 #: Faults on purpose, which the scenarios have to notice.
 CONTROLS = (
     Plan(0, fault="ignores syncs"),
+    Plan(0, fault="skips syncs of the journal", pause=0.0, faults=0.0, seconds=1.0, regular=True),
     Plan(0, "python", fault="trusts all bytes", decay=0.45, decaying=(".log",)),
     Plan(0, fault="trusts indexes", decay=0.45, decaying=(".hint",)),
     Plan(0, fault="deletes by name", kinds=("large", "short")),

@@ -21,8 +21,6 @@ from pathlib import Path
 from typing import Any
 from zlib import crc32
 
-from twisted.internet.defer import Deferred, succeed
-
 from pubsub.jetstream.consumers import key_progress, progress
 from pubsub.jetstream.origins import positions, reader
 from pubsub.jetstream.origins import stream as origins
@@ -32,6 +30,7 @@ from pubsub.jetstream.store.files import (
     directories,
     erase,
     hints,
+    journal,
     log,
     reclaim,
     records,
@@ -118,12 +117,22 @@ def _acknowledge_early() -> None:
     """Let commits succeed before the slow sync of the disk."""
     ForgetfulDisk.delay = 1.0
 
-    def sync(self: commit.GroupCommit, waiting: commit.Committed) -> Deferred[None]:
-        later(self, waiting)
-        return succeed(None)
+    def early(self: commit.GroupCommit, stream: commit.Committed, number: int) -> None:
+        self.sync(stream)
+        stream.commit_queue.durable(number)
 
-    later = commit.GroupCommit.sync
-    commit.GroupCommit.sync = sync  # type: ignore[method-assign]
+    commit.GroupCommit.commit = early  # type: ignore[method-assign]
+
+
+def _skip_journal_syncs() -> None:
+    """Let the thread without Python sync another file instead of the journal."""
+    write, other = journal.Journal.write, os.open(__file__, os.O_RDONLY)
+
+    def mislead(self: journal.Journal, *arguments: Any) -> int:
+        descriptor = write(self, *arguments)
+        return other if threading.current_thread() is threading.main_thread() else descriptor
+
+    journal.Journal.write = mislead  # type: ignore[method-assign, assignment]
 
 
 class _Any(int):
@@ -296,6 +305,7 @@ def forget_copies(replace: Callable[[Any, str, Any], None] = setattr) -> None:
 FAULTS: dict[str, Callable[[], None]] = {
     "-": lambda: None,
     "acknowledges early": _acknowledge_early,
+    "skips syncs of the journal": _skip_journal_syncs,
     "trusts all bytes": _trust_all_bytes,
     "trusts indexes": _trust_indexes,
     "deletes by name": _delete_by_name,

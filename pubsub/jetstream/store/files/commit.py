@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import compress, zip_longest
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succeed
+from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -138,13 +138,18 @@ class GroupCommit:
         self._syncer = compiled_syncer(clock, disk)
         self._retiring = DeferredLock()
         self._forgetting: list[tuple[Deferred[None], bool]] = []
-        self._waiting: dict[Committed, list[Deferred[None]]] = {}
-        self._refused: dict[Committed, list[Deferred[None]]] = {}
+        #: The streams for the next sync, those in the current one, and those that could not write:
+        #: each with the number of its last commit that waits for this, or 0.
+        self._waiting: dict[Committed, int] = {}
+        self._group: dict[Committed, int] = {}
+        self._refused: dict[Committed, int] = {}
+        #: the results of :meth:`sync` that wait for the next sync, and for the current one
+        self._asked: dict[Committed, list[Deferred[None]]] = {}
+        self._group_asked: dict[Committed, list[Deferred[None]]] = {}
         self._syncing = self._uses_journal = False
         self._began = 0.0
         self._advances = 0
         self.syncs = Histogram()
-        self._group: dict[Committed, list[Deferred[None]]] = {}
         self._work: Sequence[SyncWork] = ()
         #: what the thread without Python syncs; the journal last, if it is used
         self._descriptors: list[int | None] = []
@@ -184,29 +189,32 @@ class GroupCommit:
         if self._journal is not None:
             self.forget_journal().addErrback(lambda _: None)
 
-    def commit(self, stream: Committed) -> Deferred[None]:
-        """Fires when the stream's writes are on disk, or at once with a sync interval."""
-        if not self._interval:
-            return self.sync(stream)
-        self._waiting.setdefault(stream, [])
-        self._begin_later()
-        return succeed(None)
+    def commit(self, stream: Committed, number: int) -> None:
+        """Report a commit to the stream's queue when its writes are on disk, or at once with a sync
+        interval."""
+        if self._interval:
+            self._waiting[stream] = 0
+            self._begin_later()
+            stream.commit_queue.durable(number)
+        else:
+            self._waiting[stream] = number
+            if not (self._syncing or self._soon.is_planned):
+                self._soon.plan()
 
     def sync(self, stream: Committed) -> Deferred[None]:
         """Fires when everything that the stream has written is on disk."""
         done: Deferred[None] = Deferred()
-        self._waiting.setdefault(stream, []).append(done)
+        self._waiting.setdefault(stream, 0)
+        self._asked.setdefault(stream, []).append(done)
         if not self._syncing:
             self._soon.plan()
         return done
 
-    def refuse(self, stream: Committed) -> Deferred[None]:
-        """Fails after the earlier commits have ended, because the stream could not write."""
-        done: Deferred[None] = Deferred()
-        self._refused.setdefault(stream, []).append(done)
+    def refuse(self, stream: Committed, number: int) -> None:
+        """Fail a commit after the earlier ones have ended, because the stream could not write."""
+        self._refused[stream] = number
         if not self._syncing:
             self._soon.plan()
-        return done
 
     def _settle(self, streams: dict[Committed, None]) -> None:
         """Notify the streams that have not committed since the last call."""
@@ -318,6 +326,7 @@ class GroupCommit:
         if not group:
             return
         self._group, self._waiting = group, {}
+        self._group_asked, self._asked = self._asked, {}
         self._syncing = True
         self._work = work = [stream.log.begin_sync() for stream in group]
         self._began = self.clock.seconds()
@@ -366,13 +375,11 @@ class GroupCommit:
     def _refuse(self) -> None:
         """Fail the commits that could not be written, of streams without an earlier commit."""
         for stream in [*self._refused]:
-            if stream in self._group or self._waiting.get(stream):
+            if stream in self._group or self._waiting.get(stream) or stream in self._asked:
                 # after a failure, the stream takes all that is left for durable
                 continue
-            waiting = self._refused.pop(stream)
-            failure = stream.revert()
-            for done in waiting:
-                done.errback(failure)
+            number = self._refused.pop(stream)
+            stream.commit_queue.fail(stream.revert(), number)
 
     def _ended(self, errors: Any) -> None:
         """End the commits of the group. Their clients wait for all that is done here.
@@ -382,6 +389,7 @@ class GroupCommit:
         seconds = self.clock.seconds() - self._began
         self._syncing = False
         group, self._group, self._work = self._group, {}, ()
+        asked, self._group_asked = self._group_asked, {}
         self.syncs.add(seconds if seconds > 0 else 0.0)
         if seconds >= NOTICEABLE:
             report_operation("sync of streams", seconds, streams=len(group))
@@ -395,10 +403,15 @@ class GroupCommit:
         if self._settling is None:
             self._settling = self.clock.callLater(SETTLED, self._settle, self._quiet)
             self._quiet = {}
-        if failures:
-            self._stop_streams(group, failures)
+        for stream, failure in failures.items():
+            # before any callback, which could commit this stream: its next sync would succeed
+            stream.sync_failed(failure)
+        for stream in failures:
+            later = self._waiting.pop(stream, 0), self._refused.pop(stream, 0)
+            group[stream] = max(group[stream], *later)
+            asked.setdefault(stream, []).extend(self._asked.pop(stream, ()))
         if self._waiting:
-            if not self._interval or any(self._waiting.values()):
+            if not self._interval or self._asked:
                 # start the next sync before the acknowledgements of this group are sent
                 self._sync()
             else:
@@ -407,12 +420,13 @@ class GroupCommit:
             ending, self._ending = self._ending, []
             for done in ending:
                 done.callback(None)
-        for stream, waiting in group.items():
-            for done in waiting:
-                if stream in failures:
-                    done.errback(failures[stream])
-                else:
-                    done.callback(None)
+        for stream, number in group.items():
+            if stream in failures:
+                stream.commit_queue.fail(failures[stream], number)
+            elif number:
+                stream.commit_queue.durable(number)
+            for done in asked.get(stream, ()):
+                done.errback(failures[stream]) if stream in failures else done.callback(None)
         if self._refused:
             self._refuse()
 
@@ -430,16 +444,6 @@ class GroupCommit:
                 self.failed.add(directory)
                 self._distrusted.discard(directory)
         return failures
-
-    def _stop_streams(
-        self, group: dict[Committed, list[Deferred[None]]], failures: dict[Committed, StoreFailed]
-    ) -> None:
-        """Stop the streams whose sync has failed, and add their later commits to the group."""
-        for stream, failure in failures.items():
-            # before any callback, which could commit this stream: its next sync would succeed
-            stream.sync_failed(failure)
-        for stream in failures:
-            group[stream] += self._waiting.pop(stream, []) + self._refused.pop(stream, [])
 
 
 def _journal_ended(result: object, waiting: list[Deferred[None]]) -> None:

@@ -39,16 +39,13 @@ class LocalCommitter:
         if stream.failure is None:
             stream.add_changes()
             stream.write()
-        queue, number = stream.commit_queue, commit.number
         if stream.failure is not None:
             stream.refused()
-            done = self._group.refuse(stream)
+            self._group.refuse(stream, commit.number)
         elif stream.log.is_synced:
-            queue.skip(commit)
-            return
+            stream.commit_queue.skip(commit)
         else:
-            done = self._group.commit(stream)
-        done.addCallbacks(lambda _: queue.durable(number), lambda it: queue.fail(it.value, number))
+            self._group.commit(stream, commit.number)
 
     def flush(self) -> None:
         """Do nothing, as no write is held."""
