@@ -144,8 +144,8 @@ class GroupCommit:
         self._group: dict[Committed, int] = {}
         self._refused: dict[Committed, int] = {}
         #: the results of :meth:`sync` that wait for the next sync, and for the current one
-        self._asked: dict[Committed, list[Deferred[None]]] = {}
-        self._group_asked: dict[Committed, list[Deferred[None]]] = {}
+        self._waiters: dict[Committed, list[Deferred[None]]] = {}
+        self._group_waiters: dict[Committed, list[Deferred[None]]] = {}
         self._syncing = self._uses_journal = False
         self._began = 0.0
         self._advances = 0
@@ -205,7 +205,7 @@ class GroupCommit:
         """Fires when everything that the stream has written is on disk."""
         done: Deferred[None] = Deferred()
         self._waiting.setdefault(stream, 0)
-        self._asked.setdefault(stream, []).append(done)
+        self._waiters.setdefault(stream, []).append(done)
         if not self._syncing:
             self._soon.plan()
         return done
@@ -326,7 +326,7 @@ class GroupCommit:
         if not group:
             return
         self._group, self._waiting = group, {}
-        self._group_asked, self._asked = self._asked, {}
+        self._group_waiters, self._waiters = self._waiters, {}
         self._syncing = True
         self._work = work = [stream.log.begin_sync() for stream in group]
         self._began = self.clock.seconds()
@@ -375,7 +375,7 @@ class GroupCommit:
     def _refuse(self) -> None:
         """Fail the commits that could not be written, of streams without an earlier commit."""
         for stream in [*self._refused]:
-            if stream in self._group or self._waiting.get(stream) or stream in self._asked:
+            if stream in self._group or self._waiting.get(stream) or stream in self._waiters:
                 # after a failure, the stream takes all that is left for durable
                 continue
             number = self._refused.pop(stream)
@@ -389,7 +389,7 @@ class GroupCommit:
         seconds = self.clock.seconds() - self._began
         self._syncing = False
         group, self._group, self._work = self._group, {}, ()
-        asked, self._group_asked = self._group_asked, {}
+        waiters, self._group_waiters = self._group_waiters, {}
         self.syncs.add(seconds if seconds > 0 else 0.0)
         if seconds >= NOTICEABLE:
             report_operation("sync of streams", seconds, streams=len(group))
@@ -409,9 +409,9 @@ class GroupCommit:
         for stream in failures:
             later = self._waiting.pop(stream, 0), self._refused.pop(stream, 0)
             group[stream] = max(group[stream], *later)
-            asked.setdefault(stream, []).extend(self._asked.pop(stream, ()))
+            waiters.setdefault(stream, []).extend(self._waiters.pop(stream, ()))
         if self._waiting:
-            if not self._interval or self._asked:
+            if not self._interval or self._waiters:
                 # start the next sync before the acknowledgements of this group are sent
                 self._sync()
             else:
@@ -425,7 +425,7 @@ class GroupCommit:
                 stream.commit_queue.fail(failures[stream], number)
             elif number:
                 stream.commit_queue.durable(number)
-            for done in asked.get(stream, ()):
+            for done in waiters.get(stream, ()):
                 done.errback(failures[stream]) if stream in failures else done.callback(None)
         if self._refused:
             self._refuse()
