@@ -367,6 +367,9 @@ class FramedDisk(Disk):
         if found is None:
             data = self.inner.read(descriptor, end - start, start)
             return len(data) < end - start or may_be_torn(data, start, is_last=is_last)
+        if start >= found.size:
+            # not even one frame of it has arrived
+            return True
         first, last = found.find(start, min(end, found.size))
         parts = self._contents(descriptor, found, first, last)
         damaged = [number for number, (_, part) in enumerate(parts, first) if part is None]
