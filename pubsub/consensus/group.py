@@ -2,6 +2,8 @@
 
 The engine's events only change fields here. The machine is called afterwards, from ``attend``, so
 it may call any method of the group, and each of those only queues work for the next turn.
+
+This is one file because each call to the machine depends on the role, the log and the reads.
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ import pytest
 from twisted.internet.protocol import connectionDone
 from twisted.internet.testing import StringTransport
 
+from pubsub.jetstream import service_writer
 from pubsub.mqtt.clients import store_channel, subscriptions
 from pubsub.mqtt.clients.protocol import MqttProtocol
 from pubsub.mqtt.clients.store_channel import StoreChannel
@@ -114,7 +115,7 @@ def retained_messages(server: Server) -> None:
 
 def a_backlog(server: Server) -> None:
     # the compiled loops take the same runs, but make no calls that could be counted
-    server.cluster.patch.setattr(queues, "is_compiled_store", lambda store: False)
+    server.cluster.patch.setattr(service_writer, "is_compiled_store", lambda store: False)
     server.client("a", 0, "#").send(0xE0, b"")
     server.fill(2, 7000)
     server.wait(Client(server, "a", 0), PUBLISH, 7000, timed=True)

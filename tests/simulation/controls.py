@@ -21,7 +21,8 @@ from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import server_of
 from pubsub.consensus.peers import RaftPeer
 from pubsub.jetstream.replicas.leadership import Leadership
-from pubsub.jetstream.store.files.held import HeldWrites
+from pubsub.jetstream.store.commit_queue import Commit
+from pubsub.jetstream.store.files.committers import ReplicaCommitter
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.store_interfaces import StoreFailed
 
@@ -109,13 +110,16 @@ def propose_during_a_change_of_members(simulation: Simulation) -> None:
 
 
 def write_before_the_commit(simulation: Simulation) -> None:
-    hooks = only(simulation, "isolation")
-    hooks.after(HeldWrites, "hold", lambda held: held.release(held.commit, None))
+    def write(committer: ReplicaCommitter, commit: Commit) -> None:
+        committer.release(commit)
+        committer.flush()
+
+    only(simulation, "isolation").after(ReplicaCommitter, "commit", write)
 
 
 def answer_an_unknown_outcome_with_an_error(simulation: Simulation) -> None:
     def refuse(commits: Commits) -> None:
-        for failed in [each for group in commits._under_way for call, each in group if call]:
+        for failed in [each for group in commits._under_way() for call, each in group if call]:
             failed(StoreFailed("the leadership has ended"))
 
     hooks = only(simulation, "deafness")

@@ -113,7 +113,7 @@ class Leadership:
     def _confirm(self, done: Callable[[], object]) -> None:
         if done in self._unconfirmed and self.group is not None:
             again = partial(self.account.clock.callLater, _RETRY, self._confirm, done)
-            self.group.read().addCallbacks(lambda _: self._confirmed(done), lambda _: again())
+            self.group.confirm(partial(self._confirmed, done), again)
 
     def _confirmed(self, done: Callable[[], object]) -> None:
         if done in self._unconfirmed:
@@ -134,11 +134,6 @@ class Leadership:
         """An entry was committed, so waiting publishers may go on."""
         if self._congested is not None and not self.is_congested:
             self._go_on()
-
-    @property
-    def is_ending(self) -> bool:
-        """Whether the stream has left its account, or is leaving it."""
-        return self._is_ending
 
     def _end(self) -> bool:
         """Let no publisher wait any more; return whether this is the first call."""

@@ -1,7 +1,7 @@
 """One replica of one stream: the state machine of its group on this server.
 
-Theory of operation. A replica has one :class:`State`, and :meth:`Replica._update` moves it towards
-the one that the group, the account and the health of the store call for::
+Theory of operation. A replica has one :class:`ReplicaState`, and :meth:`Replica._update` moves it
+towards the one that the group, the account and the health of the store call for::
 
                  promote                    drain
     following ─────────────▶ leading ─────────────▶ draining
@@ -67,7 +67,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStore
 
-__all__ = ["NO_QUORUM", "Replica", "ReplicaSite", "State"]
+__all__ = ["NO_QUORUM", "Replica", "ReplicaSite", "ReplicaState"]
 
 #: Seconds without a leader after which a group has lost its quorum, as in nats-server.
 NO_QUORUM = 10.0
@@ -77,7 +77,7 @@ _RETRY = 1.0
 _FAREWELL = 1.0
 
 
-class State(Enum):
+class ReplicaState(Enum):
     """What a replica does with its store."""
 
     FOLLOWING = "following"
@@ -87,7 +87,7 @@ class State(Enum):
     ENDED = "ended"
 
 
-FOLLOWING, LEADING, DRAINING, REOPENING, ENDED = State
+FOLLOWING, LEADING, DRAINING, REOPENING, ENDED = ReplicaState
 #: the states that have a stream
 _RUNNING = (LEADING, DRAINING)
 
@@ -432,25 +432,19 @@ class Replica:
 
     # for the group (IStateMachine)
 
-    def apply(self, position: Position, bodies: Any) -> None:
+    def apply(self, position: Position, bodies: Sequence[bytes | memoryview]) -> None:
         """Apply committed entries, which end at a position."""
-        run = [bodies] if isinstance(bodies, bytes | memoryview) else bodies
-        for index, body in enumerate(run, position.index + 1 - len(run)):
-            if self.store is not None:
-                self._apply(position._replace(index=index), body)
-
-    def _apply(self, position: Position, body: bytes | memoryview) -> None:
         store = self.store
         if store is None:
             self._fail(f"it has got entry {position.index} without a store")
         if store is None or not self._verify():
             return
-        if body and self._proposed:
-            self._proposed -= 1
+        if self._proposed and bodies[0]:
+            self._proposed = max(self._proposed - len(bodies), 0)
             if not self._proposed and self.state not in _RUNNING:
                 self._later(0, self._update)
         try:
-            store.apply(position, body)
+            store.apply(position, *bodies)
         except Diverged as error:
             self._diverged = f"it differs from its leader at entry {position.index}: {error}"
             self._update()
@@ -630,7 +624,7 @@ class Replica:
                 self._fail(f"it has {'a stream' if runs else 'proposals'}, and does not lead")
         return not self._violation
 
-    def _may(self, transition: str, *origins: State) -> bool:
+    def _may(self, transition: str, *origins: ReplicaState) -> bool:
         """End the replica unless it is in one of these states; return whether it is."""
         if self.state in origins:
             return True

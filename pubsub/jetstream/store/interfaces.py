@@ -121,17 +121,14 @@ class IReplicatedStream(IStreamStore):
         proposes nothing, and succeeds with the one before it.
         """
 
-    def apply(position: Position, body: bytes | memoryview) -> None:
-        """Apply the next committed entry, whose body may be empty. On the leader, the commits in
-        it succeed. A follower does not sync. No error of the disk is raised.
+    def apply(position: Position, *bodies: bytes | memoryview) -> None:
+        """Apply the next committed entries, up to a position whose term and members all of them
+        have. A body may be empty. On the leader, the commits in them succeed. A follower writes all
+        of them or none, and does not sync. No error of the disk is raised.
 
-        :raises Diverged: also if the index is not the next one. Nothing of the entry is written.
-            Only ``follow``, ``close`` and ``destroy`` may be called after that.
+        :raises Diverged: also if the first index is not the next one. Nothing of the entries is
+            written. Only ``follow``, ``close`` and ``destroy`` may be called after that.
         """
-
-    def apply_run(position: Position, bodies: Sequence[bytes | memoryview]) -> None:
-        """The same for several entries, up to a position whose term and members all of them have.
-        A follower writes all of them or none."""
 
     def follow() -> Deferred[IReplicatedStream]:
         """Stop leading: commits under way fail with :class:`CommitAbandoned`, as on ``close``.

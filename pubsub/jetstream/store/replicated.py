@@ -161,11 +161,7 @@ class ReplicatedStream(IndexedStream):
 
     # entries
 
-    def apply(self, position: Position, body: bytes | memoryview) -> None:
-        """Apply the next committed entry."""
-        self.apply_run(position, (body,))
-
-    def apply_run(self, position: Position, bodies: Sequence[bytes | memoryview]) -> None:
+    def apply(self, position: Position, *bodies: bytes | memoryview) -> None:
         """Apply the next committed entries, up to a position whose term and members all have."""
         if self._divergence:
             raise Diverged(self._divergence)

@@ -3,6 +3,8 @@
 
 :mod:`pubsub.router.python.mqtt_delivery` has the table of the window's states, and
 :mod:`pubsub.router.mqtt_filters` the layout of a sid.
+
+This is one file because each packet is written and entered into the window in one step.
 """
 
 from collections import deque

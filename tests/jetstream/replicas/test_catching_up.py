@@ -55,6 +55,8 @@ def leave_behind(cluster: Cluster, **config: object) -> tuple[Machine, Machine, 
     publish(cluster, 1, 20)
     leader = cluster.leader_of()
     other, behind = cluster.others(leader)
+    # until then, the messages are only in its Raft log
+    cluster.advance(0.5)
     behind.crash()
     publish(cluster, 21, 120)
     assert len(cluster.client(leader).pull({"batch": 30})) == 30

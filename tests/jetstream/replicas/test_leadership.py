@@ -373,6 +373,8 @@ def test_a_leader_that_reads_a_damaged_message_lets_another_one_deliver_it(files
     for payload in (b"first", b"vulnerable", b"third"):
         files.client.publish("S.a", payload)
     old = files.leader()
+    # the segments follow the Raft log
+    files.cluster.advance(0.5)
     for path, file in old.disk.tree.items():
         if "/streams/" in path and file is not None and b"vulnerable" in file.data:
             file.data[file.data.index(b"vulnerable")] ^= 1

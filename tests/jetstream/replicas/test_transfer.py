@@ -453,6 +453,7 @@ def test_scrub_finds_damage_but_leaves_a_distant_archive_alone() -> None:
     assert len(home.disk.list("/archive")) > 3
     stream.append(world.time, b"s.a", b"", b"the last one")
     world.commit()
+    home.clock.advance(1)
     data = home.disk.file(stream.log.active.path).data
     data[data.index(b"the last one")] ^= 1
     reader = scrub.Scrub(home.clock, lambda: [world.sites[1]])

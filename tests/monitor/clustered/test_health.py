@@ -88,6 +88,8 @@ def test_lost_raft_log_shows_until_the_server_votes_again(cluster: Cluster) -> N
     machine.crash()
     for name in machine.disk.list("/store/pubsub/raft"):
         machine.disk.remove(f"/store/pubsub/raft/{name}")
+    # otherwise it may vote again before it is ready
+    cluster.links(machine, delay=0.05)
     machine.start()
     seen = errors_until_healthy(cluster, machine)
     log = clustered(machine).meta.log

@@ -18,7 +18,7 @@ def test_connect_is_parsed_in_the_old_versions() -> None:
         4, b"id", True, 60, b"u", b"\xff", will, {}
     )
     oldest = packets.parse_connect(b"\0\6MQIsdp\3\x80\0\0\0\1i")
-    assert oldest == (3, b"i", False, 0, None, None, None, {})
+    assert oldest == (3, b"i", False, 0, None, None, None, {}, False)
 
 
 def test_a_connect_of_another_length_is_malformed() -> None:

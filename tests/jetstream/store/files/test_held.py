@@ -154,7 +154,7 @@ def test_run_of_entries_ends_the_commits_in_all_of_them(group: Group) -> None:
         results.append(results_of(group.stream.commit()))
     bodies, last = [b"", *group.proposed[:2], b""], FIRST._replace(index=FIRST.index + 4)
     for member in group.members:
-        member.stream.apply_run(last, bodies)
+        member.stream.apply(last, *bodies)
     assert results == [[None], [None], []]
     for member in group.members:
         member.follow()
