@@ -42,10 +42,7 @@ def not_committed(cause: bytes, closes: bool) -> ClientFault:
     return MqttFault(Reason.UNSPECIFIED_ERROR, detail) if closes else NotCommitted(detail)
 
 
-def not_kept(copy: bytes, cause: bytes) -> ClientFault:
+def not_kept(cause: bytes) -> ClientFault:
     """A keeper refuses a message for good, and the client would repeat it without an answer."""
-    subject = copy.rpartition(b"\n")[2]
-    return ClientFault(
-        f"A message on {go_quote(subject[:256])} is acknowledged, but a stream refuses it for good:"
-        f" {go_quote(cause[:256])}"
-    )
+    detail = go_quote(cause[:256])
+    return ClientFault(f"A message is acknowledged, but a stream refuses it for good: {detail}")

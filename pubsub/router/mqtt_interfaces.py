@@ -12,15 +12,7 @@ if TYPE_CHECKING:
     from pubsub.wire.mqtt.reasons import Reason
     from pubsub.wire.mqtt.topics import Filter
 
-__all__ = [
-    "Grant",
-    "IMqttHandler",
-    "IMqttLink",
-    "IMqttRouter",
-    "IPendingAnswer",
-    "ITickets",
-    "MqttSettings",
-]
+__all__ = ["Grant", "IMqttHandler", "IMqttLink", "IMqttRouter", "ITickets", "MqttSettings"]
 
 
 class MqttSettings(NamedTuple):
@@ -69,27 +61,6 @@ class IMqttRouter(Interface):
         server or worker may use, such as ``$MQTT.JSA.<random>``."""
 
 
-class IPendingAnswer(Interface):
-    """A PUBACK or PUBREC that waits for keepers; :mod:`pubsub.router.mqtt_keepers` has their bits.
-
-    A *copy* is the headers and the payload for a keeper, CRLF, and the subject of the message. It
-    is only the subject if it must not be sent again, or if its link has too many bytes of copies.
-    """
-
-    owner = Attribute("IMqttLink")
-    number = Attribute("int: ascends with the messages")
-    keepers = Attribute("int: those that have not answered")
-    waiting = Attribute("int: the keepers whose copies have to be sent; assign to change")
-    failure = Attribute("bytes | None: why the message was not stored")
-    is_repeatable = Attribute("bool: whether a keeper may get it twice")
-
-    def copy(keeper: int) -> bytes | None:
-        """The copy; ``None`` if it is not due yet, or the keeper has answered without storing."""
-
-    def keep(keeper: int, copy: bytes | None) -> None:
-        """Replace the copy."""
-
-
 class ITickets(Interface):
     """Says who keeps the messages of an account's MQTT clients, and collects the answers.
 
@@ -109,25 +80,6 @@ class ITickets(Interface):
         "bytes: the JetStream domain whose answers count, since messages also reach the "
         'domains behind leaf node connections; b"" by default'
     )
-    absent = Attribute("int: the keepers that get no copies at present, as without a receiver")
-    stays_here = Attribute(
-        "Callable[[bytes], bool] | None: whether a message with this subject is not meant to reach "
-        "a keeper. Only called for a copy without a receiver, which then counts as answered."
-    )
-    may_wait = Attribute(
-        "Callable[[IMqttLink, int, bytes], bool] | None: called with the keeper and any other such "
-        "copy. With True the link waits, and the callee sends it later; else the message fails."
-    )
-    refused = Attribute("Callable[[], object] | None: a keeper has refused a message for good")
-
-    def pending() -> list[IPendingAnswer]:
-        """The answers that wait for keepers, the oldest first."""
-
-    def ticket(answer: IPendingAnswer, keeper: int) -> bytes:
-        """The reply subject for one of ``answer.keepers``."""
-
-    def fail(answer: IPendingAnswer, cause: bytes) -> None:
-        """Wait for no more keepers of a message. Call ``IMqttLink.set_waiting`` afterwards."""
 
     def set_streams(listens: Callable[[bytes], bool] | None) -> None:
         """Set the test for whether a stream stores and acknowledges the messages on a subject;
@@ -156,13 +108,6 @@ class IMqttLink(Interface):
     wants_room = Attribute(
         "bool: set it for one call of IMqttHandler.acknowledged when acknowledgements leave room"
     )
-    has_ended = Attribute("bool: whether it writes no more answers")
-
-    def answers() -> list[IPendingAnswer]:
-        """Those that were not written yet, in their order."""
-
-    def set_waiting(on: bool) -> None:
-        """Say whether copies wait, which pauses the input; and write the answers that are due."""
 
     def start(settings: MqttSettings, tickets: ITickets) -> None:
         """Accept messages, after CONNACK. Until then, the handler gets all packets."""

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["REPEATED", "RETAINED", "SESSIONS", "STREAM", "is_final"]
+__all__ = ["RETAINED", "SESSIONS", "STREAM", "is_final"]
 
 #: The keepers, as bits. A ticket ends with the number of its answer, and one of these digits.
 STREAM, RETAINED, SESSIONS = 1, 2, 4
-#: Follows the ticket of a message that is published again. MQTT subscribers do not get it.
-REPEATED = b"-"
 
 _TOO_LONG = re.compile(rb'"description":"(?:subject too long|message too large)"')
 #: These have the code of an invalid message, too: a full account, and a hook with an exception.

@@ -12,6 +12,7 @@ from pubsub.monitor.metrics.mqtt import MQTT
 from pubsub.testing.interfaces import ServerFactory
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import CONNACK, PUBACK, SUBACK, LastWill, sized, text
+from tests.patience import wait_for
 
 
 @pytest.mark.parametrize("router", ["auto", "python"])
@@ -226,3 +227,42 @@ def test_input_that_arrives_while_a_client_waits_is_not_lost(site: Site) -> None
         device.offer("t", bytes(100_000), 0)
         device.socket.shutdown(socket.SHUT_WR)
         assert watcher.payloads(1) == [bytes(100_000)]
+
+
+@pytest.mark.parametrize("is_bridge", [True, False])
+def test_a_bridge_gets_no_echo_and_keeps_retain(site: Site, is_bridge: bool) -> None:
+    device = site.device("bridge", 4 | is_bridge << 7)
+    device.subscribe("t")
+    device.publish("t", b"own")
+    site.device().publish("t", b"other", retain=True)
+    expected = [(b"other", True)] if is_bridge else [(b"own", False), (b"other", False)]
+    messages = [device.receive() for _ in expected]
+    assert [(each.payload, each.retain) for each in messages] == expected
+    assert device.unread() == 0
+
+
+def test_the_packets_of_a_device_that_closes_at_once_count(site: Site) -> None:
+    """Its socket answers the first SUBACK with a reset, while the other packets wait."""
+    watcher = site.device()
+    watcher.subscribe("s/#", options=0)
+    packets = [(0x82, b"\x00%c" % n + text(f"cmd/{n}") + b"\x01") for n in (1, 2, 3)]
+    packets += [(0x30, text("s/t") + b"reading"), (0xE0, b"")]
+    for number in range(5):
+        device = site.session(f"d{number}", will=LastWill("s/status"))
+        device.socket.sendall(b"".join(bytes([first]) + sized(body) for first, body in packets))
+        device.close()
+        assert watcher.payloads(1) == [b"reading"]
+    assert watcher.unread() == 0
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+def test_what_a_stream_refuses_for_good_is_acknowledged_in_version_3(site: Site, qos: int) -> None:
+    config = {"name": "S", "subjects": ["t"], "max_msg_size": 400}
+    assert "error" not in site.nats().request("$JS.API.STREAM.CREATE.S", config)
+    sender, receiver = site.session("sender"), site.session("receiver")
+    receiver.subscribe("t")
+    payloads = [bytes(500), b"fits"]
+    assert [sender.publish("t", each, qos) for each in payloads] == [0, 0]
+    assert (receiver.payloads(2), receiver.unread()) == (payloads, 0)
+    assert site.nats().request("$JS.API.STREAM.INFO.S")["state"]["messages"] == 1
+    wait_for(lambda: "exceeds maximum" in site.server.log, "the line")

@@ -15,7 +15,7 @@ from zope.interface.verify import verifyObject
 from pubsub.errors import MaximumPayloadViolation, SlowConsumer
 from pubsub.interfaces import IRouterBackend, ResponsePermission, RouterSettings
 from pubsub.router.mqtt_filters import MAX_SHAPES
-from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, IPendingAnswer, ITickets
+from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, ITickets
 from pubsub.wire.mqtt.headers import parse_reply
 from pubsub.wire.mqtt.reasons import NotCommitted
 from pubsub.wire.mqtt.topics import parse_filter
@@ -367,15 +367,11 @@ def test_mqtt_3_gets_an_acknowledgement_only_for_a_final_refusal(
     fleet: Fleet, qos: int, keeper: int, refusal: bytes, is_final: bool
 ) -> None:
     fleet.keep()
-    counted: list[int] = []
-    fleet.tickets.refused = lambda: counted.append(1)
     device = fleet.device(session=b"name")
     device.say(publish(b"s/a", flags=qos << 1 | 1))
-    assert verifyObject(IPendingAnswer, *fleet.tickets.pending())
     for place, _ in enumerate(fleet.kept):
         fleet.answer(place, *[refusal] * (place == keeper))
     assert fleet.output(device.name) == ack(0x30 + 16 * qos) * is_final
-    assert len(counted) == is_final
 
 
 def test_a_session_holds_a_packet_id_only_after_the_stream_has_the_message(fleet: Fleet) -> None:

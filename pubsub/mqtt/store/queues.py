@@ -432,20 +432,6 @@ class Queues:
                 self._hand_over(group, attachment, seq, message)
         self.ready[group] = None
 
-    def give(self, group: Group, attachment: Attachment, seq: int) -> bool:
-        """Give an unsettled message that no member has to this one; False if it is unreadable."""
-        try:
-            message = self._cache.get(seq) or self._load(seq)
-        except _Unreadable:
-            return False
-        group.unsettled.discard(seq)
-        self._records.moved[group] = None
-        if message is None:
-            self.release(seq)
-        else:
-            self._hand_over(group, attachment, seq, message)
-        return True
-
     def _hand_over(self, group: Group, attachment: Attachment, seq: int, message: _Message) -> None:
         records, session = self._records, attachment.session
         options, identifier, _ = session.filters[group.key]

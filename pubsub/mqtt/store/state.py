@@ -195,10 +195,6 @@ class ClientServer:
         self.name = subject.rpartition(b".")[0]
         #: the numbers of the last lists of operations, and the seconds since one was received
         self.received = self.sent = self.silence = 0
-        #: that of its channel, and what it was told last in ``counts``
-        self.version, self.counts = 0, (0, 0, 0)
-        #: It is in this process, and no other server can take over the stream.
-        self.ends_with_store = False
         self.attachments: dict[int, Attachment] = {}
         #: those of ``Nearby``, which still count after the server has ended the channel
         self.lists: dict[int, list[Operation]] = {}

@@ -20,10 +20,6 @@ cdef class NativeTickets:
     cdef public bytes sessions
     cdef public bytes retained
     cdef public bytes domain
-    cdef public int absent
-    cdef public object stays_here
-    cdef public object may_wait
-    cdef public object refused
     cdef Decisions streams
     # part of ``router``
     cdef Account* account
@@ -44,7 +40,6 @@ cdef class MqttPublisher(MqttOutput):
     # None while it is empty
     cdef object ring
     cdef bint is_congested
-    cdef bint is_waiting
     # after a fault that closes the connection
     cdef bint has_failed
     # the ids of messages with QoS 2 until their PUBCOMP; how many an earlier connection left

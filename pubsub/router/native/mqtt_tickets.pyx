@@ -1,24 +1,22 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Messages from an MQTT client: their copies, and the answers that wait for commits.
 
-:mod:`pubsub.router.python.mqtt_tickets` has the theory of operation. This is one file because
-it is the twin of that one.
+:mod:`pubsub.router.python.mqtt_tickets` has the theory of operation.
 """
 
 from collections import deque
 from itertools import islice
 
 cimport cython
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint64_t
-from libc.string cimport memchr, memcmp, memcpy
+from libc.string cimport memchr, memcmp
 
 from zope.interface import classImplements
 
 from pubsub.errors import MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IPendingAnswer, ITickets
+from pubsub.router.mqtt_interfaces import ITickets
 from pubsub.router.mqtt_keepers import is_final
 from pubsub.wire.mqtt.headers import retained_headers, with_message_id
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -52,8 +50,6 @@ cdef enum:
     COPYING = 8
     # What the headers of a copy add at most, besides the texts that they repeat.
     ADDED = 48
-    # A copy that was sent is kept if a ring full of such ones has at most so many bytes.
-    KEPT = 8388608
 
 # pubsub.wire.mqtt.reasons
 cdef enum:
@@ -73,43 +69,21 @@ cdef struct Sized:
 cdef class Answer:
     """A PUBACK, PUBREC or PUBCOMP in the ring."""
 
-    cdef readonly MqttPublisher owner
+    cdef MqttPublisher owner
     cdef int kind
     cdef int packet_id
     cdef int reason
     # the keepers that have not answered
-    cdef readonly int keepers
-    cdef readonly int64_t number
+    cdef int keepers
+    cdef int64_t number
     # why the message was not stored
-    cdef readonly bytes failure
+    cdef bytes failure
     # whether a keeper may have committed the packet id or the running number
     cdef bint is_held
+    # whether a stream may have the message
+    cdef bint is_in_stream
     # for the log, if it is acknowledged although a keeper has refused it
     cdef object refusal
-    cdef public int waiting
-    cdef bytes for_stream
-    cdef bytes for_retained
-    cdef bytes for_sessions
-
-    @property
-    def is_repeatable(self):
-        return self.kind == PUBACK or self.is_held
-
-    def copy(self, int keeper):
-        if keeper == STREAM:
-            return self.for_stream
-        return self.for_retained if keeper == RETAINED else self.for_sessions
-
-    cpdef keep(self, int keeper, bytes copy):
-        if keeper == STREAM:
-            self.for_stream = copy
-        elif keeper == RETAINED:
-            self.for_retained = copy
-        else:
-            self.for_sessions = copy
-
-
-classImplements(Answer, IPendingAnswer)
 
 
 cdef class NativeTickets:
@@ -129,15 +103,6 @@ cdef class NativeTickets:
         if listens is not None:
             self.streams = Decisions(listens, False)
             self.streams.key = self.account.core.hash_key
-
-    def pending(self):
-        return list(self.open.values())
-
-    def ticket(self, Answer answer not None, int keeper):
-        return b"%b%d%d" % (self.prefix, answer.number, keeper)
-
-    def fail(self, Answer answer not None, bytes cause not None):
-        fail(answer, cause)
 
     def batch_received(self, MessageBatch batch not None):
         cdef dict owners = {}
@@ -188,18 +153,6 @@ cdef class MqttPublisher(MqttOutput):
     def complete(self, int packet_id):
         complete(self, packet_id)
 
-    @property
-    def has_ended(self):
-        return bool(self.has_failed or self.conn.closed)
-
-    def answers(self):
-        return [self.ring] if type(self.ring) is Answer else list(self.ring or ())
-
-    def set_waiting(self, bint on):
-        self.is_waiting = on
-        advance(self)
-        report(self)
-
 
 # --- tickets ----------------------------------------------------------------------------
 
@@ -229,12 +182,7 @@ cdef Answer keeper_answered(NativeTickets tickets, Span subject, Span text):
     """Process a message on a ticket. NATS services see tickets, too, and may send anything."""
     cdef int64_t number = 0
     cdef size_t i
-    if take(&subject, len(tickets.prefix)).data == NULL:
-        return None
-    # ``REPEATED``
-    if subject.size and subject.data[subject.size - 1] == c'-':
-        subject.size -= 1
-    if subject.size > 18:
+    if take(&subject, len(tickets.prefix)).data == NULL or subject.size > 18:
         return None
     for i in range(subject.size):
         if not c'0' <= subject.data[i] <= c'9':
@@ -251,69 +199,37 @@ cdef Answer keeper_answered(NativeTickets tickets, Span subject, Span text):
     ):
         return None
     if starts_with(text.data, <int>text.size, b'{"error":', 9):
-        refuse(tickets, answer, keeper, text.data[:text.size])
+        refuse(answer, key, keeper, text.data[:text.size])
     elif starts_with(text.data, <int>text.size, b'{"stream":', 10):
-        is_stored = memcmp(text.data + text.size - 8, b'"seq":0}', 8) != 0
-        if keeper == SESSIONS and is_stored:
+        if keeper == SESSIONS and memcmp(text.data + text.size - 8, b'"seq":0}', 8) != 0:
             answer.reason = 0
-        settle(answer, key, keeper, is_stored)
+        settle(answer, key, keeper)
     return answer
 
 
-cdef int settle(Answer answer, object number, int keeper, bint is_stored) except -1:
-    if not is_stored:
-        answer.keep(keeper, None)
+cdef int settle(Answer answer, object key, int keeper) except -1:
     answer.keepers &= ~keeper
     if not answer.keepers:
-        answer.owner.tickets.open.pop(number, None)
+        del answer.owner.tickets.open[key]
     return 0
 
 
-cdef int refuse(NativeTickets tickets, Answer answer, int keeper, bytes cause) except -1:
+cdef int refuse(Answer answer, object key, int keeper, bytes cause) except -1:
     cdef bint for_good = is_final(keeper, cause)
     cdef bint has_codes = answer.owner.version == 5
-    cdef bint is_first = keeper == STREAM or (keeper == RETAINED and answer.for_stream is None)
+    if keeper == STREAM:
+        answer.is_in_stream = False
+    cdef bint is_first = keeper != SESSIONS and not answer.is_in_stream
     if answer.is_held and has_codes and is_first and (
         for_good or cause.startswith(b'{"code":400', 9)
     ):
         # No keeper has the number. The input has paused, so it is still the last one.
         answer.is_held = False
         answer.owner.number -= 1
-    if for_good and tickets.refused is not None:
-        tickets.refused()
     if for_good and (answer.is_held or not has_codes):
-        answer.refusal = not_kept(answer.copy(keeper) or b"", cause)
-        return settle(answer, answer.number, keeper, False)
+        answer.refusal = not_kept(cause)
+        return settle(answer, key, keeper)
     return fail(answer, cause)
-
-
-cdef bytes copy_of(Span data, Span subject):
-    """A copy as ``IPendingAnswer`` has it. ``data`` ends with CRLF."""
-    cdef bytes copy = PyBytes_FromStringAndSize(NULL, data.size + subject.size)
-    memcpy(PyBytes_AS_STRING(copy), data.data, data.size)
-    memcpy(PyBytes_AS_STRING(copy) + data.size, subject.data, subject.size)
-    return copy
-
-
-cdef int sent(Answer answer, int keeper, Span subject, Span data, bint is_sent) except -1:
-    """Keep a copy, and decide about one that has had no receiver."""
-    cdef NativeTickets tickets = answer.owner.tickets
-    cdef bint is_kept = (answer.kind == PUBACK or answer.is_held) and (
-        <uint64_t>(data.size + subject.size) * ring_size(answer.owner) <= KEPT
-    )
-    if is_sent and not is_kept:
-        data.size = 0
-    cdef bytes copy = copy_of(data, subject)
-    answer.keep(keeper, copy)
-    if is_sent:
-        return 0
-    if tickets.stays_here is not None and tickets.stays_here(copy[data.size:]):
-        return settle(answer, answer.number, keeper, False)
-    if tickets.may_wait is None or not tickets.may_wait(answer.owner, keeper, copy):
-        return fail(answer, b"JetStream is not available")
-    answer.waiting |= keeper
-    answer.owner.is_waiting = True
-    return 0
 
 
 cdef int fail(Answer answer, bytes cause) except -1:
@@ -444,7 +360,9 @@ cdef int distribute(
         client.number += 1
         answer.is_held = len(client.session) > 0
     if keepers & STREAM:
-        route_with_ticket(client, answer, sized, h)
+        answer.is_in_stream = True
+        if not route_with_ticket(client, answer, sized, h):
+            fail(answer, b"JetStream is not available")
     elif not route(client.conn, &sized.m, h) and answer.kind == PUBACK:
         answer.reason = NO_MATCHING_SUBSCRIBERS
     if keepers & RETAINED and answer.failure is None:
@@ -462,13 +380,11 @@ cdef int route_with_ticket(MqttPublisher client, Answer answer, Sized* sized, ui
         own = with_message_id(m.payload[:m.hdr], client.session, answer.packet_id, client.number)
         data = own + m.payload[m.hdr:m.size + 2]
         set_data(sized, data, len(own), m.size - m.hdr)
-    cdef Span subject = span(m.subject, m.slen)
-    cdef Span whole = span(m.payload, m.size + 2)
     open_buffer(&ticket)
     try:
         put_ticket(&ticket, answer, STREAM)
         m.reply, m.rlen = ticket.data, <int>ticket.size
-        return sent(answer, STREAM, subject, whole, route(client.conn, m, h) > 0)
+        return route(client.conn, m, h)
     finally:
         close_buffer(&ticket)
 
@@ -495,12 +411,9 @@ cdef int publish_copy(
     copy.reply = span(out.data + reply_at, out.size - reply_at)
     fill(&sized, NULL, &copy)
     spend(tickets.account.core, COPYING)
-    cdef bint is_sent = False
-    if prefix and (answer is None or not (answer.owner.is_waiting or tickets.absent & keeper)):
-        is_sent = publish_as_server(tickets.account.core, tickets.account, &sized.m) != 0
-    if answer is None:
+    if prefix and publish_as_server(tickets.account.core, tickets.account, &sized.m):
         return 0
-    return sent(answer, keeper, subject, span(out.data, subject_at), is_sent)
+    return 0 if answer is None else fail(answer, b"JetStream is not available")
 
 
 cdef int put_retained_headers(Buffer* out, Incoming* message) except -1:
@@ -628,9 +541,7 @@ cdef int advance(MqttPublisher client) except -1:
             client.ring = None
         write_answer(client, answer)
     cdef int most = client.receive_maximum // 2 if client.is_congested else client.receive_maximum
-    cdef bint congested = (
-        client.is_waiting or client.last_copy is not None or ring_size(client) > most
-    )
+    cdef bint congested = client.last_copy is not None or ring_size(client) > most
     if congested != client.is_congested and not client.conn.closed:
         client.is_congested = congested
         client.handler.congested(congested)

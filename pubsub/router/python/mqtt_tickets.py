@@ -14,25 +14,24 @@ same one. By that, a stream knows a duplicate, and the store a copy that is late
 one. So a failure ends the connection, unless the stream can never have stored the message.
 
 A client that can get no reason code repeats a failed message on each connection. So a keeper that
-refuses it *for good* counts as answered, and that is logged. The ring keeps the copies for a keeper
-that changes its leader: see :mod:`pubsub.mqtt.clients.waiting_copies`.
+refuses it *for good* counts as answered, and that is logged.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, cast
 
 from zope.interface import implementer
 
 from pubsub.errors import ClientFault, MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IMqttHandler, IPendingAnswer, ITickets
-from pubsub.router.mqtt_keepers import REPEATED, RETAINED, SESSIONS, STREAM, is_final
+from pubsub.router.mqtt_interfaces import IMqttHandler, ITickets
+from pubsub.router.mqtt_keepers import RETAINED, SESSIONS, STREAM, is_final
 from pubsub.router.python.message import Message
 from pubsub.router.python.mqtt_delivery import MqttOutput
 from pubsub.router.python.permissions import Decisions
@@ -51,13 +50,10 @@ __all__ = ["MqttPublisher", "PythonTickets"]
 _EXPIRED_AT_ONCE = 64
 #: What the headers of a copy add at most, besides the texts that they repeat.
 _ADDED = 48
-#: A copy that was sent is kept if a ring full of such ones has at most so many bytes.
-_KEPT = 8 * 1024 * 1024
 #: The answer of a stream that has certainly not stored the message.
 _INVALID = b'{"error":{"code":400'
 
 
-@implementer(IPendingAnswer)
 @dataclass(slots=True)
 class _Answer:
     """A PUBACK, PUBREC or PUBCOMP in the ring."""
@@ -73,20 +69,10 @@ class _Answer:
     failure: bytes = b""
     #: whether a keeper may have committed the packet id or the running number
     is_held: bool = False
+    #: whether a stream may have the message
+    is_in_stream: bool = False
     #: for the log, if it is acknowledged although a keeper has refused it
     refusal: ClientFault | None = None
-    waiting: int = 0
-    copies: dict[int, bytes | None] = field(default_factory=dict)
-
-    @property
-    def is_repeatable(self) -> bool:
-        return self.kind == PUBACK or self.is_held
-
-    def copy(self, keeper: int) -> bytes | None:
-        return self.copies.get(keeper)
-
-    def keep(self, keeper: int, copy: bytes | None) -> None:
-        self.copies[keeper] = copy
 
 
 @implementer(ITickets)
@@ -96,10 +82,6 @@ class PythonTickets:
     def __init__(self, router: IRouter, account: str, prefix: bytes) -> None:
         self.sessions = self.retained = self.domain = b""
         self.streams: Decisions | None = None
-        self.absent = 0
-        self.stays_here: Callable[[bytes], bool] | None = None
-        self.may_wait: Callable[[MqttPublisher, int, bytes], bool] | None = None
-        self.refused: Callable[[], object] | None = None
         self._router = router
         self._account = account
         self._prefix = prefix + b"."
@@ -113,11 +95,7 @@ class PythonTickets:
         """Set the test for whether a stream stores the messages on a subject."""
         self.streams = None if listens is None else Decisions(listens)
 
-    def pending(self) -> list[IPendingAnswer]:
-        """The answers that wait for keepers, the oldest first."""
-        return [*self._open.values()]
-
-    def ticket(self, answer: Any, keeper: int) -> bytes:
+    def ticket(self, answer: _Answer, keeper: int) -> bytes:
         """The reply subject for one of ``answer.keepers``."""
         if not answer.number:
             answer.number = self._last = self._last + 1
@@ -130,35 +108,17 @@ class PythonTickets:
         """Publish the copy for a keeper."""
         reply = b"" if answer is None else self.ticket(answer, keeper)
         prefix = self.retained if keeper == RETAINED else self.sessions
-        is_behind = answer is not None and (answer.owner.is_waiting or self.absent & keeper)
-        is_sent = bool(prefix and not is_behind) and self._router.publish(
+        is_sent = prefix and self._router.publish(
             self._account, prefix + subject, reply, headers, payload
         )
-        if answer is not None:
-            self.sent(answer, keeper, subject, headers + payload, bool(is_sent))
-
-    def sent(
-        self, answer: _Answer, keeper: int, subject: bytes, data: bytes, is_sent: bool
-    ) -> None:
-        """Keep a copy, and decide about one that has had no receiver."""
-        owner, copy = answer.owner, b"%b\r\n%b" % (data, subject)
-        is_kept = answer.is_repeatable and len(copy) * len(owner._ring) <= _KEPT
-        answer.keep(keeper, copy if is_kept or not is_sent else subject)
-        if is_sent:
-            return
-        if self.stays_here is not None and self.stays_here(subject):
-            self._settle(answer, keeper, is_stored=False)
-        elif self.may_wait is not None and self.may_wait(owner, keeper, copy):
-            answer.waiting |= keeper
-            owner.is_waiting = True
-        else:
+        if answer is not None and not is_sent:
             self.fail(answer, b"JetStream is not available")
 
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process the answers of keepers. NATS services see tickets, too, and may send others."""
         owners: dict[MqttPublisher, None] = {}
         for _, subject, _, _, payload in messages:
-            digits = subject[len(self._prefix) :].removesuffix(REPEATED)
+            digits = subject[len(self._prefix) :]
             number, keeper = divmod(int(digits) if digits.isdigit() and len(digits) < 19 else 0, 10)
             answer = self._open.get(number)
             if answer is None or keeper & (keeper - 1) or not answer.keepers & keeper:
@@ -170,38 +130,35 @@ class PythonTickets:
             if payload.startswith(b'{"error":'):
                 self._refuse(answer, keeper, payload)
             elif payload.startswith(b'{"stream":'):
-                is_stored = not payload.endswith(b'"seq":0}')
-                if keeper == SESSIONS and is_stored:
+                if keeper == SESSIONS and not payload.endswith(b'"seq":0}'):
                     answer.reason = Reason.SUCCESS
-                self._settle(answer, keeper, is_stored=is_stored)
+                self._settle(answer, keeper)
             owners[answer.owner] = None
         for owner in owners:
             owner.keepers_answered()
 
-    def _settle(self, answer: _Answer, keeper: int, *, is_stored: bool) -> None:
-        if not is_stored:
-            answer.keep(keeper, None)
+    def _settle(self, answer: _Answer, keeper: int) -> None:
         answer.keepers &= ~keeper
         if not answer.keepers:
-            self._open.pop(answer.number, None)
+            del self._open[answer.number]
 
     def _refuse(self, answer: _Answer, keeper: int, cause: bytes) -> None:
         owner, for_good = answer.owner, is_final(keeper, cause)
         has_codes = owner.settings.version == 5
-        is_first = keeper == STREAM or (keeper == RETAINED and answer.copy(STREAM) is None)
+        if keeper == STREAM:
+            answer.is_in_stream = False
+        is_first = keeper != SESSIONS and not answer.is_in_stream
         if answer.is_held and has_codes and is_first and (for_good or cause.startswith(_INVALID)):
             # No keeper has the number. The input has paused, so it is still the last one.
             answer.is_held = False
             owner._number -= 1
-        if for_good and self.refused is not None:
-            self.refused()
         if for_good and (answer.is_held or not has_codes):
-            answer.refusal = not_kept(answer.copy(keeper) or b"", cause)
-            self._settle(answer, keeper, is_stored=False)
+            answer.refusal = not_kept(cause)
+            self._settle(answer, keeper)
         else:
             self.fail(answer, cause)
 
-    def fail(self, answer: Any, cause: bytes) -> None:
+    def fail(self, answer: _Answer, cause: bytes) -> None:
         """Wait for no more keepers of a message."""
         self._open.pop(answer.number, None)
         answer.keepers, answer.reason, answer.failure = 0, Reason.UNSPECIFIED_ERROR, cause
@@ -232,7 +189,7 @@ class MqttPublisher(MqttOutput):
     def __init__(self, link: PythonLink, handler: IMqttHandler) -> None:
         super().__init__(link, handler)
         self._ring: deque[_Answer] = deque()
-        self._is_congested = self.is_waiting = False
+        self._is_congested = False
         #: after a fault that closes the connection
         self._has_failed = False
         #: the ids of messages with QoS 2 until their PUBCOMP; how many an earlier connection left
@@ -253,20 +210,6 @@ class MqttPublisher(MqttOutput):
         """Write PUBCOMP, and forget the id."""
         self._received.discard(packet_id)
         self._acknowledge(PUBCOMP, packet_id)
-
-    @property
-    def has_ended(self) -> bool:
-        """Whether it writes no more answers."""
-        return self._has_failed or self.link.closed
-
-    def answers(self) -> list[IPendingAnswer]:
-        """Those that were not written yet, in their order."""
-        return [*self._ring]
-
-    def set_waiting(self, on: bool) -> None:
-        """Say whether copies wait, and write the answers that are due."""
-        self.is_waiting = on
-        self.keepers_answered()
 
     def _publish(self, flags: int, packet_id: int, message: Message, data: bytes) -> None:
         """Process a valid PUBLISH; ``data`` is its headers and payload."""
@@ -318,16 +261,16 @@ class MqttPublisher(MqttOutput):
             self._number += 1
         answer.is_held = is_held = qos == 2 and bool(session)
         if keepers & STREAM:
-            own = headers
+            own, answer.is_in_stream = headers, True
             if is_held:
                 own = with_message_id(headers, session, answer.packet_id, self._number)
             message = Message.of(subject, tickets.ticket(answer, STREAM), own, payload)
             data = own + payload
-        is_sent = bool(publish_admitted(self.link, message, data, True))
-        if keepers & STREAM:
-            tickets.sent(answer, STREAM, subject, data, is_sent)
-        elif qos == 1 and not is_sent:
-            answer.reason = Reason.NO_MATCHING_SUBSCRIBERS
+        if not publish_admitted(self.link, message, data, True):
+            if keepers & STREAM:
+                tickets.fail(answer, b"JetStream is not available")
+            elif qos == 1:
+                answer.reason = Reason.NO_MATCHING_SUBSCRIBERS
         if keepers & RETAINED and not answer.failure:
             own = retained_headers(headers, subject, not payload)
             waiting = answer if qos else None
@@ -362,14 +305,14 @@ class MqttPublisher(MqttOutput):
             self._answer(ring.popleft())
         most = self.settings.receive_maximum
         is_full = len(ring) > most // 2 if self._is_congested else len(ring) > most
-        congested = is_full or self.is_waiting or self._last_copy is not None
+        congested = is_full or self._last_copy is not None
         if congested != self._is_congested and not self.link.closed:
             self._is_congested = congested
             self.handler.congested(congested)
 
     def _answer(self, answer: _Answer) -> None:
         packet_id, reason = answer.packet_id, answer.reason
-        if self.has_ended:
+        if self._has_failed or self.link.closed:
             return
         if answer.kind == PUBCOMP:
             if self.settings.session and packet_id in self._received:
