@@ -310,7 +310,7 @@ class HostedStream:
 
     def _subscribe(self, consumer: Consumer) -> None:
         pulls = f"$JS.API.CONSUMER.MSG.NEXT.{self.stream.name}.{consumer.name}".encode()
-        sids = [self._inbox.subscribe(pulls, partial(self._pull, consumer))]
+        sids = [self._inbox.subscribe_pulls(pulls, partial(self._pull, consumer))]
         self._sids[consumer.name] = sids + self._subscribe_answers(consumer, is_long=True)
         self._short_sids[consumer.name] = self._subscribe_answers(consumer, is_long=False)
         self.namesakes_changed(consumer.name)
@@ -349,12 +349,15 @@ class HostedStream:
                 prefix=consumer.answers.ack.decode(),
             )
 
-    def _pull(self, consumer: Consumer, message: InternalMessage) -> None:
+    def _pull(self, consumer: Consumer, message: InternalMessage, is_followed: bool) -> bool:
         level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None
         if not level or read_number(level) <= API_LEVEL:
-            consumer.pull_requested(message.reply, message.payload, message.headers)
-        elif message.reply:
+            return consumer.pull_requested(
+                message.reply, message.payload, message.headers, is_followed=is_followed
+            )
+        if message.reply:
             self._client.publish(message.reply, b"", headers=status(412, "Required Api Level"))
+        return False
 
     def follow_purge(self, subject: str) -> Steps[None]:
         """Move the consumers past the messages that a purge has removed, in steps.

@@ -220,7 +220,7 @@ def _list(request: ApiRequest) -> Steps[EncodedAnswer]:
 
 def _count(consumer: Consumer) -> Steps[None]:
     """Let a consumer count all messages that it can deliver."""
-    while not consumer.added():
+    while not (consumer.sender.is_current or consumer.added()):
         yield
 
 

@@ -133,6 +133,8 @@ class Consumer:
         self._last_acked = 0
         self._activity = StoredActivity(stream, name, None)
         self._closed = False
+        #: the configuration that :meth:`info` has encoded last
+        self._shown: tuple[ConsumerConfig | None, dict[str, Any]] = None, {}
         #: whether the end of the pause has to be announced
         self._was_paused = self.sender.is_paused
         self._timer: IDelayedCall | None = None
@@ -298,6 +300,8 @@ class Consumer:
 
     def _apply(self, delivery: Delivery, ack: Ack, reply: bytes, headers: bytes) -> None:
         """Apply an acknowledgement, and confirm it."""
+        # the policy "all" may have made room in earlier steps
+        was_waiting = self.sender.waits_for_acks or self.config.ack_policy != ACK_EXPLICIT
         self._act(delivery, ack, reply)
         if ack.kind == AckKind.NEXT:
             self.pull_requested(reply, ack.text, headers)
@@ -307,7 +311,7 @@ class Consumer:
                 self._stream.commits.changed()
             self._stream.commits.after_takeover(partial(self._outlet.publish, reply, b""))
         if ack.is_final:
-            self._after_acks()
+            self._after_acks(was_waiting=was_waiting)
         else:
             self.wake()
 
@@ -402,16 +406,17 @@ class Consumer:
 
         :param confirmations: the answers to clients that requested a confirmation.
         """
+        was_waiting = self.sender.waits_for_acks
         self._done_each(seqs)
         self._inactivity.used()
         if confirmations:
             self._stream.commits.changed()
             self._stream.commits.after_takeover(partial(confirmations.send_all, b""))
-        self._after_acks()
+        self._after_acks(was_waiting=was_waiting)
 
-    def _after_acks(self) -> None:
+    def _after_acks(self, *, was_waiting: bool) -> None:
         """Go on after acknowledgements that have set no new deadline."""
-        if self.config.inactive_threshold or not self.sender.is_idle:
+        if was_waiting or self.config.inactive_threshold:
             self.wake()
             return
         self._removed.update(self.sender.cursor)
@@ -422,15 +427,22 @@ class Consumer:
 
     # pull requests
 
-    def pull_requested(self, reply: bytes, text: bytes, headers: bytes) -> None:
-        """Handle a pull request."""
-        if reply:
-            self.sender.add_pull(reply, text, headers)
+    def pull_requested(
+        self, reply: bytes, text: bytes, headers: bytes, *, is_followed: bool = False
+    ) -> bool:
+        """Handle a pull request; return whether the next call has to serve it.
+
+        :param is_followed: whether that call comes at once, with an equal request.
+        """
+        is_single = bool(reply) and self.sender.add_pull(reply, text, headers)
         if reply and self.config.priority_policy == PRIORITIZED and self.sender.push is None:
             # requests that arrive together are served in the order of their priorities
             self._plan(soon=True)
+        elif is_single and is_followed:
+            return True
         else:
             self.wake()
+        return False
 
     def reset(self, seq: int) -> Steps[int]:
         """Restart the consumer at a stream sequence, and return that sequence.
@@ -635,11 +647,13 @@ class Consumer:
     def info(self) -> dict[str, Any]:
         """``ConsumerInfo``, as answers contain it."""
         now = self._stream.now()
+        if self._shown[0] is not self.config:
+            self._shown = self.config, self.config.to_json()
         info: dict[str, Any] = {
             "stream_name": self._stream.config.name,
             "name": self.name,
             "created": render_moment(self.created),
-            "config": self.config.to_json(),
+            "config": {**self._shown[1]},
             **self.state(),
             **self._stream.cluster_field(),
         }

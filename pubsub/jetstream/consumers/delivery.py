@@ -146,9 +146,17 @@ class Sender:
         return until > 0 and until > self._stream.now()
 
     @property
-    def is_idle(self) -> bool:
-        """Whether :meth:`deliver` may be called, but no acknowledgement can give it work."""
-        return self.push is None and self.keys is None and not (self.is_busy or self.pulls)
+    def waits_for_acks(self) -> bool:
+        """Whether an acknowledgement may give :meth:`deliver` work."""
+        return self.push is not None or self.keys is not None or self.is_busy or self._is_full()
+
+    @property
+    def is_current(self) -> bool:
+        """Whether it has counted all messages, and no client waits for one of them."""
+        cursor = self.cursor
+        cursor.update()
+        is_counted = cursor.counted >= max(self._stream.visible, cursor.horizon)
+        return is_counted and self.push is None and self.keys is None and not self.pulls
 
     def wait_for_answer(self) -> None:
         """Deliver nothing until the current request about the stream has its answer. So the client
@@ -448,14 +456,14 @@ class Sender:
 
     # requests of clients
 
-    def add_pull(self, reply: bytes, text: bytes, headers: bytes) -> None:
-        """Add a pull request, or refuse it."""
+    def add_pull(self, reply: bytes, text: bytes, headers: bytes) -> bool:
+        """Add a pull request, or refuse it; see :meth:`PullRequests.add`."""
         if self.push is not None:
             self._outlet.publish(reply, b"", headers=status(409, "Consumer is push based"))
-            return
+            return False
         is_counted = self.cursor.advance(self._stream.visible)
         left = self.left or int(not is_counted)
-        self.pulls.add(reply, text, headers, left + self._progress.waiting_again)
+        return self.pulls.add(reply, text, headers, left + self._progress.waiting_again)
 
     def _pinned(self, pin: str) -> None:
         self._events.pinned(self._config, pin)

@@ -140,10 +140,11 @@ class PullRequests:
 
     # new requests
 
-    def add(self, reply: bytes, text: bytes, headers: bytes, pending: int) -> None:
+    def add(self, reply: bytes, text: bytes, headers: bytes, pending: int) -> bool:
         """Add a pull request, or refuse it.
 
         :param pending: how many messages could be delivered now.
+        :return: whether it waits, and gets the same if an equal one is added before it is served.
         """
         try:
             body, is_json = PullBody.read(text)
@@ -151,7 +152,7 @@ class PullRequests:
             self._check_room(body, pending)
         except Refused as refused:
             self._send_status(reply, refused.headers)
-            return
+            return False
         self.last_active = self._seconds()
         waiting = WaitingPull(reply, body, self.last_active)
         if headers:
@@ -161,6 +162,8 @@ class PullRequests:
         self._search = None
         if self.added is not None:
             self.added(waiting)
+        has_room = not self._waiting.count >= self.config.max_waiting > 0
+        return has_room and waiting.left == 1 and not (body.no_wait or body.group)
 
     def _has_left(self, waiting: WaitingPull) -> bool:
         """Whether the client of an imported request has unsubscribed.

@@ -160,19 +160,23 @@ cdef class CompiledAcks:
 
 
 def dispatch(
-    MessageBatch messages not None, dict callbacks not None, deliver, seconds, double end
+    MessageBatch messages not None, dict callbacks not None, deliver, seconds, double end,
+    dict pulls not None, requests, Py_ssize_t most,
 ):
     """Pass the first messages of a batch to the consumers of an account, and remove them from it.
 
     :param callbacks: the callbacks by the sid of their subscription.
     :param deliver: called with the sid and the message if compiled code cannot handle it.
     :param seconds: returns the time, and ``end`` is when to stop.
+    :param pulls: has the sids of pull requests. These are only added to ``requests`` with their
+        sids, up to ``most`` of them.
     :return: work that the next message has to wait for; ``None`` if there is none.
     """
     cdef Entry* entry
     cdef int plain = 0
     cdef int postponed = 0
     cdef int taken
+    cdef bint is_pull = False
     cdef bytes sid = None
     cdef CompiledAcks acks = None
     cdef list collecting = []
@@ -185,6 +189,12 @@ def dispatch(
             sid = (text_of(entry))[:entry.sid_len]
             callback = callbacks.get(sid)
             acks = callback if type(callback) is CompiledAcks else None
+            is_pull = sid in pulls
+        if is_pull:
+            requests.append((sid, message_of(entry)))
+            if len(requests) >= most:
+                break
+            continue
         if acks is not None:
             if acks.seqs is None:
                 acks.begin()
@@ -228,6 +238,7 @@ cdef object message_of(Entry* entry):
     cdef const char* reply = subject + entry.slen
     cdef const char* headers = reply + entry.rlen
     cdef const char* payload = headers + entry.hlen
-    return InternalMessage(
+    # the constructor of a named tuple is Python code
+    return tuple.__new__(InternalMessage, (
         subject[:entry.slen], reply[:entry.rlen], headers[:entry.hlen], payload[:entry.plen]
-    )
+    ))

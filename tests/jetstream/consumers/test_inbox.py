@@ -80,3 +80,32 @@ def test_many_plain_acknowledgements_are_handled_in_several_turns(world: World) 
     assert 0 < world.request("CONSUMER.INFO.S.c")["num_ack_pending"] < 600
     world.advance()
     assert world.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 0
+
+
+def test_a_request_gets_the_room_that_an_acknowledgement_behind_it_makes(world: World) -> None:
+    world.stream()
+    for number in range(2):
+        world.publish("S.a", b"%d" % number)
+    world.consumer(max_ack_pending=1)
+    got, client, request = world.listen("got"), world.client(), b"$JS.API.CONSUMER.MSG.NEXT.S.c"
+    client.publish(request, b"1", b"got")
+    world.advance()
+    client.publish(request, b'{"no_wait":true}', b"got")
+    client.publish(got[0].reply.encode(), b"+ACK")
+    world.advance()
+    assert [each.payload for each in got] == [b"0", b"1"]
+
+
+def test_equal_requests_of_one_turn_get_a_message_each_and_then_wait(world: World) -> None:
+    world.stream()
+    for number in range(3):
+        world.publish("S.a", b"%d" % number)
+    world.consumer()
+    got, client = [world.listen(f"got.{number}") for number in range(5)], world.client()
+    for number in range(5):
+        client.publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", b"1", b"got.%d" % number)
+    world.advance()
+    assert [len(each) for each in got] == [1, 1, 1, 0, 0]
+    world.publish("S.a", b"3")
+    world.advance()
+    assert [message.payload for each in got for message in each] == [b"0", b"1", b"2", b"3"]
