@@ -206,13 +206,20 @@ class RaftHost:
                 self._erase(log, group)
 
     def received(self, frame: bytes) -> None:
-        """Take a frame of another server."""
+        """Take a frame of another server. All that arrive together share a turn."""
         if self.engine is not None and not self._is_closed:
             self._frames.append(frame)
-            self._run()
+            self.schedule()
 
     def disconnected(self, server: int) -> None:
         """The connection to a server has closed."""
+        if self._frames:
+            # after its last frames, which would bring the server back in reach
+            self.call_soon(self._lose, server)
+        else:
+            self._lose(server)
+
+    def _lose(self, server: int) -> None:
         if (peer := self._peers.get(server)) is not None:
             peer.lose(Reach.CLOSED)
 

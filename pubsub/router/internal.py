@@ -93,9 +93,8 @@ class InternalClient:
         self._clock = clock
         self._next_sid = 0
         self._callbacks: dict[bytes, Callable[[InternalMessage], object]] = {}
-        #: the sids of :meth:`subscribe_passively`, and whether one of their callbacks runs
+        #: the sids of :meth:`subscribe_passively`
         self._passive: dict[bytes, Callable[[bytes, bytes], object]] = {}
-        self._is_receiving = False
         self._flushing = EndOfTurnCall(clock, router.flush)
         self._account = account
         # other servers have clients in the same account
@@ -122,7 +121,7 @@ class InternalClient:
         self, subject: bytes, callback: Callable[[bytes, bytes], object]
     ) -> None:
         """Call ``callback`` with the subject and payload of each message, until :meth:`close`. No
-        flush follows, unless it calls :meth:`flush`."""
+        flush follows, so it should publish nothing."""
         sid = self.subscribe(subject, lambda message: None)
         del self._callbacks[sid]
         self._passive[sid] = callback
@@ -147,11 +146,8 @@ class InternalClient:
 
     def flush(self) -> None:
         """Flush the messages published through the link at once, where each microsecond counts.
-        Of all calls from the router, only a passive subscription may lead here."""
-        if self._is_receiving:
-            self.flush_later()
-        else:
-            self._router.flush()
+        No call from the router may lead here."""
+        self._router.flush()
 
     def has_interest(self, subject: bytes, queue: bytes = b"") -> bool:
         """Whether anybody listens, here or elsewhere; also True if finding out would take long."""
@@ -213,13 +209,10 @@ class InternalClient:
         if callback is not None:
             # handlers often publish
             self.flush_later()
-            callback(InternalMessage(subject, reply, headers, payload))
+            # the constructor of a named tuple is Python code
+            callback(tuple.__new__(InternalMessage, (subject, reply, headers, payload)))
         elif sid in self._passive:
-            was_receiving, self._is_receiving = self._is_receiving, True
-            try:
-                self._passive[sid](subject, payload)
-            finally:
-                self._is_receiving = was_receiving
+            self._passive[sid](subject, payload)
 
     def fault(self, fault: ClientFault) -> None:
         """Report an operation that the router has refused: this is a bug in the server."""

@@ -89,6 +89,7 @@ def test_each_bad_frame_is_counted_and_changes_nothing() -> None:
     host = cluster["a"].host
     for count, frame in enumerate(bad_frames(cluster["b"].key, host.server), 1):
         host.received(frame)
+        cluster.run(0.001)
         assert host.statistics()["frames_refused"] == count
     cluster.commit(7, b"1")
     assert leader.calls.count("lead") == 1

@@ -69,23 +69,15 @@ def test_published_message_is_written_at_the_end_of_the_turn(server: Server) -> 
     assert server.clock.getDelayedCalls() == []
 
 
-def test_passive_subscription_flushes_only_on_request_and_never_within_the_router(
-    server: Server,
-) -> None:
-    world, client = server.world, server.client
+def test_passive_subscription_plans_no_flush(server: Server) -> None:
+    world, client, got = server.world, server.client, []
     world.attach("a", account="$SYS")
     world.feed("a", b"SUB out 1\r\n")
-
-    def received(subject: bytes, payload: bytes) -> None:
-        if payload == b"answer":
-            client.link.publish(b"out", b"", b"", subject)
-            client.flush()
-
-    client.subscribe_passively(b"in", received)
-    client.link.publish(b"in", b"", b"", b"ignore")
-    assert server.clock.getDelayedCalls() == []
-    client.link.publish(b"in", b"", b"", b"answer")
-    assert (world.peers["a"].output, len(server.clock.getDelayedCalls())) == (b"", 1)
+    client.subscribe_passively(b"in", lambda *message: got.append(message))
+    client.link.publish(b"in", b"", b"", b"frame")
+    assert (got, server.clock.getDelayedCalls()) == ([(b"in", b"frame")], [])
+    client.link.publish(b"out", b"", b"", b"in")
+    assert world.peers["a"].output == b""
     client.flush()
     assert world.peers["a"].output == b"MSG out 1 2\r\nin\r\n"
 

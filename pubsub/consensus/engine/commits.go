@@ -3,7 +3,7 @@ package main
 // A commit index costs a frame, and each entry that a follower applies alone costs as much as three
 // that it applies together. So while entries come in quick succession, the leader sends the index
 // only with the next entries, and followers collect what is committed. A timer of the caller ends
-// both delays. A group with few entries has neither.
+// both delays. A group with few entries on a quiet host has neither.
 
 import (
 	"slices"
@@ -14,6 +14,8 @@ import (
 const (
 	// A group is busy with this many entries in one tick.
 	busyEntries = 4
+	// So are all groups of a host with this many: then their commit indexes share frames.
+	busyHostEntries = 16
 	// The milliseconds of the timer. They are doubled while entries keep making it needless.
 	shortestLater  = 5
 	laterDoublings = 2
@@ -31,7 +33,8 @@ type delays struct {
 }
 
 func (g *group) isBusy() bool {
-	return max(g.entries, g.entriesBefore) >= busyEntries
+	return max(g.entries, g.entriesBefore) >= busyEntries ||
+		max(g.host.entries, g.host.entriesBefore) >= busyHostEntries
 }
 
 func (g *group) delay() {

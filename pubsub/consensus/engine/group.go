@@ -303,6 +303,7 @@ func (g *group) note(entry *pb.Entry) {
 func (g *group) persist(m *pb.Message) []*pb.Message {
 	check(g.store.Append(m.Entries))
 	g.entries += len(m.Entries)
+	g.host.entries += len(m.Entries)
 	for _, entry := range m.Entries {
 		g.note(entry)
 		g.emit(record{

@@ -30,6 +30,8 @@ type host struct {
 	delaying       []*group
 	timerRuns      bool
 	timerDoublings int
+	// the entries of all groups in this tick, and in the one before
+	entries, entriesBefore int
 
 	// the number of the last eventSync, and whether another is needed
 	syncs    uint64

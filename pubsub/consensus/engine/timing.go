@@ -67,6 +67,7 @@ type timers struct {
 }
 
 func (h *host) tick() {
+	h.entries, h.entriesBefore = 0, h.entries
 	for _, s := range h.servers {
 		if s.suspect {
 			h.alarm((*group).hasSuspect)

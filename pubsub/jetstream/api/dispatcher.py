@@ -188,12 +188,14 @@ class Dispatcher:
     def received(self, message: InternalMessage) -> None:
         """Answer a request."""
         found = find_row(message.subject)
-        if found is None or not self._is_addressed(message.subject):
+        if found is None:
+            return
+        if self._router is not None:
+            self._router.received(self.account.name, message, self._is_addressed)
+            return
+        if not self._is_addressed(message.subject):
             return
         row, names = found
-        if self._router is not None:
-            self._router.received(self.account.name, message)
-            return
         try:
             if not self.account.catalog.is_responsible(names[0] if names else ""):
                 return

@@ -128,11 +128,13 @@ class RequestRouter:
 
     # where requests begin
 
-    def received(self, account: str, message: InternalMessage) -> None:
-        """Take a request in an account, if it has entered here."""
+    def received(
+        self, account: str, message: InternalMessage, is_addressed: Callable[[bytes], bool]
+    ) -> None:
+        """Take a request in an account, if it has entered here and is for this JetStream."""
         self._forwarding.copy_received(account, message)
         requester = self._server.router.requester()
-        if has_entered(requester):
+        if has_entered(requester) and is_addressed(message.subject):
             client = describe_client(requester, message.headers, account, self._server.server_name)
             deadline = self._clock.seconds() + _PATIENCE
             self.route(Passage(account, message, client, self._meta.cluster, deadline))

@@ -6,6 +6,8 @@ Consumers are replicated by the group of their stream, so they show its leader a
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import lru_cache
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.interfaces import server_of
@@ -42,20 +44,26 @@ __all__ = [
 _SECOND = 1_000_000_000
 
 
+@lru_cache(maxsize=4096)
+def _hash(text: str) -> str:
+    return short_hash(text, HASH_LENGTH).decode()
+
+
+def _identify(site: ReplicaSite, server: int) -> tuple[str, str]:
+    """The fields ``name`` and ``peer`` of a server."""
+    if name := site.name_of(server):
+        return name, _hash(name)
+    return f"Server name unknown at this time (peerID: {server:08x})", f"{server:08x}"
+
+
 def _peer(site: ReplicaSite, server: int) -> dict[str, Any]:
     """``DesiredPeerInfo`` of a server."""
-    name = site.name_of(server)
-    peer = short_hash(name, HASH_LENGTH).decode() if name else f"{server:08x}"
-    offline = server != site.host.server and site.host.silence(server) is None
-    return {
-        "name": name or f"Server name unknown at this time (peerID: {peer})",
-        **omit_empty(offline=offline),
-        "peer": peer,
-    }
+    name, peer = _identify(site, server)
+    return {"name": name, **omit_empty(offline=site.host.silence(server) is None), "peer": peer}
 
 
-def _members(replica: Replica) -> dict[int, dict[str, Any]]:
-    """``PeerInfo`` of the members and the wanted servers, by their keys."""
+def _members(replica: Replica, without: int = 0) -> dict[int, dict[str, Any]]:
+    """``PeerInfo`` of the members and the wanted servers but one, by their keys."""
     site, group = replica.site, replica.group
     #: whether it is current, its lag, and whether it is no voter yet
     states = dict.fromkeys(replica.servers, (False, 0, True))
@@ -65,31 +73,32 @@ def _members(replica: Replica) -> dict[int, dict[str, Any]]:
             is_current = each.is_current or each.replica == group.leader
             is_pending = not each.is_voter or each.replica in replica.reserved
             states[server_of(each.replica)] = is_current, each.lag, is_pending
-        is_current = bool(group.is_current) and not replica.problem
-        states[site.host.server] = is_current, 0, not group.members.has_vote(group.replica)
+        if site.host.server != without:
+            is_current = bool(group.is_current) and not replica.problem
+            states[site.host.server] = is_current, 0, not group.members.has_vote(group.replica)
+    states.pop(without, None)
     members = {}
     for server, (is_current, lag, is_pending) in states.items():
-        peer = _peer(site, server)
-        silence = 0.0 if server == site.host.server else site.host.silence(server)
-        members[server] = {
-            "name": peer["name"],
-            "current": is_current and silence is not None,
-            **omit_empty(offline=silence is None),
-            "active": round((silence or 0.0) * _SECOND),
-            **omit_empty(lag=lag),
-            "peer": peer["peer"],
-            **omit_empty(pending=is_pending),
-        }
+        (name, peer), silence = _identify(site, server), site.host.silence(server)
+        shown = members[server] = {"name": name, "current": is_current and silence is not None}
+        if silence is None:
+            shown["offline"] = True
+        shown["active"] = round((silence or 0.0) * _SECOND)
+        if lag:
+            shown["lag"] = lag
+        shown["peer"] = peer
+        if is_pending:
+            shown["pending"] = True
     return members
 
 
 def _by_name(peers: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
-    return sorted(peers, key=lambda peer: peer["name"])
+    return sorted(peers, key=itemgetter("name"))
 
 
 def name_group(size: int, storage: str, identity: str) -> str:
     """A name as nats-server's groups have it: ``S-R3F-fR0VLP6X``."""
-    return f"S-R{size}{storage[0].upper()}-{short_hash(identity, HASH_LENGTH).decode()}"
+    return f"S-R{size}{storage[0].upper()}-{_hash(identity)}"
 
 
 def group_name(replica: Replica) -> str:
@@ -100,13 +109,14 @@ def group_name(replica: Replica) -> str:
 
 def cluster_info(replica: Replica) -> dict[str, Any]:
     """``ClusterInfo``, as this replica knows it."""
-    site, leader, members = replica.site, replica.leader, _members(replica)
+    site, leader = replica.site, replica.leader
     info: dict[str, Any] = omit_empty(name=site.cluster, raft_group=group_name(replica))
     if leader:
         since = render_moment(replica.leader_since)
-        info.update(leader=_peer(site, leader)["name"], leader_since=since)
+        info.update(leader=_identify(site, leader)[0], leader_since=since)
     info.update(system_account=True, traffic_account=site.system_account)
-    info.update(omit_empty(replicas=_by_name(p for key, p in members.items() if key != leader)))
+    if others := _members(replica, without=leader):
+        info["replicas"] = _by_name(others.values())
     if replica.desired is not None:
         given = replica.desired
         info["desired"] = {
@@ -116,7 +126,7 @@ def cluster_info(replica: Replica) -> dict[str, Any]:
                 replicas=_by_name(_peer(site, server) for server in replica.servers),
                 origin=given.get("origin"),
             ),
-            "status": _status(replica, members),
+            "status": _status(replica, _members(replica)),
         }
     return info
 

@@ -92,10 +92,10 @@ def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]
 
 #: The most calls with one replica and with three: a tenth above the counts. A gain lowers them.
 _MOST = {
-    "publish_with_id": {1: 170, 3: 695},
-    "pull_and_ack": {1: 127, 3: 135},
-    "pull_and_confirmed_ack": {1: 241, 3: 786},
-    "get": {1: 38, 3: 235},
+    "publish_with_id": {1: 154, 3: 530},
+    "pull_and_ack": {1: 125, 3: 132},
+    "pull_and_confirmed_ack": {1: 230, 3: 641},
+    "get": {1: 38, 3: 218},
 }
 
 
