@@ -368,7 +368,8 @@ class Recovery:
         while self._replica.reopening:
             yield self._sleep(_SOON)
         # the replica has no store for a moment while it is replaced
-        yield self._replacing.run(lambda: None)
+        if (yield from awaited(self._replacing.run(self._open_late))):
+            return
         try:
             yield from self._copy()
         except MustRebuild as error:
@@ -384,6 +385,33 @@ class Recovery:
         except Diverged as error:
             yield from awaited(self._replacing.run(self._forget_piece))
             raise pieces.BadPiece(f"a piece is malformed: {error}") from None
+
+    def _open_late(self) -> Deferred[bool]:
+        """Go on with the own files if only a full disk has kept them closed. The other disks may
+        have been full, too: then no replica could be copied."""
+
+        def opened(store: IReplicatedStream | None) -> bool:
+            if store is None:
+                return False
+            self._log.info(
+                "The replica of stream {account} > {stream} is open, as its disk has room again",
+                account=self._account,
+                stream=self._name,
+            )
+            self._fault, self._transfer = "", None
+            self._is_behind = self._keeps = self._source.has_diverged = False
+            self._replica.adopt(store)
+            group, position = self._replica.group, self.position()
+            if group is not None and position is not None:
+                group.restored(position)
+            if store.erased_at:
+                self._replica.erased()
+            self.check()
+            return True
+
+        if self._replica.store is not None or self._beside is not None:
+            return succeed(False)
+        return self._stores.open_late(self._account, self._name).addCallback(opened)
 
     def _drop_copy(self) -> Deferred[None]:
         beside, self._beside, self._transfer = self._beside, None, None

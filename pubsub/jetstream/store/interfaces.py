@@ -198,6 +198,10 @@ class IReplicatingStore(IStore):
         """Move the files of a stream that could not be opened to ``lost+found``, if there are
         any, and stop reporting them."""
 
+    def open_late(account: str, name: str) -> Deferred[IReplicatedStream | None]:
+        """Open a stream that a full disk has kept closed; ``None`` if there is none, or that fails
+        again."""
+
     def reopen(stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
         """Close a stream unless it is closed, and read it again in a thread. A stream in memory is
         the result itself."""

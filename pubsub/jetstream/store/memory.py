@@ -377,6 +377,10 @@ class MemoryStore:
         """Do nothing, as a stream in memory is always open."""
         return succeed(None)
 
+    def open_late(self, account: str, name: str) -> Deferred[IReplicatedStream | None]:
+        """Do nothing, for the same reason."""
+        return succeed(None)
+
     def reopen(self, stream: IReplicatedStream) -> Deferred[IReplicatedStream]:
         """Return the stream, unless it has changes that are not committed."""
         return stream.follow()

@@ -6,8 +6,10 @@ import errno
 from typing import Any
 
 import pytest
+from twisted.internet.defer import succeed
 
 from pubsub.jetstream.replicas.replica import Replica
+from pubsub.jetstream.store.files import startup, store
 from pubsub.jetstream.store.files.held import HeldWrites
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.failover import failover
@@ -20,6 +22,7 @@ from tests.jetstream.replicas.recovering import (
     segments,
     use_short_logs,
 )
+from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 
 
@@ -111,3 +114,32 @@ def test_a_disk_that_fills_while_a_group_ends(monkeypatch: pytest.MonkeyPatch, t
             publish(cluster, 9, 12)
             cluster.client().request("STREAM.UPDATE.S", config)
             assert payloads(converge(cluster)) == published(12)
+
+
+@pytest.mark.parametrize("tries_again", [True, False])
+def test_replicas_that_all_have_started_on_full_disks_open_when_there_is_room(
+    monkeypatch: pytest.MonkeyPatch, tries_again: bool
+) -> None:
+    def no_space(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    if not tries_again:
+        monkeypatch.setattr(store.FileStore, "open_late", lambda *_: succeed(None))
+    with Cluster() as cluster:
+        cluster.client().stream()
+        publish(cluster, 1, 20)
+        for machine in cluster:
+            machine.crash()
+        with monkeypatch.context() as patch:
+            for module in startup, store:
+                patch.setattr(module, "write_again", no_space)
+            for machine in cluster:
+                machine.start()
+            cluster.advance(5)
+            assert cluster.serving() == []
+        cluster.advance(15)
+        assert bool(cluster.serving()) == tries_again
+        if tries_again:
+            publish(cluster, 21, 25)
+            assert payloads(converge(cluster)) == published(25)
+            assert [machine.server.jetstream_problems() for machine in cluster] == [[]] * 3

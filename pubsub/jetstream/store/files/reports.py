@@ -6,6 +6,7 @@ from urllib.parse import unquote
 
 from pubsub.jetstream.store.files.damage import CannotOpen, Decision, Fault, FileFindings, Finding
 from pubsub.jetstream.store.files.directories import id_of
+from pubsub.jetstream.store.files.disk import is_full
 from pubsub.jetstream.store.files.manifest import Description, KnownStream, Manifest
 from pubsub.store_interfaces import StoreProblem
 
@@ -25,6 +26,8 @@ class StoreReports:
         self._manifest = manifest
         self.faults: list[Finding] = []
         self.problems: dict[str, StoreProblem] = {}
+        #: the directories among them that only a full disk has kept closed
+        self.short_of_space: set[str] = set()
 
     def log_findings(self) -> list[Finding]:
         """Log the new faults, and return them."""
@@ -43,6 +46,8 @@ class StoreReports:
         assert finding.fault.decision is Decision.KEEP_CLOSED
         finding.log()
         self.faults.append(finding)
+        if isinstance(error, OSError) and is_full(error):
+            self.short_of_space.add(directory)
         account, name = (unquote(each) for each in directory[:-17].split("/")[-2:])
         known = self._manifest.streams.get(id_of(directory))
         known = known or KnownStream(0, 0, 0, 0, Description(account, name, 0, b""))

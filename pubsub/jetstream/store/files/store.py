@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 from zlib import crc32
 
-from twisted.internet.defer import Deferred, DeferredList, inlineCallbacks
+from twisted.internet.defer import Deferred, DeferredList, inlineCallbacks, succeed
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
 from twisted.plugin import IPlugin
@@ -34,7 +34,7 @@ from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files.commit import GroupCommit
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.jetstream.store.files.directories import JOURNALS, StreamDirectories, id_of
-from pubsub.jetstream.store.files.disk import Disk, OpenFiles, store_failed, sync_paths
+from pubsub.jetstream.store.files.disk import Disk, OpenFiles, is_full, store_failed, sync_paths
 from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.journal import Journal, check_journals
@@ -367,6 +367,14 @@ class FileStore:
         assert isinstance(stream, FileStream)
         return self._move(self._reopen, stream)
 
+    def open_late(self, account: str, name: str) -> Deferred[IReplicatedStream | None]:
+        """Open a stream that a full disk has kept closed, if there is one and that succeeds."""
+        problems = self._reports.problems.items()
+        paths = [path for path, each in problems if (each.account, each.stream) == (account, name)]
+        if len(paths) != 1 or paths[0] not in self._reports.short_of_space:
+            return succeed(None)
+        return self._move(self._open_late, paths[0])
+
     def swap(
         self, old: IReplicatedStream | None, new: IReplicatedStream, keep: bool = True
     ) -> Deferred[IReplicatedStream]:
@@ -417,13 +425,31 @@ class FileStore:
             old.free()
             for finding in findings.take():
                 finding.log()
+        stream = self._open_again(directory, contents)
+        stream.replace(old)
+        return stream
+
+    def _open_late(self, directory: str) -> Generator[Any, Any, FileStream | None]:
+        known, findings = self._manifest.streams.get(id_of(directory)), FileFindings()
+        evidence = Evidence(known if known and known.end else None, False)
+        try:
+            contents = yield self._in_thread(self._read_again, directory, evidence, findings)
+        except (OSError, StoreFailed) as error:
+            if not (isinstance(error, OSError) and is_full(error)):
+                self._reports.short_of_space.discard(directory)
+                self._reports.keep_closed(directory, error)
+            return None
+        for finding in findings.take():
+            finding.log()
+        return self._open_again(directory, contents)
+
+    def _open_again(self, directory: str, contents: Contents) -> FileStream:
         if self._moving is None:
             raise StoreFailed(f"the store in {self._directory} is closed")
         contents.losses.text = contents.losses.text.replace(DIRECTORY, directory)
         self._reports.problems.pop(directory, None)
-        stream = self._open_stream(directory, contents)
-        stream.replace(old)
-        return stream
+        self._reports.short_of_space.discard(directory)
+        return self._open_stream(directory, contents)
 
     def _read_again(self, directory: str, evidence: Evidence, findings: FileFindings) -> Contents:
         """Read the log of a stream that was closed. Runs in a thread."""
