@@ -167,8 +167,8 @@ class HeldWrites:
         stream, reserve = self._stream, self._group.reserve
         if at < end:
             applied, until = stream.applied, stream.ahead_until
-            if (older or before) and applied is not None:
-                applied, until = older or before, max(until, applied.index)
+            if (earlier := older or before) and applied is not None:
+                applied, until = earlier, max(until, applied.index)
             self._recorded = stream.group, applied, until, stream.erased_at
             flags = 0 if before is None else records.CONTINUED
             stamp(piece.data, at, self._recorded, flags, stream.log.salt)
