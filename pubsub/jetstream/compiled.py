@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.config import ConsumerConfig
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.intake import Intake
+    from pubsub.jetstream.streams.view import StreamView
 
 __all__ = [
     "Run",
@@ -67,7 +68,7 @@ def compiled_copies(
     return CompiledCopies(stream, intake, convert)
 
 
-def compiled_pages(stream: StreamContext) -> Any:
+def compiled_pages(stream: StreamView) -> Any:
     """The compiled reader for direct gets of many messages; ``None`` if it cannot be used."""
     link = compiled_link(stream) if COMPILED else None
     if link is None:
@@ -82,7 +83,7 @@ def is_compiled_store(store: object) -> bool:
     return COMPILED and type(store) in _compiled_classes()[1]
 
 
-def compiled_link(stream: StreamContext) -> Any:
+def compiled_link(stream: StreamView) -> Any:
     """The link of the stream's outlet if compiled code can use both the link and the store."""
     link, (link_class, stores) = getattr(stream.outlet, "link", None), _compiled_classes()
     # Stores of third parties are subclasses with methods of their own, which must be called.

@@ -22,7 +22,7 @@ from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.patterns import PatternTree, in_parts
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.config import WORK_QUEUE
-from pubsub.jetstream.streams.direct import DirectGet
+from pubsub.jetstream.streams.direct import DirectGet, get_subjects, queue_group
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, read_number
 from pubsub.router.subjects import is_subset, overlaps
 from pubsub.steps import for_each
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.origins.stream import StreamOrigins
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.jetstream.streams.stream import Stream
-    from pubsub.router.internal import MessageSink
+    from pubsub.router.internal import InternalClient, MessageSink
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore
     from pubsub.values.jetstream import JetStreamLimits
@@ -50,8 +50,6 @@ __all__ = ["HostedStream"]
 
 _log = Logger()
 
-#: Clients cannot join this queue group: so exactly one server answers each direct get.
-_GROUP = b"_sys_"
 #: Nanoseconds of silence after which a replica's server may be dead; an election takes longer.
 _SILENT = 900_000_000
 #: the numbers in the subject of an acknowledgement, in both forms
@@ -91,14 +89,12 @@ class HostedStream:
         self._direct = DirectGet(stream.context)
         self.pullers = Pullers(stream.context)
         self._direct_sids: list[bytes] = []
-        #: whether those subscriptions are in no queue group
-        self._answers_alone = False
+        #: whether those subscriptions are in no queue group, and whether they come first in it
+        self._answers_alone = self._is_near = False
         self._mirror_sids: list[bytes] = []
         self._sids: dict[str, list[bytes]] = {}
         self._short_sids: dict[str, list[bytes]] = {}
-        # a get must not go to a stream of the same name in another domain instead
-        domain = stream.context.account.domain
-        self._group = b"%b.%b" % (_GROUP, domain.encode()) if domain else _GROUP
+        self._group = queue_group(stream.context.account.domain)
         self.origins = origins
         #: set before the stream starts, if it is one of the server's own
         self.service: IStreamService | None = None
@@ -143,11 +139,13 @@ class HostedStream:
         """Subscribe to the subjects of the current configuration, in steps."""
         config = self.stream.config
         yield from self._sink.listen(map(str.encode, config.subjects))
-        if config.allow_direct and not self._direct_sids:
-            self._answers_alone = self._has_silent_replica() and not self._has_mirrors()
-            self._listen_for_gets(config.name, self._direct_sids, alone=self._answers_alone)
-        elif not config.allow_direct:
+        if not config.allow_direct or self._is_near != config.has_local_reads:
             _leave(self._client, self._direct_sids)
+        if config.allow_direct and not self._direct_sids:
+            self._is_near = config.has_local_reads
+            has_others = self._is_near or self._has_mirrors()
+            self._answers_alone = not has_others and self._has_silent_replica()
+            self._listen_for_gets(config.name, self._direct_sids, alone=self._answers_alone)
         if config.mirror is None or not config.mirror_direct:
             _leave(self._client, self._mirror_sids)
         yield from self.origins.configure()
@@ -157,10 +155,8 @@ class HostedStream:
         found = [(each.subject, each.queue) for each in self._sink.link.subscriptions()]
         found += [(each, b"") for each in self.service.subjects] if self.service else ()
         if self._direct_sids:
-            head = f"$JS.API.DIRECT.GET.{self.stream.name}".encode()
-            found += [
-                (each, b"" if self._answers_alone else self._group) for each in (head, head + b".>")
-            ]
+            group = b"" if self._answers_alone else self._group
+            found += [(each, group) for each in get_subjects(self.stream.name)]
         yield from found
         for name in [*self._sids]:
             if self._sids.get(name):
@@ -178,12 +174,11 @@ class HostedStream:
 
     def _listen_for_gets(self, name: str, sids: list[bytes], *, alone: bool = False) -> None:
         """Answer the direct gets for a stream: this one, or its origin."""
-        head = f"$JS.API.DIRECT.GET.{name}"
-        for subject in (head, f"{head}.>"):
-            answer = partial(self._get, len(head.encode()) + 1)
-            sids.append(
-                self._client.subscribe(subject.encode(), answer, b"" if alone else self._group)
-            )
+        client, subjects = cast("InternalClient", self._client), get_subjects(name)
+        is_near = self._is_near and name == self.stream.name
+        subscribe = client.subscribe_near if is_near else client.subscribe
+        answer = partial(self._get, len(subjects[0]) + 1)
+        sids += [subscribe(each, answer, b"" if alone else self._group) for each in subjects]
 
     def _caught_up(self) -> None:
         """A mirror has almost all messages of its origin, so it can answer direct gets for it."""

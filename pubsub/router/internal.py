@@ -109,8 +109,24 @@ class InternalClient:
 
         :raises ValueError: the subject is invalid.
         """
+        return self._subscribe(b"%d", subject, callback, queue)
+
+    def subscribe_near(
+        self, subject: bytes, callback: Callable[[InternalMessage], object], queue: bytes
+    ) -> bytes:
+        """The same in a queue group ``_sys_…``, for the member that gets all messages of this
+        server's clients. The routers know it by its sid."""
+        return self._subscribe(b"n%d", subject, callback, queue)
+
+    def _subscribe(
+        self,
+        form: bytes,
+        subject: bytes,
+        callback: Callable[[InternalMessage], object],
+        queue: bytes,
+    ) -> bytes:
         self._next_sid += 1
-        sid = b"%d" % self._next_sid
+        sid = form % self._next_sid
         self._callbacks[sid] = callback
         if not self.link.subscribe(subject, queue, sid):
             del self._callbacks[sid]

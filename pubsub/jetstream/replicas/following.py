@@ -28,6 +28,7 @@ class Following:
         self._site = site
         self._storage = storage
         self.config: StreamConfig | None = None
+        self.has_local_reads = False
         self.notes: MessageNotes | None = None
         #: the last notes that :meth:`complete` was called for
         self._completed: MessageNotes | None = None
@@ -79,5 +80,6 @@ class Following:
         if self.notes is not None and (config is None or not self.notes.fits(config)):
             self.begin()
         self.config, self._record, stores = config, store.config, self._site.stores[self._storage]
+        self.has_local_reads = config is not None and config.has_local_reads
         if config is not None and ICompressingStore.providedBy(stores):
             stores.compress(store, config.compression != "none")

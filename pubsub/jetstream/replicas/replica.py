@@ -48,6 +48,7 @@ from pubsub.jetstream.replicas.catchup import Recovery
 from pubsub.jetstream.replicas.following import Following
 from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
 from pubsub.jetstream.replicas.leadership import Leadership
+from pubsub.jetstream.replicas.local_reads import LocalReads
 from pubsub.jetstream.store.interfaces import Diverged, IReplicaObserver
 from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.notes import MessageNotes
@@ -161,7 +162,7 @@ class Replica:
         self._first_term = 0
         #: the store, once it has left the group
         self.single: IReplicatedStream | None = None
-        self._following = Following(site, storage)
+        self._following, self._reads = Following(site, storage), LocalReads(self)
         #: Own entries that were not applied yet. A stream must not start before them.
         self._proposed = 0
         #: the entries that wait until a new group has elected its founder; ``None`` after that
@@ -366,6 +367,12 @@ class Replica:
         self._following.update(self.store, is_running=self.state in _RUNNING)
         if self.store is not None and not self.recovery.busy:
             self._following.complete(self.store)
+        if self._reads.is_wanted or self._following.has_local_reads:
+            self._update_reads()
+
+    def _update_reads(self) -> None:
+        follows = self.state is FOLLOWING and self.group is not None and not self._is_unfit
+        self._reads.update(is_following=follows)
 
     def headers_applied(
         self, messages: Sequence[Headed], added: Sequence[tuple[str, bytes]]
@@ -576,6 +583,7 @@ class Replica:
                 if self._verify():
                     self._change_role()
                 self._set_switches()
+                self._update_reads()
         finally:
             self._is_updating = False
         while self._waiting and self.state in (FOLLOWING, ENDED):

@@ -188,6 +188,8 @@ class Applier(Interpreter):
                 raise ValueError("its ranges are not in order")
             add_existing(index, max(first, end + 1), min(last, index.last_seq), seqs, blocks.BLOCK)
             end = last
+        if store.on_removal is not None and seqs:
+            store.on_removal(seqs)
         if erase:
             self.has_erased = True
             for seq in seqs:
@@ -204,6 +206,8 @@ class Applier(Interpreter):
                 break
             end = min(seq, index.first_seq + blocks.BLOCK)
             self._remove([(index.first_seq, end - 1)], erase=False)
+        if self._store.on_removal is not None and index.first_seq < seq:
+            self._store.on_removal(range(index.first_seq, seq))
         self._store.remove_before(seq)
 
     def _configure(self, config: bytes) -> None:

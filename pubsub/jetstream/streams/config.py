@@ -101,6 +101,10 @@ class ConsumerLimits(JsonFields):
     max_ack_pending: int = f.integer("max_ack_pending")
 
 
+#: the key in the metadata that decides who answers direct gets
+READS = "pubsub.reads"
+
+
 @dataclass(frozen=True)
 class StreamConfig(JsonFields):
     """The configuration of a stream. Durations are nanoseconds; -1 stands for no limit."""
@@ -183,3 +187,8 @@ class StreamConfig(JsonFields):
     allow_batched: bool = f.flag("allow_batched")
     #: names and values of your own, up to 128 KiB; the prefix ``_nats.`` is reserved
     metadata: Mapping[str, str] = f.mapping("metadata")
+
+    @property
+    def has_local_reads(self) -> bool:
+        """Whether each current replica answers direct gets, and not only the leader."""
+        return self.allow_direct and self.metadata.get(READS) == "local"

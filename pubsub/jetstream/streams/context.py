@@ -17,7 +17,7 @@ from pubsub.jetstream.streams.ids import MessageIds
 from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.selection import Selection
 from pubsub.jetstream.streams.timeline import SKEW, Setback, Timeline
-from pubsub.jetstream.streams.work import StreamWork
+from pubsub.jetstream.streams.view import StreamView
 from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore, StoreFailed
+    from pubsub.store_interfaces import IStreamStore, StoredMessage, StoreFailed
 
 __all__ = ["BY_INTEREST", "BY_LIMITS", "BY_REQUEST", "StreamContext"]
 
@@ -38,13 +38,10 @@ BY_LIMITS = BY_REQUEST = "Unacknowledged message was deleted"
 BY_INTEREST = ""
 
 
-class StreamContext:
+class StreamContext(StreamView):
     """The state that the parts of one stream share.
 
-    :param outlet: publishes in the account of the stream.
-    :param now: returns the time in nanoseconds since 1970.
     :param failed: called when the store has lost changes.
-    :ivar config: the current configuration; each update assigns a new object.
     :ivar readers: the consumers, by name.
     """
 
@@ -60,12 +57,8 @@ class StreamContext:
         now: Callable[[], int],
         failed: Callable[[StoreFailed], object],
     ) -> None:
-        self.config = config
-        self.store = store
-        self.account = account
-        self.outlet = outlet
+        super().__init__(config, store, account, outlet, now)
         self.clock = clock
-        self.now = now
         self.commits = Commits(store, clock, account.slices, failed)
         #: ``None`` unless this server leads a group of replicas
         self.replication: IReplication | None = None
@@ -76,23 +69,13 @@ class StreamContext:
         self.filters = Selection()
         self.arrivals = Arrivals(self, self.filters)
         self.notices = Notices(account.slices, self.filters, self.arrivals)
-        self.work = StreamWork(account.slices)
-        #: The last durable sequence: consumers may deliver messages up to here. It rises only when
-        #: these messages are durable, and all earlier commits have ended.
-        self.visible = store.last_seq
-        self.closed = False
         #: whether :meth:`_announce_purge` is waiting to begin
         self._purged = False
         #: the size of the stream as its account knows it
         self.counted = 0
-        #: Called with sequences in the order of the stream, before their messages are removed. Some
-        #: may have no message: the argument can be a huge ``range``.
-        self.watchers: dict[Callable[[Sequence[int]], object], None] = {}
-        #: the number of tasks in ``work`` that have removed only a part of their messages so far
-        self.purges = self.rollups = 0
-        #: Not ``None`` while messages may exist whose time ran out long ago. Nothing is handed out
-        #: then: requests wait in ``work``, and consumers leave a function here that wakes them.
-        self.expiring: dict[Callable[[], object], None] | None = None
+        #: Messages that consumers have read ahead, by sequence: the watchers of a bucket read the
+        #: same ones. It is emptied whenever one of them gives its messages up.
+        self.read_ahead: dict[int, StoredMessage] = {}
         self.timeline = Timeline(store)
         #: called when the timeline has a new setback; it must not change the stream
         self.on_setback: Callable[[], object] = lambda: None
@@ -211,15 +194,17 @@ class StreamContext:
         if self.readers:
             self.arrivals.announce()
 
-    def _warn_watchers(self, seqs: Sequence[int]) -> None:
-        # a copy, since the garbage collector can end a reader at any time
-        for watcher in [*self.watchers]:
-            watcher(seqs)
+    def answer(self, send: Callable[[], object], lost: Callable[[StoreFailed], object]) -> None:
+        """Send what a direct get has read when that is durable, and known to be the latest state.
+        With local reads, a recent confirmation of this leader is enough."""
+        commits = self.commits
+        is_local = self.replication is not None and self.config.has_local_reads
+        commits.after(send, lost, confirmed=not is_local or commits.is_in_doubt)
 
     def remove(self, seq: int, reason: str = BY_LIMITS, *, erase: bool = False) -> bool:
         """Remove a message; return whether it existed."""
         if self.watchers and self.store.subject_of(seq):
-            self._warn_watchers((seq,))
+            self.warn_watchers((seq,))
         subject = self.store.remove(seq, erase)
         if not subject:
             return False
@@ -239,7 +224,7 @@ class StreamContext:
 
         def remove(seq: int) -> None:
             if self.watchers:
-                self._warn_watchers((seq,))
+                self.warn_watchers((seq,))
             subjects.setdefault(self.store.remove(seq), []).append(seq)
 
         try:
@@ -266,7 +251,7 @@ class StreamContext:
         if not seqs:
             return
         if self.watchers:
-            self._warn_watchers(seqs)
+            self.warn_watchers(seqs)
         found: dict[bytes, list[int]] = {}
 
         def subjects() -> dict[bytes, list[int]]:
@@ -287,7 +272,7 @@ class StreamContext:
         """Remove all messages below a sequence, and return their number. Only a few messages may
         stay."""
         if self.watchers and self.store.first_seq < seq:
-            self._warn_watchers(range(self.store.first_seq, seq))
+            self.warn_watchers(range(self.store.first_seq, seq))
         removed = self.store.remove_before(seq)
         if removed:
             self.commits.changed()

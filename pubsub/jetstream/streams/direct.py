@@ -39,10 +39,10 @@ from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
 from pubsub.wire.long_json import read_payload
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.jetstream.streams.view import StreamView
     from pubsub.steps import Steps
 
-__all__ = ["DirectGet", "GetRequest"]
+__all__ = ["DirectGet", "GetRequest", "get_subjects", "queue_group"]
 
 #: The maximum number of subjects in an answer to ``multi_last``.
 _MOST_SUBJECTS = 1024
@@ -104,6 +104,18 @@ class GetRequest(JsonFields):
         )
 
 
+def get_subjects(stream: str) -> tuple[bytes, bytes]:
+    """The subjects of the gets for a stream: with a request, and with a subject instead."""
+    head = f"$JS.API.DIRECT.GET.{stream}".encode()
+    return head, head + b".>"
+
+
+def queue_group(domain: str) -> bytes:
+    """The group of all that answer gets. Clients cannot join it, so exactly one server answers; and
+    a get must not go to a stream of the same name in another domain instead."""
+    return b"_sys_.%b" % domain.encode() if domain else b"_sys_"
+
+
 class _Refused(Exception):
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -113,7 +125,7 @@ class _Refused(Exception):
 class DirectGet:
     """Answers the direct gets of one stream."""
 
-    def __init__(self, stream: StreamContext) -> None:
+    def __init__(self, stream: StreamView) -> None:
         self._stream = stream
         self._name = stream.config.name
         self._reader = compiled_pages(stream)
@@ -152,9 +164,7 @@ class DirectGet:
             state = stream.store.subject_state(key)
             if state is None:
                 send = partial(stream.outlet.publish, reply, b"", headers=_NOT_FOUND)
-                stream.commits.after(
-                    send, lambda _: self._begin(subject, reply, body, _ATTEMPTS - 1)
-                )
+                stream.answer(send, lambda _: self._begin(subject, reply, body, _ATTEMPTS - 1))
                 return True
             seq = state.last
         elif not seq or stream.purges:
@@ -172,7 +182,7 @@ class DirectGet:
             else:
                 self._begin(subject, reply, body, _ATTEMPTS)
 
-        stream.commits.after(answer, lost)
+        stream.answer(answer, lost)
         return True
 
     def _load_one(self, seq: int, reply: bytes, is_durable: bool) -> Callable[[], object] | None:
@@ -221,7 +231,7 @@ class DirectGet:
                     if len(answers) < _TOGETHER:
                         continue
                 if answers:
-                    stream.commits.after(partial(send, answers), lost)
+                    stream.answer(partial(send, answers), lost)
                 answers = []
                 yield waiting
                 if has_failed or stream.closed:
@@ -231,7 +241,7 @@ class DirectGet:
         except StoreFailed as error:
             answers.append((b"", status(500, str(error))))
         if answers and not stream.closed:
-            stream.commits.after(partial(send, answers), lost)
+            stream.answer(partial(send, answers), lost)
 
     def _send(self, reply: bytes, answers: list[Answer | Sender]) -> None:
         for answer in answers:

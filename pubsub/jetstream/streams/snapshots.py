@@ -10,7 +10,7 @@ from pubsub.jetstream.streams.fetching import fetch
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.streams.context import StreamContext
+    from pubsub.jetstream.streams.view import StreamView
     from pubsub.store_interfaces import StoredMessage
 
 __all__ = ["Snapshot"]
@@ -23,7 +23,7 @@ class Snapshot:
     :param room: the maximum bytes of the copies.
     """
 
-    def __init__(self, stream: StreamContext, seqs: Sequence[int], room: int) -> None:
+    def __init__(self, stream: StreamView, seqs: Sequence[int], room: int) -> None:
         self._stream = stream
         self._seqs = seqs
         self._room = room
