@@ -51,13 +51,14 @@ class ReadAhead:
         stream = self._stream
         if self.is_waiting or not cursor.left:
             return
-        size, left = 0, cursor.left
+        size, left, shared = 0, cursor.left, stream.read_ahead
         # the consumer reports an unreadable message when it gets there
         with suppress(StoreFailed):
             for seq in () if stream.commits.idle else cursor.upcoming(_MOST):
-                if size > _LARGEST or (message := stream.store.load(seq)) is None:
+                if size > _LARGEST or not (message := shared.get(seq) or stream.store.load(seq)):
                     break
                 self._messages.append(message)
+                shared[seq] = message
                 size += len(message.headers) + len(message.payload)
         if self._messages:
             self.is_waiting = True
@@ -65,12 +66,17 @@ class ReadAhead:
 
     def discard(self) -> None:
         """Forget the messages, as the consumer has another position, or the store has lost them."""
-        self._messages = []
+        if self._messages:
+            self._messages = []
+            self._stream.read_ahead.clear()
 
     def _lost(self, failure: StoreFailed) -> None:
         self.discard()
         self._end(0)
 
     def _end(self, left: int) -> None:
-        messages, self._messages, self.is_waiting = self._messages, [], False
-        self._deliver([each for each in messages if each.seq <= self._stream.visible], left)
+        stream = self._stream
+        messages = [each for each in self._messages if each.seq <= stream.visible]
+        self.discard()
+        self.is_waiting = False
+        self._deliver(messages, left)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from itertools import chain
+from itertools import chain, groupby
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
@@ -93,6 +93,8 @@ class Notices:
         self._readers: dict[IStreamReader, int] = {}
         self._prompt: dict[IStreamObserver, None] = {}
         self._spreading = False
+        #: the last result of ``_take_unseen`` with its range and patterns; watchers share them
+        self._joined: tuple[object, list[_Removal]] = None, []
 
     @property
     def end(self) -> int:
@@ -250,7 +252,7 @@ class Notices:
             self.update_observer(observer)
         # a consumer must not forget that it waits for the acknowledgements of these messages
         self.backlog[:] = [_still_missing(removal, exists) for removal in self.backlog]
-        self._size = sum(map(_size, self.backlog))
+        self._size, self._joined = sum(map(_size, self.backlog)), (None, [])
         for reader in list(self._readers):
             self.update_reader(reader)
         for observer in self._observers:
@@ -335,7 +337,10 @@ class Notices:
         positions[recipient] = end
         patterns = self._selection.patterns[recipient]
         unseen = self.backlog[first - self._first : end - self._first]
-        return [part for each in unseen if (part := each.part_for(patterns))]
+        if self._joined[0] != (first, end, patterns):
+            parts = [part for each in unseen if (part := each.part_for(patterns))]
+            self._joined = (first, end, patterns), _join(parts) if len(parts) > 1 else parts
+        return [*self._joined[1]]
 
     def _pass_oldest(self) -> None:
         end = self._first + 1
@@ -365,7 +370,7 @@ class Notices:
     def _spread(self) -> Steps[None]:
         while self.backlog:
             yield from self._pass_all()
-        self._spreading = False
+        self._spreading, self._joined = False, (None, [])
 
     def _forget(self, end: int) -> None:
         """Drop the removals before ``end``, which all have seen."""
@@ -373,6 +378,24 @@ class Notices:
         self._size -= sum(map(_size, self.backlog[:seen]))
         del self.backlog[:seen]
         self._first += seen
+
+
+def _join(removals: Sequence[_Removal]) -> list[_Removal]:
+    """Make one of small removals that follow each other: each costs a recipient as much as dozens
+    of messages."""
+    joined: list[_Removal] = []
+    for (is_small, reason), group in groupby(removals, lambda r: (0 < _size(r) < _EACH, r.reason)):
+        run = [*group]
+        if not is_small or len(run) == 1:
+            joined += run
+            continue
+        subjects: dict[bytes, list[int]] = {}
+        for subject, seqs in chain.from_iterable(each.subjects.items() for each in run):
+            subjects.setdefault(subject, []).extend(seqs)
+        for seqs in subjects.values():
+            seqs.sort()
+        joined.append(_Removal(sorted(chain.from_iterable(r.seqs for r in run)), subjects, reason))
+    return joined
 
 
 def _size(removal: _Removal) -> int:
