@@ -23,6 +23,7 @@ from tests.jetstream.replicas.recovering import (
     publish,
     published,
     replica_of,
+    segments,
     stop,
     text,
     use_short_logs,
@@ -80,6 +81,8 @@ def cluster() -> Iterator[Cluster]:
 def cut_all(cluster: Cluster) -> None:
     """Cut the power, so that only the Raft logs have the last changes."""
     for machine in cluster:
+        for path in segments(machine):
+            machine.disk.file(path).pending.clear()
         machine.power_cut()
 
 

@@ -121,7 +121,7 @@ class IReplicatedStream(IStreamStore):
         proposes nothing, and succeeds with the one before it.
         """
 
-    def apply(position: Position, *bodies: bytes | memoryview) -> None:
+    def apply(position: Position, body: bytes | memoryview, *more: bytes | memoryview) -> None:
         """Apply the next committed entries, up to a position whose term and members all of them
         have. A body may be empty. On the leader, the commits in them succeed. A follower writes all
         of them or none, and does not sync. No error of the disk is raised.

@@ -161,11 +161,13 @@ class ReplicatedStream(IndexedStream):
 
     # entries
 
-    def apply(self, position: Position, *bodies: bytes | memoryview) -> None:
+    def apply(
+        self, position: Position, body: bytes | memoryview, *more: bytes | memoryview
+    ) -> None:
         """Apply the next committed entries, up to a position whose term and members all have."""
         if self._divergence:
             raise Diverged(self._divergence)
-        first = position.index + 1 - len(bodies)
+        bodies, first = (body, *more), position.index - len(more)
         if self.applied is None or first != self.applied.index + 1:
             after = "no entry" if self.applied is None else f"entry {self.applied.index}"
             self._diverge(f"entry {first} follows {after}")

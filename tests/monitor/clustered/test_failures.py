@@ -23,12 +23,13 @@ def test_an_exception_in_the_host_of_the_groups(
     cluster: Cluster, logged_failures: Any, place: str
 ) -> None:
     machine = cluster["n2"]
-    with pytest.MonkeyPatch.context() as patch, machine.process.entered():
+    with pytest.MonkeyPatch.context() as patch:
         if place == "turn":
             patch.setattr(machine.meta.host, "_turn", fail)
-        machine.meta.host.call_soon(fail if place == "call" else int)
-        machine.meta.host.received(b"")
-    cluster.advance(1)
+        with machine.process.entered():
+            machine.meta.host.call_soon(fail if place == "call" else int)
+            machine.meta.host.received(b"")
+        cluster.advance(1)
     assert logged_failures.flush(ZeroDivisionError)
     assert "has failed with ZeroDivisionError(); restart this server" in error(machine)
     assert error(cluster["n1"]) == ""
