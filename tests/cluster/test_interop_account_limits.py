@@ -98,16 +98,22 @@ def test_clients_of_both_servers_count_for_the_limit(
 
     async def play() -> None:
         await true(lambda: cluster.meshed("a", "b"), "they are linked")
-        one, _two = await connect_if_room(a), await connect_if_room(b)
-        assert one is not None
-        for server in (a, b):
-            await true(lambda server=server: is_full(server), "there are two")
-        await one.close()
-        three = None
-        while three is None:
-            three = await connect_if_room(b)
-        for server in (a, b):
-            await true(lambda server=server: is_full(server), "there are two again")
+        clients: dict[str, Client | None] = {}
+
+        async def full_with(**servers: ChildServer) -> bool:
+            # A probe that a server accepts before it has the other's count is one client too many,
+            # and the other server then closes one of its own. That one connects again.
+            for name, server in servers.items():
+                client = clients.get(name)
+                if client is None or not client.is_connected:
+                    clients[name] = await connect_if_room(server)
+            if not (await is_full(a) and await is_full(b)):
+                return False
+            return all((client := clients[name]) and client.is_connected for name in servers)
+
+        await true(lambda: full_with(one=a, two=b), "there are two")
+        await clients["one"].close()
+        await true(lambda: full_with(two=b, three=b), "there are two again")
         b.stop()
         for _ in range(2):
             await true(lambda: connect_if_room(a), "there is room")
