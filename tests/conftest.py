@@ -72,6 +72,8 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         if platform.python_implementation() == "CPython":
             gc.freeze()
+            # Each test ends with a collection. Those in between would take a twelfth of the time.
+            gc.set_threshold(50_000, 10, 100)
         gc.enable()
 
 

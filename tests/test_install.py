@@ -78,6 +78,7 @@ def store_a_message(port: int) -> None:
             assert any(b'"seq":1' in line for line in lines)
 
 
+@pytest.mark.slow
 def test_installed_from_a_repository_it_stores_a_message(tmp_path: Path) -> None:
     need("git", "apt-get install git")
     source = copy_tree(tmp_path / "source")

@@ -52,6 +52,7 @@ def test_messages_are_always_the_same() -> None:
 @pytest.mark.skipif(
     not COMPRESSES, reason="the server needs its compiled modules to compress: pip install -e ."
 )
+@pytest.mark.slow
 def test_compression_reduces_the_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(traffic, "_SETTLE", 0.1)
     sizes = []

@@ -28,6 +28,7 @@ def test_rows_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     assert names == [row.name for row in ROWS]
 
 
+@pytest.mark.slow
 def test_a_server_is_filled_and_started_again(capsys: pytest.CaptureFixture[str]) -> None:
     native_backend()
     options = ["--server", shlex.join(OWN_COMMAND), "--peer", shlex.join(OWN_COMMAND)]

@@ -104,6 +104,7 @@ def _with_fault(followed_server: str, fault: str) -> Programs:
     return Programs([followed_server], [sys.executable, "-c", program])
 
 
+@pytest.mark.slow
 def test_a_planted_fault_is_found_confirmed_and_shrunk(followed_server: str) -> None:
     programs = _with_fault(
         followed_server,

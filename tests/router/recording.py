@@ -60,7 +60,7 @@ class Recorder:
     def __init__(self, name: str, log: list[tuple[Any, ...]]) -> None:
         self.name = name
         self.log = log
-        self.output = b""
+        self._output: list[bytes] = []
         self.writes: list[bytes] = []
         self.faults: list[ClientFault] = []
         self.on: dict[str, Callable[..., Any]] = {}
@@ -106,10 +106,20 @@ class Recorder:
         if react is not None:
             react(fault)
 
+    @property
+    def output(self) -> bytes:
+        """Joined on demand, since appending to it would take quadratic time."""
+        self._output[:] = [b"".join(self._output)]
+        return self._output[0]
+
+    @output.setter
+    def output(self, output: bytes) -> None:
+        self._output = [output]
+
     def transmit(self, data: bytes) -> None:
         """Not in the log: the division of output into writes depends on that of the input."""
         assert isinstance(data, bytes)
-        self.output += data
+        self._output.append(data)
         self.writes.append(data)
         react = self.on.get("transmit")
         if react is not None:

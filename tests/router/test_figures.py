@@ -168,6 +168,7 @@ def test_without_a_cache_every_match_is_counted_as_a_miss(world: World) -> None:
     assert round(stats["cache_hit_rate"] * 6) == round(hits)
 
 
+@pytest.mark.slow
 def test_a_full_cache_drops_few_results_at_once(world: World) -> None:
     world.attach("a")
     sizes = [0]

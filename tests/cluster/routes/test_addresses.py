@@ -17,6 +17,7 @@ from pubsub.parts import routes
 from tests.cluster.network import Network
 from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
+from tests.thorough import rounds
 
 A, B, C, D = (f"192.0.2.{number}" for number in range(1, 5))
 NAME = RouteUrl("members", 6222)
@@ -126,7 +127,8 @@ def test_hanging_dns_holds_one_thread_of_a_connected_server():
 
 
 @needs_engine
-@pytest.mark.parametrize("seed", range(50))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(10, 50)))
 def test_fresh_start_gives_a_full_mesh_and_one_jetstream(seed):
     """The servers start at once or not, and each sees an address in DNS at another time."""
     chance = Random(seed)

@@ -57,14 +57,17 @@ def test_power_cut_is_noticed_if_disks_ignore_syncs(cluster, monkeypatch):
         cluster().run([ignore_syncs, faults.power_cut_of_all])
 
 
+@pytest.mark.slow
 def test_7567_power_cut_of_one_server_and_a_pause_split_no_brain(cluster):
     survives(cluster(), faults.power_cut_of_the_only_witness)
 
 
+@pytest.mark.slow
 def test_7549_damaged_segments_on_a_minority_lose_nothing(cluster):
     assert survives(cluster(), faults.damage_of_segments)["damaged files"]
 
 
+@pytest.mark.slow
 def test_7556_damaged_catalog_on_two_of_five_deletes_no_stream(cluster):
     async def damaged_catalog(scenario):
         await faults.damage(scenario, lambda path: "catalog" in path, all_down=True)
@@ -72,10 +75,12 @@ def test_7556_damaged_catalog_on_two_of_five_deletes_no_stream(cluster):
     assert survives(cluster(servers=5, replicas=5), damaged_catalog)["damaged files"] >= 2
 
 
+@pytest.mark.slow
 def test_7545_changes_of_members_amid_kills_and_partitions_lose_nothing(cluster):
     survives(cluster(servers=4), faults.peer_removal, faults.scaling)
 
 
+@pytest.mark.slow
 def test_6888_killed_servers_keep_the_stream(cluster):
     survives(cluster(), faults.kill_of_a_leader, faults.kill_of_some)
 

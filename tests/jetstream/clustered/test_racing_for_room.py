@@ -30,7 +30,7 @@ def race(cluster, entrances, action, configs):
     ("clusters", "replicas", "size", "room"),
     [
         ("EEE", 1, LARGE, 3),
-        ("EEE", 1, LARGE // 8, 33),
+        pytest.param("EEE", 1, LARGE // 8, 33, marks=pytest.mark.slow),
         ("EEEE", 2, LARGE, 2),
         ("EEWW", 2, LARGE, 2),
     ],

@@ -14,6 +14,7 @@ from pubsub.jetstream.consumers import cursor
 from tests.jetstream.consumers.servers import fetch, sequences, standing
 from tests.jetstream.consumers.test_removed import Slow
 from tests.jetstream.world import Received, World
+from tests.thorough import rounds
 
 _WATCH = {"deliver_policy": "last_per_subject", "filter_subject": "S.*", "mem_storage": True}
 _WAYS: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {
@@ -130,7 +131,8 @@ def test_message_that_was_read_ahead_is_not_kept_for_later(bucket: Bucket) -> No
     assert (sequences(got), fetch(bucket.world)) == ([3], [])
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(2, 8)))
 def test_watcher_has_all_keys_when_it_is_told_that_nothing_is_left(
     bucket: Bucket, seed: int
 ) -> None:

@@ -17,6 +17,7 @@ from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World
+from tests.thorough import rounds
 
 SECOND = 10**9
 
@@ -335,7 +336,8 @@ def test_consumer_returns_to_a_message_that_was_missing_when_it_was_reset(slow: 
     assert numbers(slow.world.pull({"batch": 5, "no_wait": True})) == [2, 3]
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(13, 40)))
 def test_no_message_is_skipped_and_no_confirmed_one_returns(slow: Slow, seed: int) -> None:
     chance, world = Random(seed), slow.world
     limits = [{"max_msgs": 8}, {"max_msgs_per_subject": 1}, {"max_msgs_per_subject": 2}]

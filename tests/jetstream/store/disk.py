@@ -63,7 +63,8 @@ class File:
         """Make everything durable, or only the changes before the start of the sync."""
         taken = self._take(changes)
         if changes is None and not self.failed:
-            self.durable = bytearray(self.data)
+            # in place: new memory for megabytes of zeros would take most of the time of a sync
+            self.durable[:] = self.data
             return
         for offset, data in taken:
             _put(self.durable, offset, data)

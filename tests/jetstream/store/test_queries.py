@@ -21,6 +21,7 @@ from pubsub.jetstream.streams import search
 from tests.finished import finished
 from tests.jetstream.store.stores import use_small_blocks
 from tests.jetstream.test_subject_tree import is_match, pattern_for
+from tests.thorough import rounds
 
 
 class _Opaque:
@@ -167,7 +168,8 @@ def _check(history: _History) -> None:
 
 
 @pytest.mark.usefixtures("limits")
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(2, 4)))
 def test_queries_agree_with_a_model(seed: int) -> None:
     history = _History(seed)
     for _ in range(120):

@@ -12,6 +12,7 @@ from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.streams import last_sequences, search
 from tests.jetstream.world import World
+from tests.thorough import rounds
 
 _SEQ = "Nats-Expected-Last-Subject-Sequence"
 _WRONG = 10071
@@ -130,7 +131,8 @@ def test_a_rare_token_between_wildcards_takes_a_bounded_number_of_searches(
 
 
 @pytest.mark.usefixtures("either_way")
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(2, 5)))
 def test_the_condition_follows_all_changes_of_the_stream(world: World, seed: int) -> None:
     random, last = Random(seed), 0
     world.stream(max_msgs=12)

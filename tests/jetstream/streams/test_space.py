@@ -9,6 +9,7 @@ import pytest
 
 from pubsub.jetstream.streams.config import FILE
 from tests.jetstream.world import World
+from tests.thorough import rounds
 
 _VALUE = b"v" * 100
 _ACCOUNT, _SERVER = 10002, 10023
@@ -163,7 +164,8 @@ def test_the_account_gets_the_space_back_that_a_deleted_consumer_needed(world: W
     assert world.request("INFO")["storage"] == state(world)["bytes"] == 0
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(4, 12)))
 def test_a_message_is_refused_exactly_if_the_stream_would_grow_above_the_limit(seed: int) -> None:
     """A stream without that limit shows the size that each message leads to."""
     random = Random(seed)

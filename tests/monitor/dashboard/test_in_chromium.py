@@ -199,6 +199,7 @@ def test_operator_closes_a_connection(tmp_path: Path, chromium: Chromium) -> Non
         client.close()
 
 
+@pytest.mark.slow
 def test_lame_duck_mode_is_in_the_topology(tmp_path: Path, chromium: Chromium) -> None:
     with ChildServer(tmp_path, "http_users: [ { token: secret } ]", args=["-m", "-1"]) as server:
         chromium.send_headers(Authorization="Bearer secret")

@@ -18,6 +18,7 @@ from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.store.files.crashes import Life, check, contents
 from tests.jetstream.store.model import ModelStream, messages_of
 from tests.jetstream.store.stores import Files, Threads, use_small_blocks
+from tests.thorough import rounds
 
 
 @pytest.fixture(autouse=True)
@@ -88,12 +89,14 @@ def check_all_crashes(seed: int) -> bool:
     return True
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(4, 12)))
 def test_crash_at_any_call(seed: int) -> None:
     check_all_crashes(seed)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(4, 12)))
 def test_crash_at_any_call_with_zeros_ahead(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each write is followed by zeros for later ones."""
     monkeypatch.setattr(log, "_OFTEN", 1)
@@ -130,7 +133,8 @@ def _journal(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("_journal")
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(4, 12)))
 def test_crash_at_any_call_with_a_journal(seed: int) -> None:
     check_all_crashes(seed)
 
@@ -251,7 +255,8 @@ def test_time_of_an_erased_last_message_stays_the_last_time() -> None:
     assert files.streams["S"].last_time == 77
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(rounds(2, 6)))
 def test_recovery_can_crash_too(seed: int) -> None:
     """Each recovery has the same result, even if the previous one was interrupted."""
     chance = Random(seed)

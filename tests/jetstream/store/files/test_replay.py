@@ -364,6 +364,7 @@ def test_entries_give_the_state_after_any_history() -> None:
 
 @pytest.mark.parametrize("backend", ["python"], indirect=True)
 @pytest.mark.skipif(not COMPILED, reason="these tests have just run without compiled code")
+@pytest.mark.slow
 def test_all_this_holds_without_any_compiled_code() -> None:
     """With the Python router, the index and the progress of consumers are still compiled."""
     done = subprocess.run(

@@ -93,7 +93,12 @@ def fill_and_free(directory: str, size: int, how: str) -> None:
 
 @pytest.mark.parametrize(
     ("size", "how"),
-    [(100, "purge"), (100, "consume"), (50_000, "delete"), (1_200_000, "consume")],
+    [
+        (100, "purge"),
+        pytest.param(100, "consume", marks=pytest.mark.slow),
+        pytest.param(50_000, "delete", marks=pytest.mark.slow),
+        (1_200_000, "consume"),
+    ],
 )
 def test_full_disk_can_be_read_and_emptied(tmp_path: Path, size: int, how: str) -> None:
     mount = ["unshare", "-rm", "sh", "-c", 'mount -t tmpfs -o size=6m small "$0" && exec "$@"']
