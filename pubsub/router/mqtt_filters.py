@@ -23,7 +23,7 @@ from pubsub.wire.mqtt.topics import MAX_LEVELS, RESERVED, Filter
 if TYPE_CHECKING:
     from pubsub.interfaces import ILink, RouterSettings
 
-__all__ = ["MAX_SHAPES", "NOT_OWN", "PARENT", "MqttFilters", "grant_of"]
+__all__ = ["MAX_DEEP_LEVELS", "MAX_SHAPES", "NOT_OWN", "PARENT", "MqttFilters", "grant_of"]
 
 #: The flags in the second digit of a sid.
 NOT_OWN, _AS_PUBLISHED, _STORED = 1, 2, 4
@@ -31,6 +31,9 @@ PARENT = b" fwc"
 
 #: Each costs a look-up for each message. All filters of up to six levels have 189 shapes.
 MAX_SHAPES = 256
+#: A level takes one byte in a filter, and 200 in the router's tree. So those of each filter beyond
+#: the usual ones have a limit for the client.
+_USUAL_LEVELS, MAX_DEEP_LEVELS = 16, 32_768
 #: A new filter is compared with up to so many others. More of them are taken to overlap.
 _COMPARED = 16
 _GRANTED = (Reason.SUCCESS, Reason.GRANTED_QOS_1, Reason.GRANTED_QOS_2)
@@ -54,6 +57,10 @@ def _shape_of(subject: bytes) -> bytes:
     return b"".join([token if token in (b"*", b">") else b"=" for token in subject.split(b".")])
 
 
+def _deep_levels(wanted: Filter) -> int:
+    return max(wanted.subject.count(b".") + 1 - _USUAL_LEVELS, 0)
+
+
 @lru_cache(maxsize=MAX_SHAPES)
 def _only(shape: bytes) -> dict[bytes, int]:
     return {shape: 1}
@@ -72,10 +79,11 @@ class MqttFilters:
     :ivar may_overlap: False if no message matches two of these.
     """
 
-    __slots__ = ("_link", "may_overlap", "shapes", "sids")
+    __slots__ = ("_deep_levels", "_link", "may_overlap", "shapes", "sids")
 
     def __init__(self, link: ILink) -> None:
         self._link = link
+        self._deep_levels = 0
         self.sids: dict[bytes, bytes] = {}
         self.shapes: dict[bytes, int] = {}
         self.may_overlap = False
@@ -96,6 +104,8 @@ class MqttFilters:
             return Reason.NOT_AUTHORIZED
         if key in self.sids:
             return None
+        if self._deep_levels + _deep_levels(wanted) > MAX_DEEP_LEVELS:
+            return Reason.QUOTA_EXCEEDED
         if 0 < link.options.max_subscriptions < link.counters().subscriptions + len(subjects) or (
             len(self.shapes) >= MAX_SHAPES and _shape_of(wanted.subject) not in self.shapes
         ):
@@ -108,6 +118,8 @@ class MqttFilters:
         flags = options >> 2 & 3 | (_STORED if stored else 0)
         sid = b"%d%d%d:%b" % (options & 3, flags, identifier, key)
         old = self.sids.get(key)
+        if old is None:
+            self._deep_levels += _deep_levels(wanted)
         if old is None and not wanted.queue:
             shape = _shape_of(key)
             shapes = self.shapes
@@ -132,6 +144,7 @@ class MqttFilters:
         sid = self.sids.pop(_key_of(wanted), None)
         if sid is None:
             return False
+        self._deep_levels -= _deep_levels(wanted)
         if not wanted.queue:
             shape = _shape_of(wanted.subject)
             self.shapes = {**self.shapes, shape: self.shapes[shape] - 1}

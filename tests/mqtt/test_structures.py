@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import struct
+import tracemalloc
 import weakref
 from collections import deque
 from functools import partial
@@ -38,6 +39,21 @@ def test_the_index_finds_the_filters_that_match_also_with_too_many_shapes() -> N
         assert found == {each for each in present if Filter(each[0]).matches(subject)}
     assert has_used_tree
     assert (len(index.tables), index.shapes, index.in_tree) == (0, {}, set())
+    assert not index._tree._root.children
+
+
+def test_the_memory_of_the_index_follows_the_bytes_of_filters() -> None:
+    index, queue = FilterIndex(), Queue(b"", 0)
+    filters = [b"%d%b.%d.*" % (n // 2, b".*" * 2000, n) for n in range(100)]
+    tracemalloc.start()
+    try:
+        for each in filters:
+            index.add(each, queue)
+        taken = tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    assert taken < 2 * sum(map(len, filters))
+    assert index.filters(b"3" + b".a" * 2000 + b".7.b") == [filters[7]]
 
 
 def test_sequences_and_counts_are_a_deque_and_a_dictionary() -> None:

@@ -14,7 +14,7 @@ from zope.interface.verify import verifyObject
 
 from pubsub.errors import MaximumPayloadViolation, SlowConsumer
 from pubsub.interfaces import IRouterBackend, ResponsePermission, RouterSettings
-from pubsub.router.mqtt_filters import MAX_SHAPES
+from pubsub.router.mqtt_filters import MAX_DEEP_LEVELS, MAX_SHAPES
 from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, ITickets
 from pubsub.wire.mqtt.headers import parse_reply
 from pubsub.wire.mqtt.reasons import NotCommitted
@@ -176,6 +176,15 @@ def test_the_shapes_of_filters_are_limited(fleet: Fleet) -> None:
     codes = [device.subscribe(b"a/" * n + b"a") for n in range(MAX_SHAPES + 1)]
     assert codes == [0] * MAX_SHAPES + [0x97]
     assert device.subscribe(b"b") == 0
+
+
+def test_the_levels_of_deep_filters_are_limited(fleet: Fleet) -> None:
+    device, most = fleet.device(), MAX_DEEP_LEVELS // 2000
+    filters = [b"%d" % n + b"/" * 2015 for n in range(most + 1)]
+    assert [*map(device.subscribe, filters)] == [0] * most + [0x97]
+    assert device.subscribe(filters[0]) == device.subscribe(b"a/usual/+") == 0
+    assert device.mqtt.unsubscribe(parse_filter(filters[0]))
+    assert device.subscribe(filters[-1]) == 0
 
 
 def test_topic_aliases_work_in_both_directions(fleet: Fleet) -> None:

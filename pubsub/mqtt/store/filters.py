@@ -11,7 +11,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.patterns import PatternTree
+from pubsub.mqtt.store.filter_tree import FilterTree
 from pubsub.wire.mqtt.topics import Filter
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class FilterIndex:
         self.shapes: dict[bytes, int] = {}
         self.in_tree: set[bytes] = set()
         self.cache: dict[bytes, list[bytes]] = {}
-        self._tree: PatternTree[bytes] = PatternTree()
+        self._tree = FilterTree()
 
     def add(self, subject: bytes, queue: Queue) -> None:
         """Add a filter, unless the queue has it."""
@@ -74,7 +74,7 @@ class FilterIndex:
             return
         self.in_tree.add(subject)
         for each in Filter(subject).subjects:
-            self._tree.add(each.decode("latin-1"), subject)
+            self._tree.add(each, subject)
 
     def remove(self, subject: bytes, queue: Queue) -> None:
         """Remove a filter, if the queue has it."""
@@ -88,7 +88,7 @@ class FilterIndex:
         if subject in self.in_tree:
             self.in_tree.remove(subject)
             for each in Filter(subject).subjects:
-                self._tree.remove(each.decode("latin-1"), subject)
+                self._tree.remove(each, subject)
         elif shape := shape_of(subject):
             self.shapes[shape] -= 1
             if not self.shapes[shape]:
@@ -126,5 +126,5 @@ class FilterIndex:
 
     def search_tree(self, subject: bytes) -> list[bytes]:
         """The filters ``in_tree`` that match."""
-        found = self._tree.matching(subject.decode("latin-1")) if self.in_tree else []
+        found = self._tree.matching(subject) if self.in_tree else []
         return [each for each in found if each[:1] == b"$"] if subject[:1] == b"$" else found
