@@ -5,6 +5,7 @@ passwords as fast as it can must not use up the threads, the memory, or the time
 
 * :data:`PARALLEL` checks run at once;
 * the hosts of the clients take turns;
+* if many checks wait, the newest go first, since the time of the oldest is almost over;
 * at most :data:`PER_HOST` checks of one host and :data:`IN_ALL` in total can wait; further
   clients are refused, and the log names the host;
 * if a client disconnects, its waiting check is dropped, but a running one continues.
@@ -38,6 +39,8 @@ IN_ALL = 256
 #: Maximum number of waiting checks of one host: enough for all processes of a machine that
 #: reconnect at once.
 PER_HOST = 64
+#: Up to so many waiting checks are done in time in any order.
+_FEW = 16
 
 #: seconds between two lines about refusals
 _LOG_INTERVAL = 1.0
@@ -103,6 +106,8 @@ class SlowWork:
         result = Deferred(partial(self._withdraw, host))
         queue.append((result, function, arguments))
         self._waiting += 1
+        if self._waiting > _FEW and len(queue) == 1:
+            self._queues.move_to_end(host, last=False)
         return result
 
     def _begin(
@@ -119,10 +124,10 @@ class SlowWork:
         self._defer_to_thread(function, *arguments).addBoth(ended)
 
     def _next(self) -> None:
-        """Start the first check of the next host, which then becomes the last in turn."""
+        """Start a check of the next host, which then becomes the last in turn."""
         while self._waiting and self._running < PARALLEL:
             host, queue = next(iter(self._queues.items()))
-            result, function, arguments = queue.popleft()
+            result, function, arguments = queue.pop() if self._waiting > _FEW else queue.popleft()
             self._waiting -= 1
             if queue:
                 self._queues.move_to_end(host)

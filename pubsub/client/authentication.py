@@ -11,6 +11,7 @@ from twisted.python.failure import Failure
 
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation, ClientFault
 from pubsub.interfaces import ConnectionAttempt, Identity
+from pubsub.transport.admission import free_place, take_place
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
@@ -61,6 +62,7 @@ def _await_answer(
 
     def answered(identity: Identity | None, fault: ClientFault | None) -> None:
         connection.authenticating = None
+        free_place(connection.transport, is_let_in=identity is not None)
         if connection.closed_state is not None:
             return
         if connection.authenticator() is authenticator:
@@ -77,6 +79,7 @@ def _await_answer(
     )
     outcome.addErrback(_broken, connection)
     if connection.authenticating is outcome:
+        take_place(connection.transport)
         connection.pause_input(connection.AUTHENTICATING)
 
 

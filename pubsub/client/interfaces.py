@@ -30,6 +30,7 @@ class AuthenticatedConnection(LoggedConnection, Protocol):
     #: the pending authentication; cancelled when the connection ends
     authenticating: Deferred[Any] | None
     closed_state: ClosedState | None
+    transport: Any
 
     #: the reason to pass to :meth:`pause_input`
     AUTHENTICATING: int

@@ -21,6 +21,7 @@ and 7 follow.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from twisted.internet.interfaces import IHalfCloseableProtocol
@@ -52,6 +53,7 @@ from pubsub.interfaces import (
     Identity,
     ILink,
 )
+from pubsub.transport.admission import time_lost
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.connect import ConnectError, ConnectOptions, decode_json_object
 
@@ -105,7 +107,10 @@ class ClientProtocol(RegisteredClient):
             self.send_info(None, True)
             self._be_ready(required)
         else:
-            self.preamble = Preamble(settings, self, context.deadlines, context.allow_handshake)
+            lost = partial(time_lost, self.transport)
+            self.preamble = Preamble(
+                settings, self, context.deadlines, context.allow_handshake, lost
+            )
             self.preamble.start()
 
     def preamble_settings(self) -> PreambleSettings | None:

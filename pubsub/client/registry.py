@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.connection.table import ConnectionTable
 from pubsub.errors import AuthorizationViolation
+from pubsub.transport.admission import AdmissionTotals
 
 if TYPE_CHECKING:
     from pubsub.client.interfaces import ClosedConnection
@@ -50,6 +51,10 @@ class ConnectionTotals:
     authentication_failures: int = 0
     #: number of closed connections by reason
     reasons: dict[ClosedState, int] = field(default_factory=dict)
+    #: MQTT messages that were acknowledged although a stream refuses them for good
+    mqtt_refused: int = 0
+    #: of the ports for clients and leaf nodes
+    admission: AdmissionTotals = field(default_factory=AdmissionTotals)
 
 
 class Registry(ConnectionTable["ClientProtocol"]):

@@ -106,6 +106,8 @@ class Preamble:
 
     :param allow_handshake: returns whether a TLS handshake may start now, usually
         :meth:`HandshakeRate.allow`; ``None`` allows all.
+    :param time_lost: returns the seconds for which the handshake has waited for this server since
+        the last call. They prolong its time limit.
     """
 
     def __init__(
@@ -114,7 +116,9 @@ class Preamble:
         driver: IPreambleDriver,
         deadlines: Deadlines,
         allow_handshake: Callable[[], bool] | None = None,
+        time_lost: Callable[[], float] = float,
     ) -> None:
+        self._time_lost = time_lost
         self._settings = settings
         self._driver = driver
         self._deadlines = deadlines
@@ -211,7 +215,10 @@ class Preamble:
     def late(self) -> None:
         """End the stage, because its time is over."""
         self._deadline = None
-        _STEPS[self._stage].late(self)
+        if lost := self._time_lost():
+            self._deadline = self._deadlines.add(lost, _late, self)
+        else:
+            _STEPS[self._stage].late(self)
 
     def _fell_back(self) -> None:
         """End FALLBACK: if bytes arrived, they are TLS; otherwise send INFO first."""

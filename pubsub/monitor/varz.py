@@ -192,6 +192,12 @@ def _troubles(state: IServerState) -> dict[str, Any]:
         "stale_connection_stats": stale_connections(state),
         "disk_io_wait_stats": {"waiters": 0, "waits": 0, "wait_time": 0, "max_wait_time": 0},
     }
+    totals = state.registry.totals
+    shown |= omit_empty(
+        waiting_connections=totals.admission.waiting,
+        shed_connections=totals.admission.shed,
+        mqtt_refused_msgs=totals.mqtt_refused,
+    )
     trusted = state.options.trusted_proxies
     if trusted:
         shown["proxies"] = {"trusted": [{"key": key} for key in trusted]}

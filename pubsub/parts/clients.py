@@ -129,8 +129,9 @@ class Clients(ServerPart):
         :raises pubsub.errors.ListenError: the address is not available.
         """
         context = self._context
+        totals = context.registry.totals.admission
         self.listeners = Listeners(
-            context.options, self._reactor, self.factory, context.router.flush
+            context.options, self._reactor, self.factory, context.router.flush, totals=totals
         )
         context.listening_hosts = self.listeners.bound_hosts
         self.listeners.reserve()

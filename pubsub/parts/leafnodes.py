@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
@@ -217,6 +217,7 @@ class Leafs:
             watched,
         )
         self.port = address.port
+        cast(Any, self._port).admission.totals = self._clients.registry.totals.admission
         host = options.host
         if not options.advertise and host in ("", "0.0.0.0", "::"):
             host = _public_address() or host

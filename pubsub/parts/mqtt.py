@@ -176,7 +176,8 @@ class Mqtt(ServerPart):
             dont_listen=False,
             inherited={"port": shared.inherited["mqtt"]} if "mqtt" in shared.inherited else {},
         )
-        self._listeners = Listeners(options, self._reactor, _MqttFactory(self._tcp), flush, "mqtt")
+        factory, totals = _MqttFactory(self._tcp), self._clients.registry.totals.admission
+        self._listeners = Listeners(options, self._reactor, factory, flush, "mqtt", totals)
         self._listeners.reserve()
 
     def start(self) -> Deferred[None]:

@@ -244,7 +244,10 @@ class WebSockets(ServerPart):
             # the other sockets are not for these clients
             inherited={"port": inherited} if inherited is not None else {},
         )
-        self._listeners = Listeners(options, self._reactor, self._factory, flush, "websocket")
+        totals = self._clients.registry.totals.admission
+        self._listeners = Listeners(
+            options, self._reactor, self._factory, flush, "websocket", totals
+        )
         self._listeners.reserve()
         self._context.port = self.port
         if shared.cluster.port:

@@ -14,10 +14,13 @@ from __future__ import annotations
 import errno
 import os
 import socket
+from functools import cached_property
 from typing import Any
 
 from twisted.internet import tcp
 from twisted.logger import Logger
+
+from pubsub.transport.admission import Accepted, Admission, close
 
 try:
     import resource
@@ -33,8 +36,9 @@ MOST_SPARED = 512
 #: the previous one. The first is short, because usually a descriptor is free again very soon.
 FIRST_REST = 0.01
 LONGEST_REST = 1.0
-#: Maximum number of connections accepted in one turn, so that existing ones are served in between.
-_MOST = 100
+#: Maximum number of connections accepted in one turn. It is far above those that begin in a turn,
+#: so that too many wait in :class:`Admission`, which chooses among them, and not in the kernel.
+_MOST = 512
 #: The same if several workers accept connections from one socket: so each gets some of many.
 _MOST_SHARED = 1
 #: errors that concern only one connection: the peer closed it while it waited, or a firewall
@@ -69,12 +73,22 @@ class RestingPort(tcp.Port):
         self._usable = _usable_descriptors()
         super().startListening()
 
+    @cached_property
+    def admission(self) -> Admission:
+        """Decides when accepted connections begin."""
+        return Admission(self.reactor, self._begin, self.place)
+
     def doRead(self) -> None:
-        """Accept the connections that wait in the kernel."""
+        """Accept the connections that wait in the kernel, and begin those that have places."""
+        self._accept_waiting()
+        self.admission.admit()
+
+    def _accept_waiting(self) -> None:
         if self._scarce and self._is_scarce():
             self.rest(OSError(errno.EMFILE, os.strerror(errno.EMFILE)))
             return
         most = _MOST_SHARED if self.shared else _MOST
+        add, now = self.admission.add, self.reactor.seconds()
         for _ in range(min(most, self._count_waiting() or 1)):
             try:
                 waiting = self._accept()
@@ -85,7 +99,8 @@ class RestingPort(tcp.Port):
                 return
             if waiting is None:
                 return
-            self._begin(*waiting)
+            add(Accepted(*waiting, self.sessionno, now))
+            self.sessionno += 1
             accepted = waiting[0]
             if self._usable and _number(accepted) >= self._usable:
                 self._scarce = True
@@ -146,8 +161,9 @@ class RestingPort(tcp.Port):
         self.startReading()  # type: ignore[no-untyped-call]
 
     def connectionLost(self, reason: Any) -> None:
-        """Cancel the pause after the port was closed."""
+        """Cancel the pause, and close the connections that wait, after the port was closed."""
         self._cancel_rest()
+        self.admission.close()
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
 
     def _cancel_rest(self) -> None:
@@ -155,8 +171,9 @@ class RestingPort(tcp.Port):
         if resting is not None:
             resting.cancel()
 
-    def _begin(self, accepted: socket.socket | int, peer: Any) -> None:
+    def _begin(self, waiting: Accepted, is_overtaken: bool) -> None:
         """Create the protocol and the transport of a new connection, as Twisted does."""
+        accepted, peer, number, _ = waiting
         transport: Any = None
         try:
             if isinstance(peer, tuple) and len(peer) == 4:
@@ -166,16 +183,16 @@ class RestingPort(tcp.Port):
             address = self._buildAddr(peer)  # type: ignore[no-untyped-call]
             protocol = self.factory.buildProtocol(address)
             if protocol is None:
-                _close(accepted)
+                close(accepted)
                 return
-            number = self.sessionno
-            self.sessionno = number + 1
             transport = self.transport(accepted, protocol, peer, self, number, self.reactor)
+            if is_overtaken:
+                transport.is_overtaken = True
             protocol.makeConnection(transport)
         except Exception:  # noqa: BLE001  a failure of one connection must not end the port
             self._log.failure("Error accepting a connection")
             if transport is None:
-                _close(accepted)
+                close(accepted)
             else:
                 transport.abortConnection()
 
@@ -190,10 +207,3 @@ def _usable_descriptors() -> int:
 
 def _number(accepted: socket.socket | int) -> int:
     return accepted if isinstance(accepted, int) else accepted.fileno()
-
-
-def _close(accepted: socket.socket | int) -> None:
-    if isinstance(accepted, int):
-        os.close(accepted)
-    else:
-        accepted.close()

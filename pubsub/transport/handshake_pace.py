@@ -2,7 +2,7 @@
 
 The server needs up to 3 ms for one handshake, depending on key and curve. When hundreds of clients
 connect at once, their handshakes are done in several turns, and other clients are served in
-between.
+between. A handshake that has begun goes before new ones, and none begins for a peer that has gone.
 """
 
 from __future__ import annotations
@@ -14,9 +14,14 @@ from typing import Any, cast
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from pubsub.transport.admission import free_place, take_place
+from pubsub.transport.tcp import peer_state
 from pubsub.values.links import TURN
 
 __all__ = ["HandshakePace"]
+
+#: a transport, the function for its data, and these
+_Message = tuple[Any, Callable[[bytes], None], bytes]
 
 
 class HandshakePace:
@@ -35,14 +40,18 @@ class HandshakePace:
         self._clock = clock
         #: the time that handshakes may still take until a later turn renews it
         self._left = TURN / 2
-        #: what the next turns have to do: transport, function, data
-        self._waiting: deque[tuple[Any, Callable[[bytes], None], bytes]] = deque()
+        #: what the next turns have to do, for new handshakes and for others
+        self._new: deque[_Message] = deque()
+        self._begun: deque[_Message] = deque()
 
-    def receive(self, transport: Any, receive: Callable[[bytes], None], data: bytes) -> None:
+    def receive(
+        self, transport: Any, receive: Callable[[bytes], None], data: bytes, has_begun: bool = False
+    ) -> None:
         """Call ``receive(data)`` when there is time. Until then, ``transport`` reads nothing."""
         if self._left <= 0:
             transport.pauseProducing()
-            self._waiting.append((transport, receive, data))
+            take_place(transport, is_handshake=True)
+            (self._begun if has_begun else self._new).append((transport, receive, data))
             return
         began = self._clock.seconds()
         try:
@@ -55,9 +64,13 @@ class HandshakePace:
 
     def _next_turn(self) -> None:
         end = self._clock.seconds() + TURN / 2
-        while self._waiting and self._clock.seconds() < end:
-            transport, receive, data = self._waiting.popleft()
+        while (queue := self._begun or self._new) and self._clock.seconds() < end:
+            transport, receive, data = queue.popleft()
+            free_place(transport)
             if not transport.connected:
+                continue
+            if queue is self._new and peer_state(transport)[1]:
+                transport.abortConnection()
                 continue
             transport.resumeProducing()
             try:
@@ -66,6 +79,6 @@ class HandshakePace:
                 self._log.failure("A TLS handshake failed")
                 transport.abortConnection()
         self._left = end - self._clock.seconds()
-        if self._waiting or self._left <= 0:
+        if self._begun or self._new or self._left <= 0:
             self._left = 0.0
             self._clock.callLater(0, self._next_turn)

@@ -31,6 +31,7 @@ from twisted.internet.interfaces import (
 
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ListenError
+from pubsub.transport.admission import AdmissionTotals
 from pubsub.transport.bound import NO_IPV6, WILDCARDS, address_of, bind
 from pubsub.transport.tcp import BACKLOG, AcceptedConnection, ListeningPort, listen_tcp
 from pubsub.values.addresses import host_port, split_host_port
@@ -214,6 +215,7 @@ class Listeners:
     :param factory: creates the protocols.
     :param flush: see :func:`pubsub.transport.tcp.listen_tcp`.
     :param option: the option with the main address, for errors.
+    :param totals: counts the connections that wait at the TCP ports.
     """
 
     def __init__(
@@ -223,7 +225,9 @@ class Listeners:
         factory: IProtocolFactory,
         flush: Callable[[], None] | None = None,
         option: str = "port",
+        totals: AdmissionTotals | None = None,
     ) -> None:
+        self._totals = totals or AdmissionTotals()
         self._options = options
         self._option = option
         self._reactor = reactor
@@ -331,11 +335,13 @@ class Listeners:
             self._flush,
             shared=self._options.workers != 1,
         )
-        self._ports.append(listening)
-        self.addresses.append(address)
+        self._add_tcp(listening, address)
 
     def _listen_tcp(self, option: str, host: str, port: int) -> None:
-        listening, address = bind_tcp(self._reactor, option, host, port, self._factory, self._flush)
+        self._add_tcp(*bind_tcp(self._reactor, option, host, port, self._factory, self._flush))
+
+    def _add_tcp(self, listening: Any, address: BoundAddress) -> None:
+        listening.admission.totals = self._totals
         self._ports.append(listening)
         self.addresses.append(address)
 

@@ -369,6 +369,8 @@ class AcceptedConnection(NativeConnection, tcp.Server):
     #: see :func:`read_to_end`; and the error after which the connection only reads
     reads_to_end = _is_paused = False
     _failure: Any = None
+    #: for :mod:`pubsub.transport.admission`
+    is_overtaken, time_lost = False, 0.0
 
     def __init__(
         self,
@@ -418,6 +420,11 @@ class AcceptedConnection(NativeConnection, tcp.Server):
     def socket(self) -> None:
         self._socket = None
         self._descriptor = -1
+
+    @property
+    def accepted(self) -> AcceptedConnection:
+        """This connection, also through the wrappers that pass on attributes."""
+        return self
 
     def fileno(self) -> int:
         """The descriptor, -1 when the connection is lost."""

@@ -41,7 +41,7 @@ class TlsProtocol(TLSMemoryBIOProtocol):
     factory: TlsFactory
     transport: Any
 
-    _input_closed = False
+    _input_closed = _has_begun = False
 
     @cached_property
     def records(self) -> TlsRecords:
@@ -59,10 +59,11 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         elif self.factory.pace is None:
             self.receive(data)
         else:
-            self.factory.pace.receive(self.transport, self.receive, data)
+            self.factory.pace.receive(self.transport, self.receive, data, self._has_begun)
 
     def receive(self, data: bytes) -> None:
         """Process a message of the handshake, and what follows it, at once."""
+        self._has_begun = True
         self.records.count(data)
         super().dataReceived(data)  # type: ignore[no-untyped-call]
 

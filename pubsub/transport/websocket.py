@@ -23,6 +23,7 @@ from zope.interface import implementer
 
 from pubsub.connection.closing import hang_up
 from pubsub.errors import ClosedState
+from pubsub.transport.admission import time_lost
 from pubsub.transport.layer import READ, TransportLayer
 from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import (
@@ -190,7 +191,9 @@ class UpgradeProtocol(Protocol):
     def _too_late(self) -> None:
         """Close the connection; with an answer if there is a part of a request, as in Go."""
         self._deadline = None
-        if self._received:
+        if lost := time_lost(self.transport):
+            self._allow(lost)
+        elif self._received:
             self._refuse(too_late())
         else:
             self.drop()

@@ -48,6 +48,16 @@ def test_hosts_take_turns(work, threads):
     ]  # fmt: skip
 
 
+def test_the_newest_checks_go_first_while_many_wait(work, threads):
+    done = []
+    begin(work, "busy", PARALLEL + PER_HOST, done)
+    begin(work, "other", 1, done)
+    while threads.held:
+        threads.go()
+    assert done[PARALLEL : PARALLEL + 2] == [("other", 0), ("busy", PARALLEL + PER_HOST - 1)]
+    assert len(set(done)) == PARALLEL + PER_HOST + 1
+
+
 def test_results_and_failures_are_returned():
     assert SlowWork(lambda f, *a: succeed(f(*a)), Time()).of("a")(max, 1, 2).result == 2
     failed = SlowWork(lambda f, *a: fail(ZeroDivisionError()), Time()).of("a")(max)

@@ -562,6 +562,17 @@ def test_plain_clients_do_not_count_as_handshakes() -> None:
     assert calls == []
 
 
+def test_time_that_a_handshake_has_waited_for_the_server_prolongs_its_limit() -> None:
+    driver, clock, lost = RecordingDriver(), Clock(), [0.0, 3.0]
+    preamble = Preamble(TLS, driver, Deadlines(clock), time_lost=lost.pop)
+    preamble.start()
+    preamble.data_received(HELLO)
+    clock.pump([TLS.tls_timeout, 2.0])
+    assert TIMEOUT not in driver.calls
+    clock.advance(1.0)
+    assert driver.calls[-1] == TIMEOUT
+
+
 def test_cancel_sends_nothing() -> None:
     driver, deadlines = RecordingDriver(), Deadlines(Clock())
     preamble = Preamble(TLS, driver, deadlines)

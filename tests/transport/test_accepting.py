@@ -73,8 +73,8 @@ class Port(RestingPort):
     def _observe(self, event: LogEvent) -> None:
         self.lines.append(formatEvent(event))
 
-    def _begin(self, accepted: Any, peer: Any) -> None:
-        self.accepted.append(accepted)
+    def _begin(self, waiting: Any, is_overtaken: bool) -> None:
+        self.accepted.append(waiting.handle)
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import LogLevel
@@ -26,6 +27,7 @@ from pubsub.connection import keepalive
 from pubsub.connection.handshake import Preamble, PreambleSettings
 from pubsub.errors import AuthorizationViolation, ClientFault, ClosedState, MalformedArguments
 from pubsub.interfaces import GLOBAL_ACCOUNT, ConnectionAttempt, PeerKind
+from pubsub.transport.admission import time_lost
 from pubsub.values.account_hashes import expand_denied
 from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import NOT_SUPPORTED
@@ -70,7 +72,8 @@ class AcceptedLeaf(LeafProtocol):
             pinned_certs=tls.pinned_certs,
             peer=self.address(),
         )
-        self.preamble = Preamble(settings, self, self.context.client.deadlines)
+        lost = partial(time_lost, self.transport)
+        self.preamble = Preamble(settings, self, self.context.client.deadlines, time_lost=lost)
         self.preamble.start()
 
     def tls_options(self) -> TlsOptions | None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from pubsub._release import VERSION
 from pubsub.monitor.healthz import OK, HealthzOptions, healthz
 from pubsub.monitor.metrics.table import (
+    COUNTER,
     SERVER,
     Labelled,
     Metric,
@@ -93,6 +94,23 @@ GENERAL = MetricGroup(
         _varz("jetstream.stats.api.errors", "Requests to the JetStream API that were refused."),
         Metric("gnatsd_healthz_status", "0 if /healthz answers ok, else 1.", field_of("unhealthy")),
         Metric("pubsub_uptime_seconds", "Seconds since the start.", field_of("uptime")),
+        Metric(
+            "pubsub_waiting_connections",
+            "New connections that wait, since the server cannot finish more at once.",
+            lambda values: values.get("waiting_connections", 0),
+        ),
+        Metric(
+            "pubsub_shed_connections_total",
+            "Waiting connections that were closed: their peers had gone, or 30 s had passed.",
+            lambda values: values.get("shed_connections", 0),
+            COUNTER,
+        ),
+        Metric(
+            "pubsub_refused_mqtt_messages_total",
+            "MQTT messages that were acknowledged although a stream refuses them for good.",
+            lambda values: values.get("mqtt_refused_msgs", 0),
+            COUNTER,
+        ),
     ),
     _general,
 )

@@ -1,0 +1,272 @@
+"""Admission control: a port begins only as many new connections as the server can finish.
+
+After an outage, a whole fleet connects at once. A server that begins all these connections spends
+its time on first steps whose peers time out before the last. So accepted descriptors wait here,
+where they cost almost nothing and no time limit of the server runs.
+
+A connection takes a *place* only while it waits for the server, so a silent peer takes none:
+
+* for the processor, as TLS handshakes do. A few of these fill the port.
+* for an answer, of an authenticator or a session store. The port has as many such places as were
+  freed in the last half second, so that is about how long an answer takes.
+
+If the queue stands, the newest connection begins first: the peer of the oldest is about to give up.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from math import inf
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from twisted.logger import Logger
+
+from pubsub.transport.layer import TransportLayer
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+__all__ = [
+    "Accepted",
+    "Admission",
+    "AdmissionTotals",
+    "close",
+    "free_place",
+    "is_overtaken",
+    "take_place",
+    "time_lost",
+]
+
+#: Connections that begin in one turn, so that existing ones are served in between.
+AT_ONCE = 64
+#: The places for the processor, and the fewest for answers. One host that sends wrong passwords
+#: takes at most half of the latter.
+HANDSHAKES, ANSWERS = 16, 128
+#: Seconds for which a freed place for an answer counts.
+_WINDOW = 0.5
+#: Seconds without any client let in, after which answers take no places: an authenticator that is
+#: dead, not slow, must not keep out those who do not need it.
+DEAD = 3.0
+#: Seconds of waiting after which the queue stands, and after which a connection is closed.
+STANDING, LONGEST_WAIT = 1.0, 30.0
+#: Seconds between two looks at a port that stays full, and between two log lines.
+_PAUSE, _LOG_INTERVAL = 0.25, 10.0
+
+
+@dataclass
+class AdmissionTotals:
+    """Counts for all ports of a server that clients and leaf nodes use."""
+
+    #: connections that have not begun yet
+    waiting: int = 0
+    #: connections that never began, since their peers had gone or they had waited too long
+    shed: int = 0
+
+
+class Accepted(NamedTuple):
+    """A connection that has not begun."""
+
+    #: a descriptor, if the transport takes these
+    handle: socket.socket | int
+    peer: Any
+    #: counts the connections of the port
+    number: int
+    since: float
+
+
+class Admission:
+    """The connections of one port between ``accept`` and their last wait for the server.
+
+    :param begin: creates the protocol of a connection; its flag tells whether a later one has
+        begun before.
+    :param place: returns the address of the port for the log.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        begin: Callable[[Accepted, bool], None],
+        place: Callable[[], str],
+    ) -> None:
+        self.totals = AdmissionTotals()
+        self._clock, self._begin, self._place = clock, begin, place
+        self._waiting: deque[Accepted] = deque()
+        self._handshakes: dict[Any, float] = {}
+        self._answers: set[Any] = set()
+        #: when places for answers were freed, within the window; when a client was last let in
+        self._freed: deque[float] = deque()
+        self._progress = self._logged = -inf
+        self._latest = -1
+        self._shed = 0
+        self._call: IDelayedCall | None = None
+
+    def add(self, accepted: Accepted) -> None:
+        """Let a connection wait for :meth:`admit`."""
+        self._waiting.append(accepted)
+        self.totals.waiting += 1
+
+    def admit(self) -> None:
+        """Begin connections while there are places, and go on in later turns."""
+        waiting, now = self._waiting, self._clock.seconds()
+        for _ in range(AT_ONCE):
+            if not waiting:
+                return
+            waited = now - waiting[0].since
+            if waited > STANDING and now - self._logged >= _LOG_INTERVAL:
+                self._report(now)
+            if waited > LONGEST_WAIT:
+                self._drop(waiting.popleft())
+                continue
+            if self._is_full(now):
+                self._plan(_PAUSE)
+                return
+            accepted = waiting.pop() if waited > STANDING else waiting.popleft()
+            if now - accepted.since > STANDING and _is_abandoned(accepted.handle):
+                self._drop(accepted)
+                continue
+            self.totals.waiting -= 1
+            self._latest = max(self._latest, accepted.number)
+            self._begin(accepted, accepted.number < self._latest)
+        if waiting:
+            self._plan(0.0)
+
+    def _plan(self, delay: float) -> None:
+        if self._call is None or not self._call.active():
+            self._call = self._clock.callLater(delay, self.admit)
+        elif self._call.getTime() > self._clock.seconds() + delay:
+            self._call.reset(delay)
+
+    def _is_full(self, now: float) -> bool:
+        if len(self._handshakes) >= HANDSHAKES:
+            return True
+        if len(self._answers) < ANSWERS or now - self._progress > DEAD:
+            return False
+        return len(self._answers) >= self._count_freed(now)
+
+    def _count_freed(self, now: float) -> int:
+        freed = self._freed
+        while freed and freed[0] < now - _WINDOW:
+            freed.popleft()
+        return len(freed)
+
+    def _drop(self, accepted: Accepted) -> None:
+        close(accepted.handle)
+        self.totals.waiting -= 1
+        self.totals.shed += 1
+        self._shed += 1
+
+    def _report(self, now: float) -> None:
+        self._logged = now
+        self._log.warn(
+            "More new connections at {place} than the server can finish: {waiting} wait,"
+            " {shed} were closed since its start",
+            place=self._place(),
+            waiting=len(self._waiting),
+            shed=self._shed,
+        )
+
+    def close(self) -> None:
+        """Close the connections that wait, as the kernel does with those that wait there."""
+        if self._call is not None and self._call.active():
+            self._call.cancel()
+        self.totals.waiting -= len(self._waiting)
+        while self._waiting:
+            close(self._waiting.pop().handle)
+
+    def take(self, connection: Any, is_handshake: bool) -> None:
+        """See :func:`take_place`."""
+        now = self._clock.seconds()
+        if is_handshake:
+            self._handshakes[connection] = now
+            return
+        if not self._answers:
+            self._progress = now
+        self._answers.add(connection)
+
+    def free(self, connection: Any, is_let_in: bool) -> None:
+        """See :func:`free_place`."""
+        now = self._clock.seconds()
+        if connection in self._handshakes:
+            connection.time_lost += now - self._handshakes.pop(connection)
+        elif connection in self._answers:
+            self._answers.remove(connection)
+            self._freed.append(now)
+            self._count_freed(now)
+            if is_let_in:
+                self._progress = now
+        if self._waiting:
+            self._plan(0.0)
+
+    def pop_time_lost(self, connection: Any) -> float:
+        """See :func:`time_lost`."""
+        lost: float = connection.time_lost
+        connection.time_lost = 0.0
+        if connection in self._handshakes:
+            now = self._clock.seconds()
+            lost += now - self._handshakes[connection]
+            self._handshakes[connection] = now
+        return lost
+
+
+def _accepted(transport: Any) -> Any:
+    """The connection of a port that is below a transport, or ``None``."""
+    while isinstance(transport, TransportLayer):
+        transport = transport.below
+    return getattr(transport, "accepted", None)
+
+
+def take_place(transport: Any, *, is_handshake: bool = False) -> None:
+    """Note that a connection waits for the server, until :func:`free_place`.
+
+    These functions do nothing for a transport that no port of ours has accepted.
+    """
+    if (connection := _accepted(transport)) is not None:
+        connection.server.admission.take(connection, is_handshake)
+
+
+def free_place(transport: Any, *, is_let_in: bool = False) -> None:
+    """End the wait of a connection, if it has a place."""
+    if (connection := _accepted(transport)) is not None:
+        connection.server.admission.free(connection, is_let_in)
+
+
+def time_lost(transport: Any) -> float:
+    """Return the seconds for which a handshake has waited for the processor since the last call.
+    They must not count against its peer."""
+    connection = _accepted(transport)
+    return 0.0 if connection is None else connection.server.admission.pop_time_lost(connection)
+
+
+def is_overtaken(transport: Any, by: Any) -> bool:
+    """Whether a connection has begun after another of its port, although it was accepted first."""
+    late, other = _accepted(transport), _accepted(by)
+    if late is None or other is None or not late.is_overtaken:
+        return False
+    return bool(late.server is other.server and late.sessionno < other.sessionno)
+
+
+def _is_abandoned(handle: socket.socket | int) -> bool:
+    """Whether the peer has closed without sending anything."""
+    probe = socket.socket(fileno=handle) if isinstance(handle, int) else handle
+    try:
+        probe.setblocking(False)
+        return not probe.recv(1, socket.MSG_PEEK)
+    except OSError as error:
+        return not isinstance(error, BlockingIOError)
+    finally:
+        if probe is not handle:
+            probe.detach()
+
+
+def close(handle: socket.socket | int) -> None:
+    """Close a connection that has no transport."""
+    if isinstance(handle, int):
+        os.close(handle)
+    else:
+        handle.close()
