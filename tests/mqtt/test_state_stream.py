@@ -11,7 +11,7 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.store.files.store import FileStore
 from tests.mqtt.conftest import Site, Start
-from tests.mqtt.device import LastWill
+from tests.mqtt.device import PUBACK, LastWill
 from tests.patience import wait_for
 
 
@@ -120,6 +120,26 @@ def test_max_bytes_refuses_new_messages_and_removes_none(site: Site) -> None:
     device = site.session("a")
     assert device.present
     assert device.payloads(2) == [payload] * 2
+
+
+def test_a_full_stream_is_reported_and_can_be_drained(site: Site) -> None:
+    sender, payload = site.device(version=5), bytes(10_000)
+    sender.publish("config", payload, retain=True)
+    site.offline("short", "other")
+    site.offline("forgotten", "t")
+    assert "error" not in _update(site, max_bytes=45_000)
+    assert [sender.publish("t", payload) for _ in range(4)] == [0] * 4
+    wait_for(lambda: '4 messages, for the client id "forgotten"' in site.server.log, "the warning")
+    assert (site.is_healthy(), sender.publish("t", payload)) == (True, 0x80)
+    wait_for(lambda: not site.is_healthy(), "the report")
+    device = site.session("forgotten")
+    queued = [device.receive(acknowledge=False) for _ in range(4)]
+    assert device.subscribe("config") == [1]
+    assert device.receive()[:4] == ("config", payload, 0, True)
+    for message in queued:
+        device.answer(PUBACK, message.packet_id)
+    wait_for(site.is_healthy, "space")
+    assert sender.publish("t", payload) == 0
 
 
 def test_an_account_that_requires_max_bytes_creates_the_streams_itself(start: Start) -> None:

@@ -93,6 +93,7 @@ class SessionIntake:
                     raise ApiError(errors.STREAM_STORE_FAILED, "subject too long")
                 size = self._stream.store.size_of(subject, headers, payload) + 2
                 if size > self._space:
+                    self._state.refused_size = size
                     raise ApiError(errors.INSUFFICIENT_RESOURCES)
                 self._space -= size
             is_new = self._hold(headers) if headers.startswith(_QOS_2) else None

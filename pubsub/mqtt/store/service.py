@@ -37,6 +37,7 @@ from pubsub.mqtt.store.conversion import convert
 from pubsub.mqtt.store.intake import SessionIntake
 from pubsub.mqtt.store.recovery import recover
 from pubsub.mqtt.store.sessions import SessionStore
+from pubsub.mqtt.store.space import SpaceWatch
 from pubsub.mqtt.store.state import ClientServer
 from pubsub.mqtt.store.streams import StreamWatch
 from pubsub.router.internal import MessageSink
@@ -96,6 +97,7 @@ class SessionService(StreamService):
         self._is_in_use = self._is_awake = self._is_bridge = False
         self._writing: IDelayedCall | None = None
         self._sink = MessageSink(router, account.name, account.clock, account.slices, self._receive)
+        self._space = SpaceWatch()
         self._watch = StreamWatch(account, self._publisher, self.run, self._broadcast)
 
     # start and end
@@ -201,6 +203,8 @@ class SessionService(StreamService):
             self._run_change(state.limit_offline(self._options().mqtt))
         if self._seconds % _REFRESH == 0:
             self.run(self._watch.refresh())
+        self._space.look(state, self.run)
+        self.problem = self._space.problem
         queues = state.queues
         if queues.stalled:
             queues.retry()

@@ -75,6 +75,7 @@ class SessionStore:
     :ivar named: the persistent ones by name.
     :ivar mark: begins their names, unlike those of other domains and accounts.
     :ivar has_links: whether this server may be connected to others.
+    :ivar refused_size: that of the last message for which there was no space.
     :ivar ended: the client ids of those that have ended since :meth:`await_ends`.
     """
 
@@ -97,6 +98,7 @@ class SessionStore:
         self.deadlines = Deadlines(stream.clock)
         self.options = MqttOptions()
         self.has_links = False
+        self.refused_size = 0
         self.readings = Readings(self.records)
         self.wills = Wills(stream, self.records, publisher, self.deadlines, wake)
         account = stream.account
@@ -478,15 +480,22 @@ class SessionStore:
         qos: int,
         identifier: int,
     ) -> None:
-        """Queue retained messages, unless that was done before."""
+        """Queue retained messages, unless that was done before. A full store sends them with QoS 0:
+        it can only be drained while its clients stay connected."""
         session, texts = attachment.session, iter(unpack_texts(*packed))
-        if packed[1] and len(packed[1]) > self.free_space():
-            self.expel(attachment, Reason.QUOTA_EXCEEDED)
-            return
+        is_full = bool(packed[1]) and len(packed[1]) > self.free_space()
+        if is_full and self.stream.may_log():
+            text = "Account {account}: JetStream is full, so retained MQTT messages have QoS 0"
+            _log.warn(text, account=self.stream.account.name)
         if self.readings.advance(session.name, number, position):
             for subject, headers, payload in zip(texts, texts, texts, strict=False):
                 flags = min(qos, qos_of(headers)) << 1 | RETAIN
-                if flags != RETAIN and is_publishable(subject) and len(subject) <= LONGEST_QUEUED:
+                if flags == RETAIN or not is_publishable(subject) or len(subject) > LONGEST_QUEUED:
+                    continue
+                if is_full:
+                    run = [(0, RETAIN, identifier, subject, headers, payload)]
+                    self.queues.output[attachment.server].append(("deliver", attachment.cid, run))
+                else:
                     self.queues.put(session, (subject, headers, payload, flags, identifier))
         if not position[0]:
             self.readings.end(session.name, number)
