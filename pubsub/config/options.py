@@ -249,7 +249,8 @@ class Options:
 
     @property
     def mqtt_replicas(self) -> int:
-        """The replicas of new streams for MQTT."""
+        """The replicas of new streams for MQTT that the options call for. Without
+        ``stream_replicas``, JetStream is asked for up to three."""
         by_routes = min(max(len(self.cluster.routes), self.mqtt.default_replicas), 3)
         return max(self.mqtt.stream_replicas, 0) or by_routes
 

@@ -53,6 +53,7 @@ __all__ = [
     "TO_STORE",
     "WILL",
     "WILL_GRACE",
+    "WILL_WAIT",
     "Attach",
     "Nearby",
     "Operation",
@@ -70,6 +71,9 @@ SILENCE = 10
 #: Seconds for which a new connection waits for the server of the previous one, which may be about
 #: to report a DISCONNECT. Then the store publishes the will.
 WILL_GRACE = 0.5
+#: The most seconds for which it then waits for the commit of that will. Persistent sessions get the
+#: will only after that, so the client's first message with QoS 0 would overtake it.
+WILL_WAIT = 2.0
 #: Payloads of this size end a list of operations: it has to be a short message for a route.
 MOST_BYTES = 256 * 1024
 

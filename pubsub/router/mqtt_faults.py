@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pubsub.errors import ClientFault, go_quote
 from pubsub.wire.mqtt.packets import name_of
-from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
+from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, NotKept, Reason, protocol_error
 from pubsub.wire.mqtt.topics import MAX_LEVELS
 
 __all__ = ["bad_alias", "check_levels", "not_committed", "not_kept", "too_large", "wrong_packet"]
@@ -45,4 +45,4 @@ def not_committed(cause: bytes, closes: bool) -> ClientFault:
 def not_kept(cause: bytes) -> ClientFault:
     """A keeper refuses a message for good, and the client would repeat it without an answer."""
     detail = go_quote(cause[:256])
-    return ClientFault(f"A message is acknowledged, but a stream refuses it for good: {detail}")
+    return NotKept(f"A message is acknowledged, but a stream refuses it for good: {detail}")

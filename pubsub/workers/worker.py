@@ -104,8 +104,11 @@ class Worker:
             https_port=0,
             prof_port=0,
             websocket=options.websocket if websocket else WebSocketOptions(),
-            # it follows from the routes
-            mqtt=replace(options.mqtt, default_replicas=options.mqtt_replicas),
+            # it follows from the routes; more than one tells that there is a cluster
+            mqtt=replace(
+                options.mqtt,
+                default_replicas=max(options.mqtt_replicas, 2 if options.cluster.port else 1),
+            ),
             leafnodes=LeafNodeOptions(),
             cluster=ClusterOptions(name=options.cluster.name),
             gateway=GatewayOptions(name=options.gateway.name),

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import struct
 import time
 
 import pytest
 
+from pubsub._release import VERSION
 from pubsub.monitor.metrics.mqtt import MQTT
 from pubsub.testing.interfaces import ServerFactory
 from tests.mqtt.conftest import Site, Start
@@ -266,3 +268,17 @@ def test_what_a_stream_refuses_for_good_is_acknowledged_in_version_3(site: Site,
     assert (receiver.payloads(2), receiver.unread()) == (payloads, 0)
     assert site.nats().request("$JS.API.STREAM.INFO.S")["state"]["messages"] == 1
     wait_for(lambda: "exceeds maximum" in site.server.log, "the line")
+    assert site.page("varz")["mqtt_refused_msgs"] == 1
+
+
+def test_health_checks_read_the_statistics_of_their_account(start: Start) -> None:
+    site = start("accounts { A { jetstream: on, users: [{user: a, password: p}] }"
+                 ", B { jetstream: on, users: [{user: b, password: p}] } }")  # fmt: skip
+    check, everything, _ = (site.device(user=name, password="p") for name in "aab")
+    assert everything.subscribe("#") == check.subscribe("$SYS/broker/+/connected") == [1]
+    assert check.receive()[:4] == ("$SYS/broker/clients/connected", b"2", 0, True)
+    check.subscribe("$SYS/broker/+")
+    version, uptime = check.payloads(2)
+    assert version == b"pubsub version " + VERSION.encode()
+    assert re.fullmatch(rb"\d+ seconds", uptime)
+    assert (check.unread(), everything.unread()) == (0, 0)

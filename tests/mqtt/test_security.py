@@ -61,6 +61,29 @@ def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) ->
     assert (few.end(), sender.publish("t")) == (0x87, 0)
 
 
+def test_a_missing_permission_destroys_nothing_of_a_session(start: Start) -> None:
+    options = "no_auth_user: all, max_ack_pending: 4"
+    site = start(_users('"open.>"'), mqtt=options)
+    sender, numbers = site.device(), [b"%d" % n for n in range(6)]
+    site.offline("closed", "closed", "$share/g/closed/shared")
+    site.offline("both", "open/a", "closed")
+    for payload in numbers:
+        sender.publish("closed", payload)
+    sender.publish("closed/shared", b"shared")
+    sender.publish("open/a", b"open")
+    visitors = [site.session(name, 5, **_login("few")) for name in ("closed", "both")]
+    # half of the window keeps forbidden messages, and the others make way for the allowed one
+    assert visitors[1].payloads(1) == [b"open"]
+    assert [(each.present, each.unread()) for each in visitors] == [(True, 0)] * 2
+    assert "forbidden to this user: one is dropped" in site.server.log
+    site.server.reload(site.config(_users('">"'), options))
+    assert [each.end() for each in visitors] == [0x89] * 2
+    closed, both = (site.session(name, **_login("few")) for name in ("closed", "both"))
+    sender.publish("closed", b"later")
+    assert sorted(closed.payloads(8)) == [*numbers, b"later", b"shared"]
+    assert both.payloads(3) == [*numbers[:2], b"later"]
+
+
 @pytest.mark.parametrize("router", ["auto", "python"])
 def test_nats_clients_neither_read_nor_forge_what_servers_send(start: Start, router: str) -> None:
     site = start(f"router: {router}")

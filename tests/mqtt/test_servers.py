@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from pubsub.consensus.library import missing
 from tests import databases
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBACK, PUBREC, PUBREL, SUBACK, LastWill
@@ -31,6 +32,41 @@ def _check_one_broker(sites: list[Site]) -> None:
         sender.subscribe("t")
         assert sender.payloads(1) == [payload] == [message.payload]
         sender.leave()
+
+
+def _check_will_precedes(site: Site, earlier_site: Site) -> None:
+    """A connected session hears a device's will before the QoS 0 of its next connection."""
+    watcher, will = site.session("live"), LastWill("plug", b"off", 1, retain=True)
+    watcher.subscribe("plug")
+    for number in range(6):
+        earlier = earlier_site.device("plug", will=will)
+        if number % 2:
+            earlier.close()
+        device = site.device("plug")
+        device.publish("plug", b"on", 0)
+        assert watcher.payloads(2) == [b"off", b"on"]
+        device.leave()
+
+
+def test_a_will_precedes_the_next_connection_on_one_server(site: Site) -> None:
+    _check_will_precedes(site, site)
+
+
+@pytest.mark.skipif(bool(missing()), reason="needs the Raft library")
+def test_the_streams_get_a_replica_on_each_server_however_routes_are_written(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    ports = [free_port() for _ in range(3)]
+    config = "server_name: s{0}, cluster {{ name: C, listen: 127.0.0.1:{0}, routes: [{1}] }}"
+    routes = [f"nats://127.0.0.1:{port}" for port in (ports[1], ports[0], ports[0])]
+    sites = [start(config.format(*each)) for each in zip(ports, routes, strict=True)]
+    wait_for(lambda: all(site.is_healthy() for site in sites), "the cluster")
+    wait_for(sites[2].has_sessions, "the session store")
+    for name in ("$MQTT_state", "$MQTT_rmsgs"):
+        info = sites[2].nats().request(f"$JS.API.STREAM.INFO.{name}")
+        assert info["config"]["num_replicas"] == 3
+    wait_for(sites[0].has_sessions, "the session store")
+    _check_will_precedes(sites[0], sites[2])
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")

@@ -6,8 +6,10 @@ import os
 from typing import TYPE_CHECKING, cast
 
 from pubsub.mqtt import names
+from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
 from pubsub.mqtt.publisher import Publisher, StreamSubjects
+from pubsub.transport.admission import is_overtaken
 from pubsub.wire.mqtt.headers import correlation_line, parse_reply, with_lines
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
 from pubsub.wire.mqtt.topics import to_subject
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.interfaces import InternalMessage
     from pubsub.mqtt.channel import Operation
+    from pubsub.mqtt.clients.protocol import MqttProtocol
     from pubsub.mqtt.clients.session import ClientSession
     from pubsub.router.mqtt_interfaces import IMqttRouter
 
@@ -28,11 +31,12 @@ class MqttAccount:
     :ivar idle: the seconds since it had a client.
     """
 
-    def __init__(self, context: ClientContext, name: str) -> None:
+    def __init__(self, context: ClientContext, name: str, started: float) -> None:
         self._context = context
         self._name = name
         self.idle = self._since_expiry = 0
         self.sessions: dict[int, ClientSession] = {}
+        self.statistics = Statistics(context, self.sessions, started)
         self._by_client_id: dict[bytes, ClientSession] = {}
         self._by_inbox: dict[bytes, ClientSession] = {}
         self._inboxes = b""
@@ -55,11 +59,15 @@ class MqttAccount:
         self.channel = StoreChannel(context, self.publisher, self._received, self._lost)
         self.channel.open()
 
+    def has_successor(self, client: MqttProtocol) -> bool:
+        """Whether a later connection with the id of a client has overtaken it at the port."""
+        other = self._by_client_id.get(client.connect.client_id.encode())
+        return other is not None and is_overtaken(client.transport, other.client.transport)
+
     def add(self, session: ClientSession) -> None:
         """Add a client, and close the one that has had its id."""
         if (earlier := self._by_client_id.get(session.client_id)) is not None:
             earlier.expel(Reason.SESSION_TAKEN_OVER)
-        self.channel.hasten_will(session.client_id)
         self.sessions[session.cid] = self._by_client_id[session.client_id] = session
         self.idle = 0
 
@@ -67,6 +75,7 @@ class MqttAccount:
         """Remove a client that was closed."""
         del self.sessions[session.cid], self._by_client_id[session.client_id]
         self._by_inbox.pop(session.inbox, None)
+        self.statistics.remove(session)
 
     def tick(self) -> None:
         """Do the work of each second."""
@@ -75,6 +84,7 @@ class MqttAccount:
         if self._since_expiry >= self._context.options.mqtt.js_api_timeout:
             self._expire()
         self.channel.tick()
+        self.statistics.tick()
 
     def _expire(self, rounds: int = 1) -> None:
         """Fail the messages that were unanswered at the last call; with two rounds, all."""

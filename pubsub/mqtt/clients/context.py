@@ -43,6 +43,7 @@ class Broker:
 
     def __init__(self, clients: ClientContext, hook: Callable[[], IMessageHook | None]) -> None:
         self._clients = clients
+        self._started = clients.clock.seconds()
         self.hook = hook
         self.router = cast("IMqttRouter", clients.router)
         #: one flush for the answers to many clients
@@ -56,7 +57,7 @@ class Broker:
     def account(self, name: str) -> MqttAccount:
         """Return an account for a client."""
         if name not in self.accounts:
-            self.accounts[name] = MqttAccount(self._clients, name)
+            self.accounts[name] = MqttAccount(self._clients, name, self._started)
         return self.accounts[name]
 
     def account_changed(self, name: str) -> None:

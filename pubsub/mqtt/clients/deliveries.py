@@ -3,6 +3,9 @@
 A persistent session gets all messages with QoS 1 or 2 from the store, with the store's packet ids.
 A clean one gets only those of shared subscriptions from it; the link chooses all its ids, and those
 of the store are only tokens.
+
+A message that only a withheld filter selects stays unacknowledged, so the next connection gets it
+again. Such messages take at most half of the store's window; further ones are dropped.
 """
 
 from __future__ import annotations
@@ -11,6 +14,8 @@ from collections import deque
 from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
+
+from twisted.logger import LogLevel
 
 from pubsub.auth.permissions import predicates
 from pubsub.jetstream.extensions import COMPILED
@@ -34,7 +39,7 @@ _QOS, _QOS_2 = 6, 4
 class Deliveries:
     """The messages of the store for one connection."""
 
-    __slots__ = ("_ack_wait", "_deadline", "_session", "_unanswered", "_waiting")
+    __slots__ = ("_ack_wait", "_deadline", "_session", "_spare", "_unanswered", "_waiting")
 
     def __init__(self, session: ClientSession) -> None:
         client = session.client
@@ -46,6 +51,8 @@ class Deliveries:
         #: only with ``ack_wait``: by packet id, when a message is due again, and the message
         self._unanswered: dict[int, tuple[float, Any]] = {}
         self._deadline: Deadline | None = None
+        #: the messages and bytes that may still be withheld; ``None`` before the first
+        self._spare: tuple[int, int] | None = None
 
     def add(self, run: Sequence[Any]) -> None:
         """Send messages, as far as the window allows."""
@@ -54,20 +61,21 @@ class Deliveries:
         done: list[int] = []
         waiting += run
         is_persistent, has_identifiers = bool(session.name), session.has_identifiers
-        if COMPILED and not self._ack_wait:
+        if COMPILED and not self._ack_wait and not session.withheld:
             allows = None if session.client.permissions() is None else self._is_allowed
             send_new(mqtt, waiting, done, is_persistent, has_identifiers, allows)
         while waiting and mqtt.room > 0:
             token, flags, identifier, subject, headers, payload = delivery = waiting.popleft()
-            if subject and (
-                (identifier == BY_FILTERS and not flags & DUP) or self._is_allowed(subject)
-            ):
+            is_selected = identifier == BY_FILTERS and not (flags & DUP or session.withheld)
+            if subject and (is_selected or self._is_allowed(subject)):
                 identifiers = self._identifiers(subject, identifier) if has_identifiers else ()
                 packet_id = mqtt.reserve(token) if is_persistent and flags & _QOS else 0
                 if mqtt.send(subject, headers, payload, flags, identifiers, token, packet_id) > 0:
                     if self._ack_wait:
                         self._await_answer(delivery)
                     continue
+            elif subject and session.withheld and self._withhold(subject, headers, payload):
+                continue
             if not subject or (flags & DUP and flags & _QOS_2):
                 # the client may hold this id, even if it must not get the message again
                 mqtt.release(mqtt.reserve(token), token)
@@ -78,6 +86,16 @@ class Deliveries:
             mqtt.wants_room = True
         if done:
             session.send("acknowledged", pack_ids(done))
+
+    def _withhold(self, *message: bytes) -> bool:
+        """Return whether the window has room to keep a forbidden message for later."""
+        session = self._session
+        count, size = self._spare or (session.window // 2, session.window_bytes // 2)
+        self._spare = count, size = count - 1, size - sum(map(len, message))
+        if min(count, size) < 0:
+            text = "Too many messages of the session are forbidden to this user: one is dropped"
+            session.client.log(LogLevel.warn, text)
+        return min(count, size) >= 0
 
     def _is_allowed(self, subject: bytes) -> bool:
         """Whether the present user may get a message that no present filter has selected."""
@@ -148,7 +166,7 @@ class Deliveries:
 
     def interrupt(self) -> None:
         """The channel has ended. The next one brings again what was not written."""
-        self._waiting = None
+        self._waiting = self._spare = None
 
     def stop(self) -> None:
         """The connection has ended."""

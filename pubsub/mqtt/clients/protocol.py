@@ -38,7 +38,7 @@ from pubsub.transport.tcp import read_to_end
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.properties import Property
-from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, Reason, protocol_error
+from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, NotKept, Reason, protocol_error
 from pubsub.wire.mqtt.topics import MAX_LEVELS
 
 if TYPE_CHECKING:
@@ -276,10 +276,16 @@ class MqttProtocol(ClientProtocol):
             will = None
         if self.broker.is_closed:
             self.close(ClosedState.SERVER_SHUTDOWN)
-        if self.closed_state is None:
-            self.pause_input(self.WAITING)
-            self.session = ClientSession(self, self.broker.account(identity.account), request, will)
-            self.session.begin()
+        if self.closed_state is not None:
+            return
+        account = self.broker.account(identity.account)
+        if account.has_successor(self):
+            self.log(LogLevel.warn, "CONNECT is late: its client id has been used since")
+            self.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
+            return
+        self.pause_input(self.WAITING)
+        self.session = ClientSession(self, account, request, will)
+        self.session.begin()
 
     def may_publish(self, subject: bytes) -> bool:
         """Whether the permissions allow a will."""
@@ -375,6 +381,17 @@ class MqttProtocol(ClientProtocol):
         else:
             super()._close_slowly()
 
+    def _check_subscriptions(self) -> None:
+        """Also let the client resume its session again, if it may have more of it now."""
+        super()._check_subscriptions()
+        allows, session = predicates(self.permissions()).subscribe, self.session
+        if session is not None and any(
+            allows is None or all(allows(subject, each.queue) for subject in each.subjects)
+            for each in session.withheld
+        ):
+            self.log(LogLevel.info, "A withheld subscription of the session is authorized now")
+            self.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
+
     def _remove_forbidden(self, link: ILink, subscription: SubscriptionInfo) -> None:
         """Close the connection, since MQTT has no way to end one subscription."""
         if self.closed_state is None:
@@ -392,6 +409,7 @@ class MqttProtocol(ClientProtocol):
             return
         self.log(*self.describe_fault(fault))
         self.table.count(fault)
+        self.table.totals.mqtt_refused += isinstance(fault, NotKept)
         reason = fault.reason if isinstance(fault, MqttFault) else None
         if self.session and (isinstance(fault, NotCommitted) or reason == Reason.UNSPECIFIED_ERROR):
             self.session.account.channel.relocate_retained()

@@ -49,6 +49,8 @@ class RetainedReader:
         self._filters: deque[tuple[Filter, tuple[int, int]]] = deque()
         self._seq = self._last = 0
         self._suback = b""
+        #: the subjects below ``$SYS.broker.`` that follow SUBACK
+        self.statistics: list[bytes] = []
         #: that of its reading, or 0
         self._number = 0
         self._needs_reading = False
@@ -97,6 +99,8 @@ class RetainedReader:
         suback, self._suback = self._suback, b""
         if suback:
             self._session.client.send(suback)
+            if self.statistics:
+                self._session.account.statistics.send(self._session, self.statistics)
         return bool(suback)
 
     def _request(self) -> None:

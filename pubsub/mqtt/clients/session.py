@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import LogLevel
 
 from pubsub.errors import ClosedState
-from pubsub.mqtt.channel import Attach
+from pubsub.mqtt.channel import WILL_WAIT, Attach
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.deliveries import Deliveries
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
 from pubsub.mqtt.publisher import EVERYWHERE
+from pubsub.transport.admission import free_place, take_place
 from pubsub.transport.tcp import peer_state
 from pubsub.wire.mqtt.reasons import Reason
 
@@ -48,6 +49,7 @@ _SIMULTANEOUS = 0.02
 _DISCARDS = 10_000
 #: On a single server, the store gets all connections in their order.
 _ANY_EPOCH = 1 << 62
+_NONE: frozenset[Filter] = frozenset()
 
 
 class ClientSession:
@@ -57,6 +59,7 @@ class ClientSession:
     :ivar filters: the options and the subscription id of each filter; a new tuple for each
         SUBSCRIBE.
     :ivar deliveries: ``None`` unless the client receives from the store.
+    :ivar withheld: the stored filters that this user may not have. They stay for one who may.
     """
 
     __slots__ = (
@@ -66,10 +69,10 @@ class ClientSession:
         "_deadline",
         "_epoch",
         "_is_clean",
+        "_is_start_withheld",
         "_is_will_held",
         "_syncs",
         "_unconfirmed",
-        "_window",
         "account",
         "cid",
         "client",
@@ -85,6 +88,8 @@ class ClientSession:
         "mqtt",
         "name",
         "will",
+        "window",
+        "withheld",
     )
 
     def __init__(
@@ -100,7 +105,8 @@ class ClientSession:
         self.filters: dict[Filter, tuple[int, int]] = {}
         self.filter_bytes = 0
         self.deliveries: Deliveries | None = None
-        self.is_closed = self.has_identifiers = False
+        self.withheld: frozenset[Filter] = _NONE
+        self.is_closed = self.has_identifiers = self._is_start_withheld = False
         self._is_clean = request.clean or not request.client_id
         #: 0 until a store has given it the session
         self._epoch = 0
@@ -108,7 +114,7 @@ class ClientSession:
         self._arrived = self._asked = client.context.clock.seconds()
         #: whether the store may have the will, if that has no delay
         self._is_will_held = False
-        self._window = connect.window_of(request, options)
+        self.window = connect.window_of(request, options)
         #: the number of the channel on which it has sent ``attach``
         self._channel = 0
         self._deadline: Deadline | None = None
@@ -121,6 +127,11 @@ class ClientSession:
         """Whether the store will process its operations."""
         channel = self.account.channel
         return channel.is_open and channel.number == self._channel and not self.is_closed
+
+    @property
+    def window_bytes(self) -> int:
+        """The bytes that the store sends without an acknowledgement."""
+        return min(_WINDOW_BYTES, self.client.context.options.max_pending // 4)
 
     def send(self, name: str, *arguments: object) -> None:
         """Send an operation to the store."""
@@ -141,12 +152,22 @@ class ClientSession:
         if self.deliveries is None:
             self.deliveries = Deliveries(self)
             self._start()
+        elif self._is_start_withheld:
+            self._start()
 
     def _start(self) -> None:
-        """Let the store send, unless an earlier one's messages are still unacknowledged."""
-        if self._deadline is None or (self.is_attached and self.mqtt.room == self._window):
+        """Let the store send, unless an earlier one's messages are still unacknowledged, or the
+        user may have none."""
+        if self._deadline is None or (self.is_attached and self.mqtt.room == self.window):
             self.client.context.deadlines.cancel(self._deadline)
             self._deadline = None
+            self._is_start_withheld = bool(self.withheld) and not self.filters
+            if self._is_start_withheld:
+                return
+            # it would take the messages of these groups from their other members
+            if shared := [each for each in self.withheld if each.queue]:
+                self.withheld = self.withheld.difference(shared)
+                self.send("unsubscribe", shared)
             self.send("start")
 
     # attaching
@@ -155,8 +176,10 @@ class ClientSession:
         """Request the session for an authenticated client."""
         context, channel = self.client.context, self.account.channel
         self.account.add(self)
+        follows_will = channel.follow_will(self.client_id, self._after_will)
         can_do_without = self._is_clean and not self.expiry
-        if can_do_without and not self._has_others and channel.is_unknown(self.client_id):
+        is_alone = not (follows_will or self._has_others)
+        if can_do_without and is_alone and channel.is_unknown(self.client_id):
             # each later connection with this id comes to this server, which closes this one
             channel.unattached[self.client_id] = self
             self.client.accept(self, is_present=False)
@@ -165,10 +188,18 @@ class ClientSession:
         seconds = channel.patience if can_do_without else context.options.mqtt.js_api_timeout
         self._deadline = context.deadlines.add(seconds, ClientSession._stop_waiting, self)
         if channel.is_open:
+            take_place(self.client.transport)
+        if follows_will:
+            context.deadlines.add(WILL_WAIT, ClientSession._after_will, self)
+        elif channel.is_open:
             self._channel = channel.number
             self._ask()
         else:
             self.check()
+
+    def _after_will(self) -> None:
+        if not self._channel:
+            self.attach()
 
     def attach(self) -> None:
         """Send ``attach``, once on each channel."""
@@ -191,8 +222,8 @@ class ClientSession:
             client.identity.user,
             not self.name if client.is_accepted else self._is_clean,
             self.expiry,
-            self._window,
-            min(_WINDOW_BYTES, options.max_pending // 4),
+            self.window,
+            self.window_bytes,
             options.mqtt.max_queued,
             options.mqtt.max_sessions,
             max(int((self._asked - self._arrived) * 1000), 0),
@@ -203,8 +234,10 @@ class ClientSession:
             self._has_others,
         )
         if will is not None and not will.delay:
-            # a store in this process ends with it, and has a successor only in a cluster
-            self._is_will_held |= bool(options.cluster.port) or not self.account.channel.is_nearby
+            # A store in this process ends with it, and has a successor only in a cluster. With
+            # workers, it has to put the will before a connection to another one.
+            is_shared = bool(options.cluster.port) or options.workers != 1
+            self._is_will_held |= is_shared or not self.account.channel.is_nearby
         self.send("attach", request, [will] if will and (will.delay or self._is_will_held) else [])
 
     @property
@@ -239,6 +272,7 @@ class ClientSession:
 
     def _stop_waiting(self) -> None:
         self._deadline = None
+        free_place(self.client.transport)
         if self._is_clean and not self.expiry:
             self._look_at_socket()
             self.client.accept(self, is_present=False)
@@ -302,6 +336,7 @@ class ClientSession:
             return
         client.context.deadlines.cancel(self._deadline)
         self._deadline, self.name = None, name
+        free_place(client.transport, is_let_in=True)
         client.accept(self, is_present=is_present)
         if is_present and not self.is_closed:
             self.mqtt.restore(unpack_ids(held), number)
@@ -366,6 +401,8 @@ class ClientSession:
     def close(self) -> None:
         """The connection has ended."""
         client, will = self.client, self.will
+        if not client.is_accepted:
+            free_place(client.transport)
         if will is not None and not (client.is_accepted and client.may_publish(will.subject)):
             will = None
         channel = self.account.channel

@@ -52,6 +52,7 @@ class _Will(NamedTuple):
     cid: int
     #: when that has ended, on the reactor's clock
     since: float
+    client_id: bytes
 
 
 class StoreChannel:
@@ -95,6 +96,8 @@ class StoreChannel:
         self._last_note = self._seconds_open = 0
         #: the connections whose wills wait for their acknowledgements
         self._publishing: set[int] = set()
+        #: by client id, for each will until it is stored: what the next connection does then
+        self._followers: dict[bytes, Callable[[], object] | None] = {}
         #: when the store has announced which sequence
         self._commits: deque[tuple[float, int]] = deque(maxlen=_COMMITS)
         self.unattached: dict[bytes, ClientSession] = {}
@@ -125,8 +128,9 @@ class StoreChannel:
     async def _open(self) -> None:
         publisher, options = self._publisher, self._context.options
         try:
-            self.retained, _ = await locate(publisher, options, names.RETAINED_STREAM)
-            store, self.domain = await locate(publisher, options, names.STATE_STREAM)
+            is_overdue = not self.patience
+            self.retained, _ = await locate(publisher, options, names.RETAINED_STREAM, is_overdue)
+            store, self.domain = await locate(publisher, options, names.STATE_STREAM, is_overdue)
         except StreamUnavailable as error:
             self.is_refused = error.code == errors.NOT_ENABLED_FOR_ACCOUNT.number
             self._end(str(error))
@@ -243,13 +247,18 @@ class StoreChannel:
 
     def send_will(self, client_id: bytes, will: WillMessage, cid: int) -> None:
         """Publish a will. With the id of its connection, tell the store afterwards."""
-        self._wills[client_id] = _Will(will, cid, self._context.clock.seconds())
+        self._wills[client_id] = _Will(will, cid, self._context.clock.seconds(), client_id)
+        self._followers[client_id] = None
         self._work.plan()
 
-    def hasten_will(self, client_id: bytes) -> None:
-        """Publish the will of a client's previous connection before all later operations."""
+    def follow_will(self, client_id: bytes, then: Callable[[], object]) -> bool:
+        """Publish the will of a client's previous connection before all later operations, and call
+        a function when it is stored. Return False if no will is on its way."""
         if client_id in self._wills:
             self._outgoing.append(self._wills.pop(client_id))
+        if client_id in self._followers:
+            self._followers[client_id] = then
+        return client_id in self._followers
 
     def committed_before(self, time: float) -> int:
         """A sequence that the store had committed at a time of the reactor's clock."""
@@ -279,15 +288,21 @@ class StoreChannel:
             if self._context.clock.seconds() >= end:
                 return
 
-    def _publish_will(self, will: WillMessage, cid: int, since: float) -> None:
+    def _publish_will(self, will: WillMessage, cid: int, since: float, client_id: bytes) -> None:
         if cid and self.is_open and self._context.clock.seconds() > since + WILL_GRACE / 2:
             # only the store knows whether the client is back on another server
             self.note("settle_will", cid, EVERYWHERE)
+            self._will_stored(None, client_id)
             return
         published = self._publisher.publish_will(will, self._context.wall())
         if cid:
             self._publishing.add(cid)
             published.addCallback(self._settle_will, cid)
+        published.addCallback(self._will_stored, client_id)
+
+    def _will_stored(self, _: object, client_id: bytes) -> None:
+        if then := self._followers.pop(client_id, None):
+            then()
 
     def _settle_will(self, places: int, cid: int) -> None:
         self._publishing.discard(cid)

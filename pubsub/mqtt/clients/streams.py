@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
@@ -17,6 +19,10 @@ if TYPE_CHECKING:
 __all__ = ["StreamUnavailable", "locate"]
 
 _log = Logger()
+
+_MOST_REPLICAS = 3
+#: too few servers, or no limits of the account for so many replicas
+_NO_PLACE = (errors.CLUSTER_NO_PEERS.number, errors.NO_LIMITS.number)
 
 _CONFIGS: dict[str, dict[str, Any]] = {
     names.RETAINED_STREAM: {
@@ -47,9 +53,49 @@ class StreamUnavailable(Exception):
         self.code = code
 
 
-async def locate(publisher: Publisher, options: Options, stream: str) -> tuple[bytes, str]:
+async def _create(
+    create: Callable[[int], Awaitable[dict[str, Any]]],
+    options: Options,
+    stream: str,
+    is_own: bool,
+    is_overdue: bool,
+) -> dict[str, Any]:
+    """Create a stream with ``stream_replicas``, or with as many as there are places, up to three.
+
+    Only JetStream knows that number: ``routes`` may be one name for all servers, or name some
+    without JetStream.
+    """
+    if options.mqtt.stream_replicas > 0:
+        return await create(options.mqtt.stream_replicas)
+    is_single = is_own and options.jetstream.enabled and not options.cluster.port
+    replicas = expected = options.mqtt_replicas
+    if not is_single or expected > 1:
+        replicas = _MOST_REPLICAS
+    while True:
+        try:
+            info = await create(replicas)
+        except StreamUnavailable as error:
+            # a new cluster gets some time for the servers that ``routes`` names
+            may_be_fewer = error.code in _NO_PLACE and (is_overdue or replicas > expected)
+            if replicas > 1 and error.code == errors.STREAM_REPLICAS_NOT_SUPPORTED.number:
+                replicas = 1
+            elif replicas > 1 and may_be_fewer:
+                replicas -= 1
+            else:
+                raise
+            continue
+        if replicas < _MOST_REPLICAS and (expected > 1 or options.cluster.port):
+            text = "Stream {name} has {replicas} of 3 replicas: JetStream has no place for more"
+            _log.warn(text, name=stream, replicas=replicas)
+        return info
+
+
+async def locate(
+    publisher: Publisher, options: Options, stream: str, is_overdue: bool = False
+) -> tuple[bytes, str]:
     """Return the subject for requests to the service of a stream, and its domain.
 
+    :param is_overdue: clients have waited for ``js_api_timeout`` already.
     :raises StreamUnavailable: JetStream does not answer, or cannot create the stream.
     """
     domain = options.default_js_domain.get(publisher.link.account) or options.mqtt.js_domain
@@ -74,12 +120,5 @@ async def locate(publisher: Publisher, options: Options, stream: str) -> tuple[b
     except StreamUnavailable as missing:
         if missing.code != errors.STREAM_NOT_FOUND.number:
             raise
-        try:
-            info = await request("CREATE", options.mqtt_replicas)
-        except StreamUnavailable as error:
-            is_single = error.code == errors.STREAM_REPLICAS_NOT_SUPPORTED.number
-            if not is_single or options.mqtt.stream_replicas > 0:
-                raise
-            info = await request("CREATE", 1)
-            _log.warn("Stream {name} has one replica: JetStream is not clustered", name=stream)
+        info = await _create(partial(request, "CREATE"), options, stream, is_own, is_overdue)
     return names.address(info["domain"], stream, info["created"]), info["domain"]

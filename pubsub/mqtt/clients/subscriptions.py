@@ -37,6 +37,7 @@ MAX_FILTERS, _MAX_FILTER_BYTES = 10_000, 1024 * 1024
 _PART, _PART_BYTES = 32, 2048
 #: So few take less time than planning steps for them.
 _AT_ONCE = 4
+_SYSTEM = b"$SYS."
 
 
 def _size(item: Any) -> int:
@@ -118,11 +119,12 @@ def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) 
     """Subscribe the link, and return the reason code."""
     is_stored, is_new = _is_stored(session, wanted), wanted not in session.filters
     size = session.filter_bytes + is_new * (len(wanted.subject) + len(wanted.queue))
+    count = len(session.filters) + len(session.withheld) + is_new
     if wanted.queue and not session.name and session.deliveries is None:
         session.attach()
     if not _reaches_other_servers(session.client.context.options, wanted):
         reason = Reason.TOPIC_FILTER_INVALID
-    elif is_stored and (len(session.filters) + is_new > MAX_FILTERS or size > _MAX_FILTER_BYTES):
+    elif is_stored and (count > MAX_FILTERS or size > _MAX_FILTER_BYTES):
         reason = Reason.QUOTA_EXCEEDED
     elif is_stored and not (session.name or session.is_attached):
         reason = Reason.UNSPECIFIED_ERROR
@@ -162,8 +164,11 @@ def subscribe(session: ClientSession, request: packets.Subscribe) -> None:
                 continue
             if _is_stored(session, wanted):
                 stored.append((*wanted, options, identifier))
+            is_system = wanted.subject.startswith(_SYSTEM)
+            statistics = session.account.statistics.watch(session, wanted) if is_system else []
             if not wanted.queue and (handling == 0 or (handling == 1 and is_new)):
                 reader.add(wanted)
+                reader.statistics += statistics
         if stored:
             session.use_store()
             session.send("subscribe", stored)
@@ -182,6 +187,12 @@ def unsubscribe(session: ClientSession, request: packets.Unsubscribe) -> None:
     def remove(part: Sequence[bytes]) -> None:
         stored = []
         for wanted in map(parse_filter, part):
+            if wanted in session.withheld:
+                session.withheld -= {wanted}
+                session.filter_bytes -= len(wanted.subject) + len(wanted.queue)
+                reasons.append(Reason.SUCCESS)
+                stored.append(wanted)
+                continue
             if session.filters.pop(wanted, None) is None:
                 reasons.append(Reason.NO_SUBSCRIPTION_EXISTED)
                 continue
@@ -192,6 +203,8 @@ def unsubscribe(session: ClientSession, request: packets.Unsubscribe) -> None:
                 stored.append(wanted)
         if stored:
             session.send("unsubscribe", stored)
+            if session.name:
+                session.use_store()
 
     def answer() -> None:
         if not session.is_closed:
@@ -216,21 +229,30 @@ def _when_effective(session: ClientSession, then: Callable[[], None]) -> None:
 
 
 def resume(session: ClientSession, filters: Sequence[Any], readings: Sequence[Any]) -> None:
-    """Subscribe to the filters of a session, and remove those that this user may not have."""
+    """Subscribe to the filters of a session. Those that this user may not have are withheld, and
+    those beyond a limit removed."""
+    withheld: list[Filter] = []
 
     def add(part: Sequence[Any]) -> None:
-        refused = [
-            (subject, queue)
-            for subject, queue, options, identifier in part
-            if _add(session, Filter(subject, queue), options, identifier)
-            >= Reason.UNSPECIFIED_ERROR
-        ]
+        refused = []
+        for subject, queue, options, identifier in part:
+            reason = _add(session, wanted := Filter(subject, queue), options, identifier)
+            if reason == Reason.NOT_AUTHORIZED:
+                withheld.append(wanted)
+                session.filter_bytes += len(subject) + len(queue)
+            elif reason >= Reason.UNSPECIFIED_ERROR:
+                refused.append(wanted)
+            elif subject.startswith(_SYSTEM):
+                session.account.statistics.watch(session, wanted)
         if refused:
             session.send("unsubscribe", refused)
 
     def start() -> None:
+        if withheld:
+            session.withheld = frozenset(withheld)
         session.use_store()
-        for each in readings:
+        # a reading would pass over the withheld filters for good
+        for each in () if withheld and not session.filters else readings:
             session.client.context.slices.start(RetainedReader(session).resume(*each))
         session.go_on()
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from pubsub.mqtt.channel import SILENCE, WILL, WILL_GRACE, WillMessage
+from pubsub.mqtt.channel import SILENCE, WILL, WILL_GRACE, WILL_WAIT, WillMessage
 from pubsub.mqtt.encoding import decode, encode
 from pubsub.mqtt.publisher import EVERYWHERE, TO_RETAIN
 
@@ -42,6 +42,8 @@ class _Held:
     #: see :meth:`~pubsub.mqtt.publisher.Publisher.publish_will`
     places: int = EVERYWHERE
     attempts: int = 0
+    #: its first attempt has ended
+    is_answered: bool = False
     #: Its client is back, so it must not replace what that has retained since.
     is_outdated: bool = False
     #: answers the next connection of its client
@@ -133,12 +135,13 @@ class Wills:
     def precede(self, client_id: bytes, then: Callable[[], object]) -> None:
         """Call a function when the will of a client's previous connection is out of the way."""
         held = self._latest.get(client_id)
-        if held is None or held.attempts:
+        if held is None or held.is_answered:
             self.outdate(client_id)
             then()
         else:
             held.then = then
             self._deadlines.add(WILL_GRACE, self._begin, held)
+            self._deadlines.add(WILL_GRACE + WILL_WAIT, self._make_way, held)
 
     def has(self, client_id: bytes) -> bool:
         """Whether the will of a connection with this id is held."""
@@ -179,14 +182,15 @@ class Wills:
             held.attempts += 1
             places = held.places & ~TO_RETAIN if held.is_outdated else held.places
             published = self._publisher.publish_will(held.will, self._stream.now() / 1e9, places)
-            self._make_way(held)
             published.addCallback(self._published, held)
 
     def _published(self, places: int, held: _Held) -> None:
         if self.is_stopped or self._find(held.server, held.cid) is not held:
             return
         held.places &= places
+        held.is_answered = True
         if held.places and held.attempts <= len(_PAUSES):
+            self._make_way(held)
             self._deadlines.add(_PAUSES[held.attempts - 1], self._publish, held)
         else:
             self._remove(held)

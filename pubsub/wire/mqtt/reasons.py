@@ -6,7 +6,7 @@ import enum
 
 from pubsub.errors import ClientFault, ClosedState
 
-__all__ = ["MqttFault", "NotCommitted", "Reason", "malformed", "protocol_error"]
+__all__ = ["MqttFault", "NotCommitted", "NotKept", "Reason", "malformed", "protocol_error"]
 
 
 class Reason(enum.IntEnum):
@@ -69,6 +69,10 @@ class MqttFault(ClientFault):
 
 class NotCommitted(ClientFault):
     """A message was not stored. The client has a reason code for it, and stays connected."""
+
+
+class NotKept(ClientFault):
+    """A message is acknowledged, although a stream refuses it for good."""
 
 
 def malformed(detail: str) -> MqttFault:

@@ -32,7 +32,7 @@ ROWS = (
     _row("js_domain", K.STRING, "The JetStream domain with the sessions and retained messages"),
     _row("stream_replicas", K.INTEGER,
          "Replicas of new streams for sessions and retained messages; by default one for each "
-         "address in routes, at most 3", reloadable=True),
+         "server with JetStream, at most 3", reloadable=True),
     _row("consumer_replicas", K.INTEGER, "Causes a warning: sessions have no consumers",
          reloadable=True),
     _row("consumer_memory_storage", K.BOOL, "Causes a warning: sessions have no consumers",
