@@ -232,7 +232,10 @@ class TestRemoving:
         assert not world.clock.getDelayedCalls()
 
     def test_unknown_account_is_ignored(self) -> None:
-        World().accounts.remove("nowhere")
+        accounts = World().accounts
+        before = accounts.names()
+        accounts.remove("nowhere")
+        assert accounts.names() == before
 
     def test_global_account_stays_with_default_options(self) -> None:
         world = World(AccountOptions("$G", limits=AccountLimits(max_connections=9)))

@@ -52,6 +52,7 @@ def test_unwritable_log_file_refuses_the_reload(log: ServerLog) -> None:
 def test_under_twistd_the_log_options_are_ignored() -> None:
     part = ReloadedLog(None)
     new = Options(log_file="/absent/log")
-    part.apply(Reload(OLD, new), part.prepare(new))
+    assert part.prepare(new) is None
+    part.apply(Reload(OLD, new), None)
     part.discard(None)
     part.reopen()

@@ -421,4 +421,5 @@ def test_without_a_system_account_requests_are_ignored(tmp_path):
     responder.subscribe(b"a", lambda message: None)
     responder.publish(b"a", b"")
     responder.answer(b"", "A", "m")
+    assert responder.client is None
     responder.close()
