@@ -218,6 +218,8 @@ class RaftEngine:
         self._events = ctypes.POINTER(ctypes.c_char)()
         self._address = ctypes.addressof(self._events)
         self._free = weakref.finalize(self, _free, library, process, self._handle)
+        # An embedded server still uses the engine in its own exit handler, which may run later.
+        self._free.atexit = False
 
     def call(self, commands: bytes) -> bytes:
         """Run commands, and return the events; none after :meth:`close`."""

@@ -80,3 +80,15 @@ def test_the_first_group_loads_the_library_and_a_later_child_is_told_instead_of_
         "works",
         "the Raft engine was loaded before this process was forked",
     ]
+
+
+@needs_engine
+def test_the_engine_works_in_an_exit_handler_that_is_older() -> None:
+    script = """
+import atexit
+atexit.register(lambda: print(engine.call(b"")))
+from pubsub.consensus.library import RaftEngine
+engine = RaftEngine(1, 10)
+"""
+    ran = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    assert ran.stdout == "b''\n"
