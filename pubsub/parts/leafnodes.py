@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
@@ -24,6 +24,7 @@ from pubsub.parts.link_tls import LinkTls, details_of, join_tls
 from pubsub.process import startup
 from pubsub.process.addresses import local_addresses
 from pubsub.process.announcements import advertised
+from pubsub.transport.accepting import RestingPort
 from pubsub.transport.connect import connect_tcp
 from pubsub.transport.listen import bind_tcp
 from pubsub.values.addresses import host_port
@@ -217,7 +218,8 @@ class Leafs:
             watched,
         )
         self.port = address.port
-        cast(Any, self._port).admission.totals = self._clients.registry.totals.admission
+        if isinstance(self._port, RestingPort):
+            self._port.admission.totals = self._clients.registry.totals.admission
         host = options.host
         if not options.advertise and host in ("", "0.0.0.0", "::"):
             host = _public_address() or host

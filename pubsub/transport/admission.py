@@ -95,7 +95,7 @@ class Admission:
         place: Callable[[], str],
     ) -> None:
         self.totals = AdmissionTotals()
-        self._clock, self._begin, self._place = clock, begin, place
+        self._clock, self._begin, self._address = clock, begin, place
         self._waiting: deque[Accepted] = deque()
         self._handshakes: dict[Any, float] = {}
         self._answers: set[Any] = set()
@@ -166,7 +166,7 @@ class Admission:
         self._log.warn(
             "More new connections at {place} than the server can finish: {waiting} wait,"
             " {shed} were closed since its start",
-            place=self._place(),
+            place=self._address(),
             waiting=len(self._waiting),
             shed=self._shed,
         )
