@@ -95,6 +95,7 @@ def test_installed_from_a_repository_it_stores_a_message(tmp_path: Path) -> None
     assert "A NATS server" in run(programs / "python", "-m", "twisted", "--help")
 
 
+@pytest.mark.slow
 def test_installed_from_a_wheel_it_does_what_the_image_is_used_for(
     tmp_path: Path, free_port
 ) -> None:

@@ -109,6 +109,7 @@ def test_sdist_has_no_generated_files(sdist: set[str]) -> None:
     assert [name for name in sdist if name.endswith((".c", ".so", "dropin.cache", ".pyc"))] == []
 
 
+@pytest.mark.slow
 def test_wheel_without_compiled_modules_is_for_any_python(wheel: tuple[str, set[str]]) -> None:
     name, files = wheel
     assert name == f"txpubsub-{VERSION}-py3-none-any.whl"
@@ -287,6 +288,7 @@ def test_wheel_has_the_raft_library_or_the_reason_why_not(tmp_path: Path) -> Non
         assert not wheel.name.endswith("-any.whl")
 
 
+@pytest.mark.slow
 def test_checkout_builds_the_raft_library_when_its_source_has_changed(tmp_path: Path) -> None:
     tree = _tiny(tmp_path)
     built = tree / ENGINE / "libraft.so"
@@ -328,6 +330,7 @@ def test_licences_name_each_module_of_the_raft_library() -> None:
     assert {*modules} <= {*(ROOT / ENGINE / "LICENSES.txt").read_text().splitlines()}
 
 
+@pytest.mark.slow
 def test_wheel_has_no_files_of_an_earlier_build(tmp_path: Path) -> None:
     tree = _tiny(tmp_path)
     leftovers = {"pubsub/gone.py", "pubsub/router/native/gone.cpython-311-x86_64-linux-gnu.so"}

@@ -76,6 +76,7 @@ CONTENTS = {
         *(pytest.param(rows, id=noun, marks=pytest.mark.slow) for noun, rows in CONTENTS.items()),
     ],
 )
+@pytest.mark.slow
 def test_rows_are_measured(rows: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     native_backend()
     assert command.main([*SMALL_RUN, "--rounds", "2", "--rows", *rows]) == 0

@@ -16,10 +16,7 @@ from tests.router.recording import native_backend
 @pytest.mark.skipif(sys.platform != "linux", reason="the load generator needs epoll: use Linux")
 @pytest.mark.parametrize(
     "row",
-    [
-        pytest.param(row, marks=() if row in ("qos2", "restart-few") else pytest.mark.slow)
-        for row in command.ROWS
-    ],
+    [pytest.param(row, marks=() if row == "qos2" else pytest.mark.slow) for row in command.ROWS],
 )
 def test_a_row_is_measured(row: str, capsys: pytest.CaptureFixture[str]) -> None:
     native_backend()

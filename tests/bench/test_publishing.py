@@ -143,6 +143,7 @@ def test_short_measurement_is_refused_before_it_begins(
 
 
 @pytest.mark.parametrize("error", [Failure("lost"), KeyboardInterrupt()])
+@pytest.mark.slow
 def test_incomplete_row_is_left_out_until_it_is_resumed(
     error: BaseException, bench: Callable[..., int], read: Read, runs: Runs
 ) -> None:

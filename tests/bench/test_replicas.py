@@ -28,10 +28,7 @@ def test_each_peer_with_a_figure_has_a_ratio() -> None:
 @needs_engine
 @pytest.mark.parametrize(
     "row",
-    [
-        pytest.param(row.name, marks=() if row.name in ("queue", "kill") else pytest.mark.slow)
-        for row in ROWS
-    ],
+    [pytest.param(row.name, marks=() if row.name == "queue" else pytest.mark.slow) for row in ROWS],
 )
 def test_a_row_is_measured(row: str, capsys: pytest.CaptureFixture[str]) -> None:
     native_backend()

@@ -161,7 +161,7 @@ class Storm:
         cluster.run(2)
 
 
-@pytest.mark.parametrize("seed", range(rounds(4, 200)))
+@pytest.mark.parametrize("seed", range(rounds(2, 200)))
 def test_nothing_is_lost_and_all_groups_settle_and_sleep_when_the_faults_end(seed: int) -> None:
     storm = Storm(seed)
     storm.run()

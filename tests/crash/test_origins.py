@@ -165,6 +165,7 @@ async def _scenario(lab: _Lab) -> None:
     await lab.check()
 
 
+@pytest.mark.slow
 def test_each_message_is_copied_once(lab: _Lab) -> None:
     asyncio.run(_scenario(lab))
     assert len(lab.confirmed) > 10

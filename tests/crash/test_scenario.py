@@ -40,7 +40,10 @@ def run(directory: Path, plan: Plan) -> Totals:
     "plan",
     [
         Plan(1, kinds=("large", "latest", "queue", "short")),
-        Plan(2, "python", kinds=("large",), archived=True, compressed=True, encrypted=True),
+        pytest.param(
+            Plan(2, "python", kinds=("large",), archived=True, compressed=True, encrypted=True),
+            marks=pytest.mark.slow,
+        ),
     ],
     ids=["plain", "packed"],
 )

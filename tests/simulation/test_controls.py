@@ -76,6 +76,7 @@ def test_random_faults_expose_a_control(control: str, workload: str, finding: st
 
 
 @needs_go
+@pytest.mark.slow
 def test_an_engine_that_proposes_during_a_change_of_members_is_found() -> None:
     arguments = ["--seed", str(_seeds()[0]), "--minutes", "1", "--first"]
     arguments += ["--control", "propose-during-a-change-of-members"]

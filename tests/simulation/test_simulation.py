@@ -45,6 +45,7 @@ def test_a_further_history_keeps_all_invariants(seed: int) -> None:
     Simulation(seed).live()
 
 
+@pytest.mark.slow
 def test_a_seed_gives_the_same_history_in_another_process() -> None:
     simulation = Simulation(7, details=True)
     simulation.live()

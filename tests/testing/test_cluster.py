@@ -226,6 +226,7 @@ def test_interrupted_run_leaves_no_process(pytester, number):
     wait_for(lambda: {status(pid, "State") for pid in (parent, *servers)} <= {"", "Z"}, "their end")
 
 
+@pytest.mark.slow
 def test_example_passes_and_catches_a_missing_message_id(pytester):
     worker, test = ((EXAMPLE / name).read_text() for name in ("billing.py", "test_billing.py"))
     pytester.makepyfile(

@@ -270,7 +270,7 @@ def _history(server: Restartable, seed: int, *, interrupted: bool) -> list[objec
     return seen
 
 
-@pytest.mark.parametrize("seed", range(120 if THOROUGH else 12))
+@pytest.mark.parametrize("seed", range(120 if THOROUGH else 6))
 def test_client_cannot_tell_that_the_server_was_interrupted(tmp_path: Path, seed: int) -> None:
     steady = Restartable("file-restart", tmp_path / "steady")
     server = Restartable(BREAKS[seed % len(BREAKS)], tmp_path / "interrupted")

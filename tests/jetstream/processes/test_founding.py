@@ -90,6 +90,7 @@ def replicates(client: Client, name: str = "S", **config: object) -> None:
     assert client.request(name)["seq"] == 1
 
 
+@pytest.mark.slow
 def test_the_configuration_of_the_helm_chart_works_through_a_rolling_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -18,7 +18,7 @@ def _small(monkeypatch: pytest.MonkeyPatch) -> None:
     use_small_segments(monkeypatch)
 
 
-@pytest.mark.parametrize("seed", range(rounds(6, 60)))
+@pytest.mark.parametrize("seed", range(rounds(3, 60)))
 def test_all_remaining_messages_are_read_back(seed: int) -> None:
     totals: Counter[str] = Counter()
     Interleaving(STORES[seed % len(STORES)], seed, totals).run(rounds(1200, 3000))

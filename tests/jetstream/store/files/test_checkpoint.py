@@ -324,7 +324,7 @@ def check_all_crashes(seed: int) -> None:
         assert state_of(files.streams["S"]) == found
 
 
-@pytest.mark.parametrize("seed", range(rounds(2, 12)))
+@pytest.mark.parametrize("seed", range(rounds(1, 12)))
 def test_crash_at_any_call(seed: int) -> None:
     check_all_crashes(seed)
 

@@ -95,6 +95,7 @@ async def test_server_stops_while_commits_hang(site: Site) -> None:
     assert "error" in await answered
 
 
+@pytest.mark.slow
 @pytest_twisted.ensureDeferred
 async def test_servers_forget_what_an_asynchronous_replica_lacks(site: Site) -> None:
     """The waiting server reaches the new primary when that has used the lost numbers again."""
@@ -126,6 +127,7 @@ async def test_servers_forget_what_an_asynchronous_replica_lacks(site: Site) -> 
     await two.until_healthy()
 
 
+@pytest.mark.slow
 @pytest_twisted.ensureDeferred
 async def test_standby_among_the_hosts_is_skipped_until_it_is_promoted(site: Site) -> None:
     primary = site.database()
