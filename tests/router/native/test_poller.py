@@ -46,6 +46,13 @@ class Reactor:
         self.lost.append((selectable, why, reading))
 
 
+@pytest.fixture(autouse=True)
+def _after_an_idle_turn() -> None:
+    """The poller goes on where a busy turn has stopped, also one of another test."""
+    with select.epoll() as epoll:
+        poller.poll(Reactor(), epoll.fileno(), 0.0, {})
+
+
 class Connection:
     """A link bound to one end of a TCP connection, and the other end."""
 
@@ -167,8 +174,7 @@ def test_ended_connection_is_handled_after_the_others() -> None:
         for place in (0, 2):
             pairs[place][1].send(b"x")
         poller.poll(Notes(), epoll.fileno(), 10.0, selectables)
-    # after a busy turn, also one of another test, the open ones are served in another order
-    assert (sorted(order[:2]), order[2:]) == (["first", "last"], ["ended"])
+    assert order == ["first", "last", "ended"]
     for pair in pairs:
         for end in pair:
             end.close()
@@ -184,16 +190,11 @@ def test_reader_without_a_log_prefix_is_called_directly() -> None:
         def _doReadOrWrite(self, selectable: Reader, descriptor: int, event: int) -> None:
             served.append((selectable, descriptor, event))
 
-        def serve_briefly(self, events: list[tuple[int, int]]) -> None:
-            """After a busy turn, also one of another test, a reader may wait for one turn."""
-
     near, far = socket.socketpair()
     reader = Reader()
     with near, far, select.epoll() as epoll:
         selectables: dict[int, Any] = {}
         assert poller.watch(epoll.fileno(), near.fileno(), reader, set(), selectables)
         far.send(b"x")
-        for _ in range(2):
-            if not served:
-                poller.poll(Notes(), epoll.fileno(), 10.0, selectables)
+        poller.poll(Notes(), epoll.fileno(), 10.0, selectables)
         assert served == [(reader, near.fileno(), select.EPOLLIN)]
