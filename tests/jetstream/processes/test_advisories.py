@@ -20,6 +20,8 @@ VARIABLE = {"id", "timestamp", "start", "end", "server", "response", "ack_time",
 VARIABLE |= {"pinned_id", "bytes", "request"}
 #: the end of the name of a mirror's consumer
 _RANDOM = re.compile(r"(?<=JS_MIRROR_)[\w-]+")
+#: the advisories about a deleted stream and its consumers; nats-server can lose them
+_OF_DELETION = re.compile(r"\$JS\.EVENT\.ADVISORY\.(STREAM\.DELETED\.|CONSUMER\.DELETED\.\w\.[cg] )")
 
 
 def events(client: Client, last: str) -> list[str]:
@@ -103,7 +105,8 @@ def play(site: Site, name: str) -> list[str]:
     wait_for_event(client, "RESTORE_COMPLETE")
     client.api("STREAM.PURGE.S")
     client.api("STREAM.DELETE.S")
-    wait_for_event(client, "STREAM.DELETED.S")
+    if name == "a":
+        wait_for_event(client, "STREAM.DELETED.S")
     return events(client, "STREAM.DELETE.S")
 
 
@@ -112,9 +115,9 @@ def test_the_same_requests_cause_the_same_events(site: Site) -> None:
     for name, kind in (("a", "native"), ("n", "newer")):
         site.start(name, kind, site.jetstream(name, "domain: hub") + ACCOUNTS)
     ours, theirs = play(site, "a"), play(site, "n")
-    (deleted,) = (each for each in ours if each.startswith("$JS.EVENT.ADVISORY.STREAM.DELETED.B "))
-    # nats-server can omit this one, see differences.rst
-    assert theirs in (ours, [each for each in ours if each != deleted])
+    assert theirs == [each for each in ours if each in theirs or not _OF_DELETION.match(each)]
+    deleted = [each.split()[0][-1] for each in ours if ".STREAM.DELETED." in each.split()[0]]
+    assert deleted == ["B", "M", "S"]
 
 
 def test_reading_a_message_is_neither_audited_nor_counted(site: Site, kind: str) -> None:
