@@ -388,11 +388,12 @@ class SessionService(StreamService):
             for server in self._servers.values():
                 server.prompt.insert(0, ("in_use", 0))
         self._send_prompt()
-        self._intake.confirm()
         if queues.output:
             send = partial(self._send_all, {**queues.output})
             queues.output.clear()
             stream.commits.after(send, confirmed=stream.commits.is_in_doubt)
+        # After the deliveries: the acknowledgement of a will lets the next connection publish.
+        self._intake.confirm()
         if queues.ready:
             self.wake()
         if self._writing is None and state.records.is_behind:
