@@ -1,82 +1,156 @@
-"""The rules for a subject hold for the copies that sessions and retained messages are made of."""
+"""Each rule for subjects holds for each kind of message, and each kind of subscriber."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import NamedTuple
 
 import pytest
 
-from tests.mqtt.conftest import Site, Start
+from tests.mqtt.conftest import Site
+from tests.mqtt.device import Device, LastWill, text
 from tests.patience import wait_for
+from tests.ports import free_port
 
-routers = pytest.mark.parametrize("router", ["auto", "python"])
-
-
-def _check_topics(
-    source: Site, target: Site, sent: list[str], got: list[str], **login: str
-) -> None:
-    """Publish retained messages; a persistent session and a later subscriber get these topics."""
-    sender, session = source.device(**login), target.session("session")
-    session.subscribe("#")
-
-    def has_interest() -> bool:
-        sender.publish(sent[-1])
-        return session.unread() > 0
-
-    wait_for(has_interest, "the subscription")
-    for topic in sent:
-        assert sender.publish(topic, b"kept", retain=True) == 0
-    live: list[str] = []
-    while got[-1] not in live:
-        message = session.receive()
-        live += [message.topic] * (message.payload == b"kept")
-    assert live == got
-    late = target.device()
-    late.subscribe("#")
-    assert sorted(late.receive().topic for _ in got) == sorted(got)
-    assert late.unread() == 0
-    session.leave()
+_HUB = """router: {router}, jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{port} }}
+accounts {{
+  A {{ jetstream: on, exports: [{{stream: "out.>"}}], mappings {{ "old.*": "new.$1" }}
+      users: [{{user: a, password: secret}}, {{user: limited, password: secret, permissions {{
+          publish {{ deny: "secret.>" }}, subscribe {{ deny: "hidden.>" }} }} }}] }}
+  B {{ jetstream: on, users: [{{user: b, password: secret}}]
+      imports: [{{stream: {{account: A, subject: "out.>"}}, prefix: a}}] }}
+}}"""
+_EDGE = """router: {router}, jetstream {{ domain: edge }}
+authorization {{ user: a, password: secret }}
+leafnodes {{ remotes: [{{url: "nats://a:secret@127.0.0.1:{port}"
+    deny_exports: ["local.>"], deny_imports: ["central.>"]}}] }}"""
+_STREAMS = {
+    "KEEPS": {"subjects": ["kept.>"]},
+    "PASSES": {"subjects": ["in.>"], "republish": {"src": "in.>", "dest": "again.>"}},
+}
+#: those of them that wait for an offline session
+_KINDS, _QUEUED = ("qos0", "qos1", "qos2", "retained", "request", "will"), slice(1, None)
 
 
-@pytest.mark.parametrize("rule", ["deny_exports", "deny_imports"])
-def test_a_denied_topic_crosses_no_leaf_connection(
-    start: Start, free_port: Callable[[], int], rule: str
-) -> None:
-    port = free_port()
-    hub = start(f"jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{port} }}")
-    remote = f'{{url: "nats://127.0.0.1:{port}", {rule}: ["private.>"]}}'
-    edge = start(f"jetstream {{ domain: edge }}, leafnodes {{ remotes: [{remote}] }}")
-    source, target = (edge, hub) if rule == "deny_exports" else (hub, edge)
-    _check_topics(source, target, ["private/a", "public/a"], ["public/a"])
+class Rule(NamedTuple):
+    """What becomes of the messages on a topic. Publisher and subscribers are "server user"."""
+
+    topic: str
+    arrives_as: str | None
+    publisher: str = "hub a"
+    subscribers: str = "hub a"
+    #: by a stream, which makes no copy for sessions or retained messages
+    republished_as: str | None = None
 
 
-@routers
-def test_a_mapping_changes_the_topic(start: Start, router: str) -> None:
-    site = start(f'router: {router}, mappings {{ "old.*": "new.$1" }}')
-    _check_topics(site, site, ["old/a", "other"], ["new/a", "other"])
+_RULES = {
+    "none": Rule("open/x", "open/x"),
+    "publish-denied": Rule("secret/x", None, publisher="hub limited"),
+    "subscribe-denied": Rule("hidden/x", None, subscribers="hub limited"),
+    "to-the-hub": Rule("up/x", "up/x", publisher="edge a"),
+    "to-the-leaf": Rule("down/x", "down/x", subscribers="edge a"),
+    "deny_exports": Rule("local/x", None, publisher="edge a"),
+    "deny_imports": Rule("central/x", None, subscribers="edge a"),
+    "mapped": Rule("old/x", "new/x"),
+    "imported": Rule("out/x", "a/out/x", subscribers="hub b"),
+    "not-exported": Rule("own/x", None, subscribers="hub b"),
+    "stored": Rule("kept/x", "kept/x"),
+    "republished": Rule("in/x", "in/x", republished_as="again/x"),
+}
 
 
-@routers
-def test_an_import_brings_only_what_is_exported(start: Start, router: str) -> None:
-    site = start(
-        f"""router: {router}, no_auth_user: b
-        accounts {{
-          A {{ jetstream: on, users: [{{user: a, password: p}}], exports: [{{stream: "out.>"}}] }}
-          B {{ jetstream: on, users: [{{user: b, password: p}}]
-               imports: [{{stream: {{account: A, subject: "out.>"}}, prefix: a}}] }}
-        }}"""
+@pytest.fixture(scope="module", params=["auto", "python"])
+def sites(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[dict[str, Site]]:
+    found, port = {}, free_port()
+    with ExitStack() as stack:
+        for name, form in (("hub", _HUB), ("edge", _EDGE)):
+            config = form.format(router=request.param, port=port)
+            found[name] = site = Site(tmp_path_factory.mktemp(name), free_port(), config, "")
+            stack.callback(site.close)
+            site.server.start()
+        for name, fields in _STREAMS.items():
+            created = (
+                found["hub"]
+                .nats("a")
+                .request(f"$JS.API.STREAM.CREATE.{name}", fields | {"name": name})
+            )
+            assert "error" not in created
+        yield found
+
+
+def _has_probe(device: Device) -> bool:
+    return any(device.receive().topic.endswith("probe") for _ in range(device.unread()))
+
+
+def _until_markers(device: Device, name: str, markers: set[bytes]) -> list[tuple[str, str]]:
+    """The topic and kind of each message of a case, up to markers that have taken each way."""
+    found = []
+    while markers:
+        message = device.receive()
+        markers = markers - {message.payload}
+        case, _, kind = message.payload.decode().partition(" ")
+        if case == name:
+            found.append((message.topic, kind))
+    return sorted(found)
+
+
+@pytest.mark.parametrize("name", _RULES)
+def test_each_subscriber_gets_what_is_meant_for_it(sites: dict[str, Site], name: str) -> None:
+    rule = _RULES[name]
+
+    def connect(place: str, role: str, version: int = 4, **fields: object) -> Device:
+        server, user = place.split()
+        return sites[server].device(
+            f"{name}-{role}", version, user=user, password="secret", **fields
+        )
+
+    def subscriber(role: str, topic_filter: str = "#", **fields: object) -> Device:
+        device = connect(rule.subscribers, role, **fields)
+        assert device.subscribe(topic_filter, options=2) == [2]
+        return device
+
+    def payload(kind: str) -> bytes:
+        return f"{name} {kind}".encode()
+
+    subscriber("offline", clean=False).leave()
+    live = {
+        "clean": subscriber("clean"),
+        "persistent": subscriber("persistent", clean=False),
+        "shared": subscriber("shared", f"$share/{name}/#"),
+    }
+    sender = connect(rule.publisher, "sender", 5)
+    # Other servers learn of subscriptions in their order, and this one was the last.
+    wait_for(
+        lambda: sender.publish("out/probe", qos=0) or _has_probe(live["shared"]), "the interest"
     )
-    _check_topics(site, site, ["own", "out/x"], ["a/out/x"], user="a", password="p")
 
+    for qos in range(3):
+        sender.publish(rule.topic, payload(f"qos{qos}"), qos)
+    sender.publish(rule.topic, payload("retained"), retain=True)
+    sender.publish(rule.topic, payload("request"), properties=b"\x08" + text("answer"))
+    connect(rule.publisher, "dying", will=LastWill(rule.topic, payload("will"), 1)).close()
+    connect(rule.publisher, "dying").leave()
+    markers = [f"end-{name}-{qos}".encode() for qos in (0, 1)]
+    sender.publish("out/end", markers[1], retain=True)
+    sender.publish("out/end", markers[0], 0)
 
-@routers
-def test_each_kind_of_subscriber_gets_a_republished_message_once(start: Start, router: str) -> None:
-    site = start(f"router: {router}")
-    config = {"name": "S", "subjects": ["in.>"], "republish": {"src": "in.>", "dest": "out.>"}}
-    assert "error" not in site.nats().request("$JS.API.STREAM.CREATE.S", config)
-    filters = {site.device(): "out/+", site.session("a"): "out/+", site.device(): "$share/g/out/+"}
-    for device, topic_filter in filters.items():
-        device.subscribe(topic_filter)
-    site.device().publish("in/a", b"21.5")
-    for device in filters:
-        assert (device.payloads(1), device.unread()) == ([b"21.5"], 0)
+    def on(topic: str | None, *kinds: str) -> list[tuple[str, str]]:
+        return sorted((topic, kind) for kind in kinds if topic)
+
+    for role, device in live.items():
+        expected = sorted(on(rule.arrives_as, *_KINDS) + on(rule.republished_as, *_KINDS))
+        assert _until_markers(device, name, {*markers}) == expected, role
+        device.leave()
+    offline = connect(rule.subscribers, "offline", clean=False)
+    assert _until_markers(offline, name, {markers[1]}) == on(rule.arrives_as, *_KINDS[_QUEUED])
+    # retained messages come in the order in which they were stored
+    late = subscriber("late")
+    assert _until_markers(late, name, {markers[1]}) == on(rule.arrives_as, "retained")
+    for device in (offline, late):
+        device.leave()
+    if name == "stored":
+        state = sites["hub"].nats("a").request("$JS.API.STREAM.INFO.KEEPS")["state"]
+        assert state["messages"] == len(_KINDS)
