@@ -12,7 +12,15 @@ if TYPE_CHECKING:
     from pubsub.wire.mqtt.reasons import Reason
     from pubsub.wire.mqtt.topics import Filter
 
-__all__ = ["Grant", "IMqttHandler", "IMqttLink", "IMqttRouter", "ITickets", "MqttSettings"]
+__all__ = [
+    "Grant",
+    "IMqttHandler",
+    "IMqttLink",
+    "IMqttRouter",
+    "IPatientTickets",
+    "ITickets",
+    "MqttSettings",
+]
 
 
 class MqttSettings(NamedTuple):
@@ -93,6 +101,33 @@ class ITickets(Interface):
 
     def close() -> None:
         """Receive no more answers."""
+
+
+class IPatientTickets(ITickets):
+    """Optional: copies wait for the next leader of a keeper, until :meth:`ITickets.expire`.
+
+    A ``keeper`` is ``RETAINED`` or ``SESSIONS`` of :mod:`pubsub.router.mqtt_keepers`.
+    """
+
+    is_patient = Attribute(
+        "bool: keep each copy until it is answered, and suspend a keeper that has no subscriber; "
+        "false by default"
+    )
+
+    def suspend(keeper: int) -> None:
+        """Let new copies wait for :meth:`resume`."""
+
+    def is_suspended(keeper: int) -> bool:
+        """Whether new copies wait."""
+
+    def rewind(keeper: int) -> None:
+        """The keeper has a new leader: suspend it, and let all unanswered copies wait again."""
+
+    def resume(keeper: int) -> bool:
+        """Publish the waiting copies in their order, while there is a subscriber. Flush afterwards.
+
+        Returns True if it has stopped early, and has to be continued by a call in the next turn.
+        """
 
 
 class IMqttLink(Interface):

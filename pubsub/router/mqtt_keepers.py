@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["RETAINED", "SESSIONS", "STREAM", "is_final"]
+__all__ = ["COPY_OVERHEAD", "KEPT_BYTES", "RETAINED", "SESSIONS", "STREAM", "is_final"]
 
 #: The keepers, as bits. A ticket ends with the number of its answer, and one of these digits.
 STREAM, RETAINED, SESSIONS = 1, 2, 4
+#: The memory for the unanswered copies of an account, and what each takes besides its own bytes.
+KEPT_BYTES, COPY_OVERHEAD = 64 * 1024 * 1024, 1024
 
 _TOO_LONG = re.compile(rb'"description":"(?:subject too long|message too large)"')
 #: These have the code of an invalid message, too: a full account, and a hook with an exception.

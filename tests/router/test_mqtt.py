@@ -15,11 +15,12 @@ from zope.interface.verify import verifyObject
 from pubsub.errors import MaximumPayloadViolation, SlowConsumer
 from pubsub.interfaces import IRouterBackend, ResponsePermission, RouterSettings
 from pubsub.router.mqtt_filters import MAX_DEEP_LEVELS, MAX_SHAPES
-from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, ITickets
+from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, IPatientTickets
+from pubsub.router.mqtt_keepers import KEPT_BYTES, RETAINED, SESSIONS
 from pubsub.wire.mqtt.headers import parse_reply
 from pubsub.wire.mqtt.reasons import NotCommitted
 from pubsub.wire.mqtt.topics import parse_filter
-from tests.router.devices import OPTIONS, PING, PONG, REFUSED, Fleet, ack, publish
+from tests.router.devices import OPTIONS, PING, PONG, REFUSED, STORED, Fleet, ack, publish
 from tests.router.recording import native_backend
 
 QOS1, QOS2, RETAIN, DUP = 2, 4, 1, 8
@@ -38,7 +39,7 @@ def calls(fleet: Fleet, method: str) -> list[tuple[object, ...]]:
 def test_interfaces_are_provided(fleet: Fleet) -> None:
     # A declaration on the router would import MQTT into every server.
     assert verifyObject(IMqttRouter, fleet.router, tentative=True)
-    assert verifyObject(ITickets, fleet.tickets)
+    assert verifyObject(IPatientTickets, fleet.tickets)
     assert verifyObject(IMqttLink, fleet.device().mqtt)
 
 
@@ -333,6 +334,63 @@ def test_a_failed_commit_is_never_acknowledged(fleet: Fleet, cause: str) -> None
     assert (old.say(), old.link.closed) == (b"", True)
     assert new.say(PING) == ack(PUBACK, 1, b"\x80") + PONG
     assert isinstance(new.faults[0], NotCommitted)
+
+
+def test_copies_wait_for_a_keeper_and_keep_their_order(fleet: Fleet) -> None:
+    fleet.keep()
+    fleet.peers["keeper"].link.close()
+    fleet.tickets.is_patient = True
+    device = fleet.device()
+    device.say(publish(b"a", flags=RETAIN) + publish(b"b", flags=QOS2 | RETAIN))
+    assert (fleet.tickets.resume(RETAINED), fleet.tickets.is_suspended(RETAINED)) == (False, True)
+    fleet.keep()
+    device.say(publish(b"c", flags=QOS1, pid=2))
+    assert not any(map(fleet.tickets.resume, (RETAINED, SESSIONS)))
+    assert [each[0][6:] for each in fleet.kept] == [b"rmsgs.a", b"rmsgs.b", b"msgs.b", b"msgs.c"]
+    for place in range(4):
+        fleet.answer(place)
+    assert device.say() == ack(PUBREC, 1) + ack(PUBACK, 2)
+
+
+@pytest.mark.parametrize(
+    ("flags", "session", "is_overtaken", "reason"),
+    [
+        (QOS1, b"", False, b""),
+        (QOS2, b"K", False, b""),
+        (QOS2, b"", False, b"\x80"),
+        (QOS1, b"", True, b"\x80"),
+    ],
+)
+def test_the_next_leader_gets_a_copy_again_unless_that_does_harm(
+    fleet: Fleet, flags: int, session: bytes, is_overtaken: bool, reason: bytes
+) -> None:
+    fleet.keep()
+    fleet.tickets.is_patient = True
+    device = fleet.device(5, session=session)
+    device.say(publish(b"a", flags=flags, v5=b"") + publish(b"b", flags=QOS1, pid=2, v5=b""))
+    fleet.answer(1, STORED if is_overtaken else b'{"stream":"S","seq":0}')
+    fleet.tickets.rewind(SESSIONS)
+    fleet.tickets.resume(SESSIONS)
+    assert fleet.kept[2:] == ([] if reason else fleet.kept[:1])
+    fleet.answer(0)
+    assert device.say().startswith(ack(PUBACK if flags == QOS1 else PUBREC, 1, reason))
+
+
+def test_waiting_copies_are_bounded_in_bytes_and_time(fleet: Fleet) -> None:
+    fleet.keep()
+    fleet.tickets.is_patient = True
+    device, count = fleet.device(5), KEPT_BYTES // 90_000 + 2
+    for _ in range(2):
+        fleet.tickets.suspend(RETAINED)
+        for _ in range(count):
+            device.say(publish(b"a", b"x" * 90_000, RETAIN, v5=b""))
+        while fleet.tickets.resume(RETAINED):
+            pass
+        assert count - 20 < len(fleet.kept) < count
+        fleet.kept.clear()
+        while fleet.tickets.expire() or fleet.tickets.expire():
+            pass
+    assert [type(each) for each in device.faults] == [NotCommitted] * 2 * count
 
 
 def test_a_full_ring_pauses_the_input(fleet: Fleet) -> None:

@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from twisted.internet.task import Clock
 
 from pubsub.interfaces import IRouterBackend, RouterSettings
+from pubsub.router.mqtt_keepers import RETAINED, SESSIONS
 from pubsub.wire.mqtt.fields import prefixed
 from pubsub.wire.mqtt.topics import parse_filter
 from tests.router.devices import PING, REFUSED, STORED, Device, Fleet, ack, packet, publish
@@ -62,6 +63,7 @@ class Conversation:
         self.fleet = fleet = Fleet(backend, RouterSettings(seed=1, max_pending=300_000))
         fleet.keep()
         fleet.tickets.sessions = self.pick([b"", fleet.tickets.sessions])
+        fleet.tickets.is_patient = self.pick([False, True])
         fleet.router.set_mapper("$G", self.pick([None, Mapper()]))
         fleet.attach("nats").feed(b"SUB > 1\r\n")
         self.prepare: Callable[[Device], None] = lambda device: None
@@ -136,7 +138,8 @@ class Conversation:
         if self.devices[place][0].link.closed:
             self.devices[place] = self.connect()
         device, version = self.devices[place]
-        kind = pick(["input"] * 5 + ["filter", "filter", "nats", "nats", "commit", "store", "time"])
+        others = ["filter", "filter", "nats", "nats", "commit", "store", "time", "leader"]
+        kind = pick(["input"] * 5 + others)
         if kind == "input":
             data = self.damaged(b"".join(self.packet(version) for _ in range(pick([1, 1, 3]))))
             while data:
@@ -162,6 +165,10 @@ class Conversation:
             device.mqtt.complete(pick([1, 2, 3]))
             chosen = device.mqtt.reserve() if self.rarely() else 0
             return device.mqtt.send(*self.message(), pick([3, 4, 10]), (5,), pick([0, 9]), chosen)
+        elif kind == "leader":
+            return getattr(fleet.tickets, pick(["suspend", "rewind", "resume", "resume"]))(
+                pick([RETAINED, SESSIONS])
+            )
         else:
             fleet.now += 1
             return fleet.tickets.expire()

@@ -6,6 +6,7 @@ import os
 from typing import TYPE_CHECKING, cast
 
 from pubsub.mqtt import names
+from pubsub.mqtt.clients.copies import PendingCopies
 from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
 from pubsub.mqtt.publisher import Publisher, StreamSubjects
@@ -34,7 +35,7 @@ class MqttAccount:
     def __init__(self, context: ClientContext, name: str, started: float) -> None:
         self._context = context
         self._name = name
-        self.idle = self._since_expiry = 0
+        self.idle = 0
         self.sessions: dict[int, ClientSession] = {}
         self.statistics = Statistics(context, self.sessions, started)
         self._by_client_id: dict[bytes, ClientSession] = {}
@@ -57,6 +58,7 @@ class MqttAccount:
         # until the streams are known, any message may be for one
         self.tickets.set_streams(lambda subject: True)
         self.channel = StoreChannel(context, self.publisher, self._received, self._lost)
+        self._copies = PendingCopies(context, self.tickets, self.publisher, self.channel)
         self.channel.open()
 
     def has_successor(self, client: MqttProtocol) -> bool:
@@ -80,20 +82,9 @@ class MqttAccount:
     def tick(self) -> None:
         """Do the work of each second."""
         self.idle = 0 if self.sessions else self.idle + 1
-        self._since_expiry += 1
-        if self._since_expiry >= self._context.options.mqtt.js_api_timeout:
-            self._expire()
+        self._copies.tick()
         self.channel.tick()
         self.statistics.tick()
-
-    def _expire(self, rounds: int = 1) -> None:
-        """Fail the messages that were unanswered at the last call; with two rounds, all."""
-        self._since_expiry = 0
-        while rounds and not self.tickets.expire():
-            rounds -= 1
-        if rounds:
-            self._context.deadlines.add(0.0, self._expire, rounds)
-        self.publisher.flush_later()
 
     def close(self) -> None:
         """Stop, after the last client was closed."""
@@ -114,6 +105,8 @@ class MqttAccount:
                 self._use_streams()
         elif name == "confirm":
             self.channel.send(("informed", cid))
+        elif name == "pong":
+            self._copies.store_answered()
         elif name == "in_use":
             self._is_in_use = True
             self.update_copies()
@@ -121,6 +114,7 @@ class MqttAccount:
             self.tickets.domain = self.channel.domain.encode()
             self._use_streams()
             self.update_copies()
+            self._copies.store_found()
             self._context.deadlines.spread(lambda each: each.attach(), [*self.sessions.values()])
 
     def _use_streams(self) -> None:
@@ -138,8 +132,7 @@ class MqttAccount:
         self._named, self._is_in_use = StreamSubjects(), False
         self.update_copies()
         if was_open:
-            # their copies may be lost, and the next store must not get later ones before them
-            self._expire(2)
+            self._copies.store_lost()
         if was_open or self.channel.is_refused:
             self._context.deadlines.spread(lambda each: each.check(), [*self.sessions.values()])
 

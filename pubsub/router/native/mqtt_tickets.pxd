@@ -31,6 +31,12 @@ cdef class NativeTickets:
     # the last number, now and at the previous call of ``expire``
     cdef int64_t last
     cdef int64_t old
+    cdef public bint is_patient
+    # subject, headers and payload by the number of the ticket; and the bytes left for more
+    cdef dict kept
+    cdef int64_t room_for_copies
+    # by suspended keeper, the answers whose copies it gets next
+    cdef dict waiting
 
 
 cdef class MqttPublisher(MqttOutput):
@@ -49,6 +55,8 @@ cdef class MqttPublisher(MqttOutput):
     cdef list released
     # the copy that the session store gets last: the answer, the subject, headers and payload
     cdef tuple last_copy
+    # the number of the last answer whose message is retained, and of that which sessions have
+    cdef int64_t stored[2]
 
 
 cdef int publish_received(MqttPublisher client, Incoming* message) except -1

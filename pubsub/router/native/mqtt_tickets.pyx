@@ -16,8 +16,8 @@ from zope.interface import classImplements
 from pubsub.errors import MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import ITickets
-from pubsub.router.mqtt_keepers import is_final
+from pubsub.router.mqtt_interfaces import IPatientTickets
+from pubsub.router.mqtt_keepers import COPY_OVERHEAD, KEPT_BYTES, is_final
 from pubsub.wire.mqtt.headers import retained_headers, with_message_id
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
 
@@ -44,8 +44,8 @@ cdef enum:
     STREAM = 1
     RETAINED = 2
     SESSIONS = 4
-    # Failures in one call of ``expire``: each can close a connection.
-    EXPIRED_AT_ONCE = 64
+    # Messages in one call of ``expire`` or ``resume``: each can close a connection.
+    AT_ONCE = 64
     # Units of work for a copy.
     COPYING = 8
     # What the headers of a copy add at most, besides the texts that they repeat.
@@ -67,7 +67,7 @@ cdef struct Sized:
 @cython.final
 @cython.freelist(8)
 cdef class Answer:
-    """A PUBACK, PUBREC or PUBCOMP in the ring."""
+    """A PUBACK, PUBREC or PUBCOMP in the ring; PUBLISH for a copy with QoS 0 that has to wait."""
 
     cdef MqttPublisher owner
     cdef int kind
@@ -94,7 +94,8 @@ cdef class NativeTickets:
         self.router = router
         self.account = <Account*>account
         self.prefix = prefix + b"."
-        self.open = {}
+        self.open, self.kept, self.waiting = {}, {}, {}
+        self.room_for_copies = KEPT_BYTES
         self.link = router.attach(self, PeerKind.SINK, 0, <object>self.account.name)
         self.link.subscribe(self.prefix + b"*", b"", b"1")
 
@@ -124,22 +125,59 @@ cdef class NativeTickets:
 
     def expire(self):
         cdef Answer answer
-        oldest = islice(self.open.values(), <int>EXPIRED_AT_ONCE)
+        oldest = islice(self.open.values(), <int>AT_ONCE)
         late = [each for each in oldest if (<Answer>each).number <= self.old]
-        if len(late) < EXPIRED_AT_ONCE:
+        if len(late) < AT_ONCE:
             self.old = self.last
         for answer in late:
             fail(answer, b"no answer within js_api_timeout")
         for answer in late:
             advance(answer.owner)
             report(answer.owner)
-        return len(late) == EXPIRED_AT_ONCE
+        return len(late) == AT_ONCE
+
+    def suspend(self, keeper):
+        self.waiting.setdefault(keeper, deque())
+
+    def is_suspended(self, keeper):
+        return keeper in self.waiting
+
+    def rewind(self, int keeper):
+        self.waiting[keeper] = deque([
+            each for each in self.open.values()
+            if keeper == RETAINED or each is not ((<Answer>each).owner.last_copy or (None,))[0]
+        ])
+
+    def resume(self, int keeper):
+        cdef Answer answer
+        for _ in range(AT_ONCE):
+            waiting = self.waiting.get(keeper)
+            if not waiting:
+                self.waiting.pop(keeper, None)
+                return False
+            answer = waiting.popleft()
+            if not answer.keepers & keeper:
+                continue
+            ticket = answer.number * 10 + keeper
+            copy = self.kept.get(ticket)
+            if copy is None or answer.number < answer.owner.stored[keeper == SESSIONS]:
+                fail(answer, b"JetStream has changed its leader")
+                advance(answer.owner)
+                report(answer.owner)
+            elif not self.router.publish(
+                <object>self.account.name, copy[0], b"%b%d" % (self.prefix, ticket), *copy[1:]
+            ):
+                waiting.appendleft(answer)
+                return False
+            elif not may_repeat(answer, keeper):
+                forget(answer, keeper)
+        return True
 
     def close(self):
         self.link.close()
 
 
-classImplements(NativeTickets, ITickets)
+classImplements(NativeTickets, IPatientTickets)
 
 
 cdef class MqttPublisher(MqttOutput):
@@ -160,14 +198,34 @@ cdef int put_bytes(Buffer* out, bytes data) except -1:
     return put(out, data, len(data))
 
 
-cdef int put_ticket(Buffer* out, Answer answer, int keeper) except -1:
+cdef int64_t ticket_of(Answer answer, int keeper) except -1:
     cdef NativeTickets tickets = answer.owner.tickets
     if not answer.number:
         tickets.last += 1
         answer.number = tickets.last
         tickets.open[answer.number] = answer
-    put_bytes(out, tickets.prefix)
-    return put_decimal(out, answer.number * 10 + keeper)
+    return answer.number * 10 + keeper
+
+
+cdef int put_ticket(Buffer* out, Answer answer, int keeper) except -1:
+    put_bytes(out, answer.owner.tickets.prefix)
+    return put_decimal(out, ticket_of(answer, keeper))
+
+
+cdef inline bint may_repeat(Answer answer, int keeper) noexcept:
+    return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
+
+
+cdef inline int64_t size_of(tuple copy) except -1:
+    return len(copy[0]) + len(copy[1]) + len(copy[2]) + <int64_t>COPY_OVERHEAD
+
+
+cdef int forget(Answer answer, int keeper) except -1:
+    cdef NativeTickets tickets = answer.owner.tickets
+    cdef tuple copy = tickets.kept.pop(answer.number * 10 + keeper, None) if tickets.kept else None
+    if copy is not None:
+        tickets.room_for_copies += size_of(copy)
+    return 0
 
 
 cdef bint is_from_domain(Span text, bytes domain) except -1:
@@ -201,14 +259,17 @@ cdef Answer keeper_answered(NativeTickets tickets, Span subject, Span text):
     if starts_with(text.data, <int>text.size, b'{"error":', 9):
         refuse(answer, key, keeper, text.data[:text.size])
     elif starts_with(text.data, <int>text.size, b'{"stream":', 10):
-        if keeper == SESSIONS and memcmp(text.data + text.size - 8, b'"seq":0}', 8) != 0:
-            answer.reason = 0
+        if keeper != STREAM and memcmp(text.data + text.size - 8, b'"seq":0}', 8) != 0:
+            answer.owner.stored[keeper == SESSIONS] = answer.number
+            if keeper == SESSIONS:
+                answer.reason = 0
         settle(answer, key, keeper)
     return answer
 
 
 cdef int settle(Answer answer, object key, int keeper) except -1:
     answer.keepers &= ~keeper
+    forget(answer, keeper)
     if not answer.keepers:
         del answer.owner.tickets.open[key]
     return 0
@@ -235,6 +296,8 @@ cdef int refuse(Answer answer, object key, int keeper, bytes cause) except -1:
 cdef int fail(Answer answer, bytes cause) except -1:
     """Wait for no more keepers of a message."""
     answer.owner.tickets.open.pop(answer.number, None)
+    forget(answer, RETAINED)
+    forget(answer, SESSIONS)
     answer.keepers, answer.reason, answer.failure = 0, UNSPECIFIED_ERROR, cause
     return 0
 
@@ -308,7 +371,11 @@ cdef bint admit(MqttPublisher client, Answer answer, Incoming* message) except -
     else:
         route(conn, m, h)
         if message.flags & RETAIN:
-            copy_retained(client, None, message)
+            answer = new_answer(client, PUBLISH, 0)
+            answer.keepers = RETAINED
+            copy_retained(client, answer, message)
+            if answer.keepers or answer.failure is not None:
+                enqueue(client, answer)
     return True
 
 
@@ -392,7 +459,7 @@ cdef int route_with_ticket(MqttPublisher client, Answer answer, Sized* sized, ui
 cdef int publish_copy(
     NativeTickets tickets, Answer answer, int keeper, Buffer* out, Span subject, Span payload
 ) except -1:
-    """Publish the copy for a keeper; ``out`` has its headers."""
+    """Publish the copy for a keeper, or let it wait; ``out`` has its headers."""
     cdef Incoming copy
     cdef Sized sized
     cdef size_t headers = out.size
@@ -403,7 +470,7 @@ cdef int publish_copy(
     put_bytes(out, prefix)
     put(out, subject.data, subject.size)
     cdef size_t reply_at = out.size
-    if answer is not None:
+    if answer.kind != PUBLISH:
         put_ticket(out, answer, keeper)
     copy.headers = span(out.data, headers)
     copy.payload = span(out.data + headers, payload.size)
@@ -411,9 +478,23 @@ cdef int publish_copy(
     copy.reply = span(out.data + reply_at, out.size - reply_at)
     fill(&sized, NULL, &copy)
     spend(tickets.account.core, COPYING)
-    if prefix and publish_as_server(tickets.account.core, tickets.account, &sized.m):
-        return 0
-    return 0 if answer is None else fail(answer, b"JetStream is not available")
+    cdef bint is_sent = (
+        len(prefix) > 0 and not (tickets.waiting and keeper in tickets.waiting)
+        and publish_as_server(tickets.account.core, tickets.account, &sized.m) > 0
+    )
+    cdef bint may_keep = len(prefix) > 0 and tickets.is_patient and tickets.room_for_copies > 0
+    if is_sent and answer.kind == PUBLISH:
+        answer.keepers = 0
+    elif not is_sent and not may_keep:
+        fail(answer, b"JetStream is not available")
+    elif may_keep and answer.keepers and (not is_sent or may_repeat(answer, keeper)):
+        kept = tickets.kept[ticket_of(answer, keeper)] = (
+            out.data[subject_at:reply_at], out.data[:headers], copy.payload.data[:payload.size]
+        )
+        tickets.room_for_copies -= size_of(kept)
+        if not is_sent:
+            tickets.waiting.setdefault(keeper, deque()).append(answer)
+    return 0
 
 
 cdef int put_retained_headers(Buffer* out, Incoming* message) except -1:
@@ -565,6 +646,10 @@ cdef int write_answer(MqttPublisher client, Answer answer) except -1:
             client.released = []
         client.released.append(packet_id)
         return 0
+    if answer.kind == PUBLISH:
+        if answer.failure is None and answer.refusal is None:
+            return 0
+        return fail_client(client, answer.refusal or not_committed(answer.failure, False))
     if answer.failure is not None:
         # After a reason code, the client would use the id again while a keeper may hold it.
         fail_client(client, not_committed(answer.failure, client.version < 5 or answer.is_held))

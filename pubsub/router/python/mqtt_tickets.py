@@ -15,6 +15,10 @@ one. So a failure ends the connection, unless the stream can never have stored t
 
 A client that can get no reason code repeats a failed message on each connection. So a keeper that
 refuses it *for good* counts as answered, and that is logged.
+
+Where keepers can change their leader, a copy is kept until its answer. It waits while there is no
+leader, and the next one gets it again. The message fails instead if that could do harm: a later one
+of its client is stored already, or it has QoS 2 and no running number that shows a repetition.
 """
 
 from __future__ import annotations
@@ -30,8 +34,15 @@ from zope.interface import implementer
 from pubsub.errors import ClientFault, MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IMqttHandler, ITickets
-from pubsub.router.mqtt_keepers import RETAINED, SESSIONS, STREAM, is_final
+from pubsub.router.mqtt_interfaces import IMqttHandler, IPatientTickets
+from pubsub.router.mqtt_keepers import (
+    COPY_OVERHEAD,
+    KEPT_BYTES,
+    RETAINED,
+    SESSIONS,
+    STREAM,
+    is_final,
+)
 from pubsub.router.python.message import Message
 from pubsub.router.python.mqtt_delivery import MqttOutput
 from pubsub.router.python.permissions import Decisions
@@ -46,8 +57,8 @@ if TYPE_CHECKING:
 
 __all__ = ["MqttPublisher", "PythonTickets"]
 
-#: Failures in one call of ``expire``: each can close a connection.
-_EXPIRED_AT_ONCE = 64
+#: Messages in one call of ``expire`` or ``resume``: each can close a connection.
+_AT_ONCE = 64
 #: What the headers of a copy add at most, besides the texts that they repeat.
 _ADDED = 48
 #: The answer of a stream that has certainly not stored the message.
@@ -56,7 +67,7 @@ _INVALID = b'{"error":{"code":400'
 
 @dataclass(slots=True)
 class _Answer:
-    """A PUBACK, PUBREC or PUBCOMP in the ring."""
+    """A PUBACK, PUBREC or PUBCOMP in the ring; PUBLISH for a copy with QoS 0 that has to wait."""
 
     owner: MqttPublisher
     kind: int
@@ -75,7 +86,11 @@ class _Answer:
     refusal: ClientFault | None = None
 
 
-@implementer(ITickets)
+def _may_repeat(answer: _Answer, keeper: int) -> bool:
+    return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
+
+
+@implementer(IPatientTickets)
 class PythonTickets:
     """See :class:`~pubsub.router.mqtt_interfaces.ITickets`. It is the handler of a SINK link."""
 
@@ -86,6 +101,12 @@ class PythonTickets:
         self._account = account
         self._prefix = prefix + b"."
         self._open: dict[int, _Answer] = {}
+        self.is_patient = False
+        #: subject, headers and payload by the number of the ticket; and the bytes left for more
+        self._kept: dict[int, tuple[bytes, bytes, bytes]] = {}
+        self._room = KEPT_BYTES
+        #: by suspended keeper, the answers whose copies it gets next
+        self._waiting: dict[int, deque[_Answer]] = {}
         #: the last number, now and at the previous call of :meth:`expire`
         self._last = self._old = 0
         self._link = router.attach(cast(ILinkHandler, self), PeerKind.SINK, 0, account)
@@ -103,16 +124,67 @@ class PythonTickets:
         return b"%b%d%d" % (self._prefix, answer.number, keeper)
 
     def copy(
-        self, answer: _Answer | None, keeper: int, subject: bytes, headers: bytes, payload: bytes
+        self, answer: _Answer, keeper: int, subject: bytes, headers: bytes, payload: bytes
     ) -> None:
-        """Publish the copy for a keeper."""
-        reply = b"" if answer is None else self.ticket(answer, keeper)
+        """Publish the copy for a keeper, or let it wait. With QoS 0, only then it has a ticket."""
+        reply = b"" if answer.kind == PUBLISH else self.ticket(answer, keeper)
         prefix = self.retained if keeper == RETAINED else self.sessions
-        is_sent = prefix and self._router.publish(
-            self._account, prefix + subject, reply, headers, payload
-        )
-        if answer is not None and not is_sent:
+        copy = prefix + subject, headers, payload
+        is_sent = prefix and keeper not in self._waiting and self._publish(reply, *copy)
+        may_keep = prefix and self.is_patient and self._room > 0
+        if is_sent and not reply:
+            answer.keepers = 0
+        elif not is_sent and not may_keep:
             self.fail(answer, b"JetStream is not available")
+        elif may_keep and answer.keepers and (not is_sent or _may_repeat(answer, keeper)):
+            self.ticket(answer, keeper)
+            self._kept[answer.number * 10 + keeper] = copy
+            self._room -= sum(map(len, copy)) + COPY_OVERHEAD
+            if not is_sent:
+                self._waiting.setdefault(keeper, deque()).append(answer)
+
+    def _publish(self, reply: bytes, subject: bytes, headers: bytes, payload: bytes) -> int:
+        return self._router.publish(self._account, subject, reply, headers, payload)
+
+    def _forget(self, answer: _Answer, keeper: int) -> None:
+        if copy := self._kept.pop(answer.number * 10 + keeper, None):
+            self._room += sum(map(len, copy)) + COPY_OVERHEAD
+
+    def suspend(self, keeper: int) -> None:
+        """Let new copies wait."""
+        self._waiting.setdefault(keeper, deque())
+
+    def is_suspended(self, keeper: int) -> bool:
+        """Whether new copies wait."""
+        return keeper in self._waiting
+
+    def rewind(self, keeper: int) -> None:
+        """Let all unanswered copies wait again."""
+        self._waiting[keeper] = deque(
+            answer
+            for answer in self._open.values()
+            if keeper == RETAINED or answer is not (answer.owner._last_copy or (None,))[0]
+        )
+
+    def resume(self, keeper: int) -> bool:
+        """Publish waiting copies; return whether there may be more for the next turn."""
+        for _ in range(_AT_ONCE):
+            if not (waiting := self._waiting.get(keeper)):
+                self._waiting.pop(keeper, None)
+                return False
+            answer = waiting.popleft()
+            if not answer.keepers & keeper:
+                continue
+            copy = self._kept.get(answer.number * 10 + keeper)
+            if copy is None or answer.number < answer.owner._stored.get(keeper, 0):
+                self.fail(answer, b"JetStream has changed its leader")
+                answer.owner.keepers_answered()
+            elif not self._publish(self.ticket(answer, keeper), *copy):
+                waiting.appendleft(answer)
+                return False
+            elif not _may_repeat(answer, keeper):
+                self._forget(answer, keeper)
+        return True
 
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process the answers of keepers. NATS services see tickets, too, and may send others."""
@@ -130,8 +202,10 @@ class PythonTickets:
             if payload.startswith(b'{"error":'):
                 self._refuse(answer, keeper, payload)
             elif payload.startswith(b'{"stream":'):
-                if keeper == SESSIONS and not payload.endswith(b'"seq":0}'):
-                    answer.reason = Reason.SUCCESS
+                if not payload.endswith(b'"seq":0}'):
+                    answer.owner._stored[keeper] = number
+                    if keeper == SESSIONS:
+                        answer.reason = Reason.SUCCESS
                 self._settle(answer, keeper)
             owners[answer.owner] = None
         for owner in owners:
@@ -139,6 +213,7 @@ class PythonTickets:
 
     def _settle(self, answer: _Answer, keeper: int) -> None:
         answer.keepers &= ~keeper
+        self._forget(answer, keeper)
         if not answer.keepers:
             del self._open[answer.number]
 
@@ -161,19 +236,21 @@ class PythonTickets:
     def fail(self, answer: _Answer, cause: bytes) -> None:
         """Wait for no more keepers of a message."""
         self._open.pop(answer.number, None)
+        self._forget(answer, RETAINED)
+        self._forget(answer, SESSIONS)
         answer.keepers, answer.reason, answer.failure = 0, Reason.UNSPECIFIED_ERROR, cause
 
     def expire(self) -> bool:
         """Fail old messages; return whether there may be more of them."""
-        oldest = islice(self._open.values(), _EXPIRED_AT_ONCE)
+        oldest = islice(self._open.values(), _AT_ONCE)
         late = [answer for answer in oldest if answer.number <= self._old]
-        if len(late) < _EXPIRED_AT_ONCE:
+        if len(late) < _AT_ONCE:
             self._old = self._last
         for answer in late:
             self.fail(answer, b"no answer within js_api_timeout")
         for answer in late:
             answer.owner.keepers_answered()
-        return len(late) == _EXPIRED_AT_ONCE
+        return len(late) == _AT_ONCE
 
     def close(self) -> None:
         """Receive no more answers."""
@@ -199,6 +276,8 @@ class MqttPublisher(MqttOutput):
         self._released: list[int] = []
         #: the copy that the session store gets last
         self._last_copy: tuple[_Answer, bytes, bytes, bytes] | None = None
+        #: by keeper, the number of the last answer whose message it has stored
+        self._stored: dict[int, int] = {}
 
     def restore(self, received: Sequence[int], number: int) -> None:
         """Continue a session."""
@@ -214,7 +293,7 @@ class MqttPublisher(MqttOutput):
     def _publish(self, flags: int, packet_id: int, message: Message, data: bytes) -> None:
         """Process a valid PUBLISH; ``data`` is its headers and payload."""
         link, settings, qos = self.link, self.settings, flags >> 1 & 3
-        answer = _Answer(self, PUBACK if qos == 1 else PUBREC, packet_id)
+        answer = _Answer(self, (PUBLISH, PUBACK, PUBREC)[qos], packet_id)
         is_new = packet_id not in self._received
         if not is_new and qos == 1:
             raise wrong_packet(PUBLISH, packet_id)
@@ -230,7 +309,7 @@ class MqttPublisher(MqttOutput):
                 self._distribute(flags, answer, message, data)
             else:
                 answer.reason = Reason.NOT_AUTHORIZED
-        if qos:
+        if qos or answer.keepers or answer.failure:
             self._ring.append(answer)
             self._advance()
 
@@ -255,7 +334,7 @@ class MqttPublisher(MqttOutput):
         if qos:
             keepers |= STREAM if tickets.streams is not None and tickets.streams(subject) else 0
             keepers |= SESSIONS if tickets.sessions else 0
-            answer.keepers = keepers
+        answer.keepers = keepers
         if qos == 2:
             self._received.add(answer.packet_id)
             self._number += 1
@@ -273,8 +352,7 @@ class MqttPublisher(MqttOutput):
                 answer.reason = Reason.NO_MATCHING_SUBSCRIBERS
         if keepers & RETAINED and not answer.failure:
             own = retained_headers(headers, subject, not payload)
-            waiting = answer if qos else None
-            tickets.copy(waiting, RETAINED, subject, own, payload)
+            tickets.copy(answer, RETAINED, subject, own, payload)
         if keepers & SESSIONS and not answer.failure:
             if session:
                 held = b" %d %d" % (answer.packet_id, self._number) if is_held else b""
@@ -319,6 +397,10 @@ class MqttPublisher(MqttOutput):
                 self._released.append(packet_id)
             else:
                 self.complete(packet_id)
+            return
+        if answer.kind == PUBLISH:
+            if answer.failure or answer.refusal:
+                self._fault(answer.refusal or not_committed(answer.failure, False))
             return
         if answer.failure:
             # After a reason code, the client would use the id again while a keeper may hold it.

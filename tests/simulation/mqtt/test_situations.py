@@ -247,6 +247,28 @@ def a_leader_dies_with_a_message_that_only_it_has(it: Situation) -> None:
     it.lose_leader()
 
 
+def _publish_across(it: Situation, stream: str, event: Callable[[Machine], object]) -> None:
+    """No message is refused, so the device has to send none twice."""
+    (leader,) = it.cluster.serving(stream)
+    it.move_to(it.cluster.others(leader)[0])
+    it.qualities, it.retained_share = (1, 2), 1.0
+    messages = []
+    for step in range(60):
+        if step == 5:
+            event(leader)
+        messages.append(it.device.publish("a"))
+        it.run(0.001 * step)
+    it.settle()
+    assert {(each.attempts, bool(each.acknowledged)) for each in messages if each} == {(1, True)}
+    if not leader.is_up:
+        it.faults.start(leader)
+
+
+def the_streams_hand_over_their_leads(it: Situation) -> None:
+    for name in (STATE_STREAM, RETAINED_STREAM):
+        _publish_across(it, name, lambda _, name=name: it.insist(f"STREAM.LEADER.STEPDOWN.{name}"))
+
+
 def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation) -> None:
     it.move_to(it.leader)
     it.cluster.partition(it.leader)
@@ -279,11 +301,19 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
         a_stream_stores_a_message_but_its_answer_is_lost,
         a_stream_refuses_a_message_for_good,
         a_leader_dies_with_a_message_that_only_it_has,
+        the_streams_hand_over_their_leads,
         a_clean_session_connects_twice_to_a_leader_that_cannot_commit,
     ],
 )
 def test_the_guarantees_hold_if(script: Callable[[Situation], None]) -> None:
     Situation(script).live()
+
+
+def test_a_publisher_waits_for_the_successor_of_a_silent_leader() -> None:
+    situation = Situation(lambda it: _publish_across(it, STATE_STREAM, Machine.power_cut))
+    for machine in situation.cluster:
+        machine.config = machine.config.replace("js_api_timeout: 1s", "js_api_timeout: 5s")
+    situation.live()
 
 
 @pytest.mark.parametrize(
