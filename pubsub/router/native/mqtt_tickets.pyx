@@ -2,6 +2,8 @@
 """Messages from an MQTT client: their copies, and the answers that wait for commits.
 
 :mod:`pubsub.router.python.mqtt_tickets` has the theory of operation.
+
+This is one file because the tickets and the ring of a client change the same answers.
 """
 
 from collections import deque
