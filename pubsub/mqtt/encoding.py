@@ -78,7 +78,16 @@ def conforms(value: Any, shape: Any) -> bool:
     if type(value) is not list:
         return False
     if kind is tuple:
-        return len(value) == len(shape) and all(map(conforms, value, shape))
+        if len(value) != len(shape):
+            return False
+        # most items have a type as their shape, and a call for each would take most of the time
+        for item, wanted in zip(value, shape, strict=False):
+            if type(item) is not wanted:
+                if not conforms(item, wanted):
+                    return False
+            elif wanted is int and not 0 <= item < 1 << 63:
+                return False
+        return True
     if kind is list:
         return all(map(conforms, value, shape * len(value)))
     is_named = bool(value) and type(value[0]) is str and value[0] in shape

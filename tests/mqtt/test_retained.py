@@ -82,3 +82,18 @@ def test_a_session_gets_the_rest_on_its_next_connection(start: Start) -> None:
     assert ([*map(int, device.payloads(1000))], device.unread()) == ([*range(1, 1001)], 0)
     nats, info = site.nats(), "$JS.API.STREAM.INFO.$MQTT_state"
     wait_for(lambda: nats.request(info)["state"]["messages"] == 2, "only the session's records")
+
+
+def test_subscribers_of_one_moment_each_get_their_own(site: Site) -> None:
+    sender, devices = site.device(), [site.device() for _ in range(40)]
+    for number in range(5, len(devices), 7):
+        sender.publish(f"config/{number}", b"%d" % number, retain=True)
+    site.server.pause()
+    for number, device in enumerate(devices):
+        device.send(0x82, b"\0\1" + text("other") + b"\0" + text(f"config/{number}") + b"\0")
+    site.server.resume()
+    for number, device in enumerate(devices):
+        device.expect(SUBACK)
+        sender.publish(f"config/{number}", b"live", 0)
+        expected = [b"%d" % number] * (number % 7 == 5) + [b"live"]
+        assert device.payloads(len(expected)) == expected

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.mqtt import names
 from pubsub.mqtt.clients.copies import PendingCopies
+from pubsub.mqtt.clients.retained import RetainedProbe
 from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
 from pubsub.mqtt.publisher import Publisher, StreamSubjects
@@ -38,6 +39,7 @@ class MqttAccount:
         self.idle = 0
         self.sessions: dict[int, ClientSession] = {}
         self.statistics = Statistics(context, self.sessions, started)
+        self.probe = RetainedProbe(context.clock)
         self._by_client_id: dict[bytes, ClientSession] = {}
         self._by_inbox: dict[bytes, ClientSession] = {}
         self._inboxes = b""
@@ -88,6 +90,7 @@ class MqttAccount:
 
     def close(self) -> None:
         """Stop, after the last client was closed."""
+        self.probe.close()
         self.channel.close()
         self.tickets.close()
         self.publisher.close()

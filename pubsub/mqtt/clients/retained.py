@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES, NOTHING_RETAINED
 from pubsub.mqtt.encoding import decode, encode, pack_texts, unpack_texts
 from pubsub.mqtt.names import LONGEST_QUEUED
@@ -19,10 +20,13 @@ from pubsub.wire.mqtt.packets import RETAIN
 from pubsub.wire.mqtt.topics import Filter
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IReactorTime
+
     from pubsub.mqtt.clients.session import ClientSession
     from pubsub.steps import Steps
 
-__all__ = ["RetainedReader"]
+__all__ = ["RetainedProbe", "RetainedReader"]
 
 #: filters in one request
 _FILTERS = 64
@@ -89,7 +93,10 @@ class RetainedReader:
             has_none = NOTHING_RETAINED.get((account.publisher.router_id, account.channel.retained))
             while has_none and filters and has_none(filters[0][0].subject):
                 filters.popleft()
-        self._request()
+        if 0 < len(filters) <= _FEW:
+            session.account.probe.add(self)
+        else:
+            self._request()
 
     def _is_current(self, entry: tuple[Filter, tuple[int, int]]) -> bool:
         return self._session.filters.get(entry[0]) is entry[1]
@@ -123,10 +130,13 @@ class RetainedReader:
         subjects = [
             each[0].subject for each in takewhile(self._is_current, islice(filters, _FILTERS))
         ]
+        self._ask(subjects).addCallback(self._send)
+
+    def _ask(self, subjects: list[bytes]) -> Deferred[bytes]:
+        account, options = self._session.account, self._session.client.context.options.mqtt
         request = encode((subjects, self._seq, self._last))
-        timeout = session.client.context.options.mqtt.js_api_timeout
-        session.account.publisher.call(channel.retained, request, timeout, long=True).addCallback(
-            self._send
+        return account.publisher.call(
+            account.channel.retained, request, options.js_api_timeout, long=True
         )
 
     def _wait(self) -> None:
@@ -204,3 +214,50 @@ class RetainedReader:
             self._store(stored, *subscription, go_on)
         else:
             go_on()
+
+
+class RetainedProbe:
+    """Asks once for the SUBSCRIBEs of a turn whether their filters match anything.
+
+    A fleet subscribes all at once, and mostly to topics without a retained message. The answer
+    holds for the filters up to the first match; the other readers ask for themselves.
+    """
+
+    def __init__(self, clock: IReactorTime) -> None:
+        self._readers: list[RetainedReader] = []
+        self._soon = EndOfTurnCall(clock, self._ask)
+
+    def add(self, reader: RetainedReader) -> None:
+        """Take a reader with few filters that has not begun."""
+        self._readers.append(reader)
+        if len(self._readers) * _FEW >= _FILTERS:
+            self._ask()
+        else:
+            self._soon.plan()
+
+    def close(self) -> None:
+        """Stop, after the last client was closed."""
+        self._soon.cancel()
+
+    def _ask(self) -> None:
+        readers, self._readers = self._readers, []
+        if len(readers) > 1 and readers[0]._session.account.channel.is_open:
+            subjects = [each[0].subject for reader in readers for each in reader._filters]
+            readers[0]._ask(subjects).addCallback(self._answered, readers)
+        else:
+            for reader in readers:
+                reader._request()
+
+    def _answered(self, answer: bytes, readers: list[RetainedReader]) -> None:
+        try:
+            position, page, done, _, _ = decode(answer, FROM_RETAINED)
+        except ValueError:
+            for reader in readers:
+                reader._send(answer)
+            return
+        unmatched = position if page[0] else done
+        for reader in readers:
+            unmatched -= len(reader._filters)
+            if unmatched >= 0:
+                reader._filters.clear()
+            reader._request()

@@ -26,6 +26,7 @@ from pubsub.mqtt.store.base import StreamService
 from pubsub.mqtt.store.reading import load_first
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 from pubsub.wire.mqtt.headers import expires_at, to_headers
 from pubsub.wire.mqtt.topics import Filter
@@ -131,6 +132,7 @@ class RetainedService(StreamService):
                 last = min(last, stream.store.last_seq)
         page: list[bytes] = []
         position = done = 0
+        pause = stream.clock.seconds() + TURN / 4
         for _ in range(_SEARCHES):
             if done == len(filters) or page:
                 break
@@ -155,8 +157,9 @@ class RetainedService(StreamService):
             if not 0 < seq <= last:
                 done, seq = done + 1, 0
             # no step between reading and sending: a later message would arrive before its page
-            if not page and done < len(filters):
+            if not page and done < len(filters) and stream.clock.seconds() >= pause:
                 yield
+                pause = stream.clock.seconds() + TURN / 4
         self._client.publish_long(reply, encode((position, pack_texts(page), done, seq, last)))
 
     def _add(self, page: list[bytes], wanted: Filter, messages: list[StoredMessage]) -> None:
