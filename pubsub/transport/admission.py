@@ -8,7 +8,8 @@ A connection takes a *place* only while it waits for the server, so a silent pee
 
 * for the processor, as TLS handshakes do. A few of these fill the port.
 * for an answer, of an authenticator or a session store. The port has as many such places as were
-  freed in the last half second, so that is about how long an answer takes.
+  freed within a *window*, so that is about how long an answer takes. The window is twice the time
+  of an answer without a crowd: more would only let clients give up halfway.
 
 If the queue stands, the newest connection begins first: the peer of the oldest is about to give up.
 """
@@ -16,6 +17,7 @@ If the queue stands, the newest connection begins first: the peer of the oldest 
 from __future__ import annotations
 
 import os
+import select
 import socket
 from collections import deque
 from collections.abc import Callable
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 __all__ = [
+    "SESSION_PLACES",
     "Accepted",
     "Admission",
     "AdmissionTotals",
@@ -46,8 +49,11 @@ AT_ONCE = 64
 #: The places for the processor, and the fewest for answers. One host that sends wrong passwords
 #: takes at most half of the latter.
 HANDSHAKES, ANSWERS = 16, 128
-#: Seconds for which a freed place for an answer counts.
-_WINDOW = 0.5
+#: The places that a wait for a session store takes. All ports of a cluster share that store, and
+#: it gains nothing from more requests at once, unlike an authenticator that is only far away.
+SESSION_PLACES = 4
+#: The least and the most seconds of the window.
+_SHORTEST, _LONGEST = 0.1, 0.5
 #: Seconds without any client let in, after which answers take no places: an authenticator that is
 #: dead, not slow, must not keep out those who do not need it.
 DEAD = 3.0
@@ -55,6 +61,8 @@ DEAD = 3.0
 STANDING, LONGEST_WAIT = 1.0, 30.0
 #: Seconds between two looks at a port that stays full, and between two log lines.
 _PAUSE, _LOG_INTERVAL = 0.25, 10.0
+#: The first bytes of TLS and of MQTT, and the most input that is examined.
+_TLS_HANDSHAKE, _CONNECT, _PEEK = 0x16, 0x10, 8192
 
 
 @dataclass
@@ -98,7 +106,10 @@ class Admission:
         self._clock, self._begin, self._address = clock, begin, place
         self._waiting: deque[Accepted] = deque()
         self._handshakes: dict[Any, float] = {}
-        self._answers: set[Any] = set()
+        #: for each connection that waits for an answer: its places; since when, unless in a crowd
+        self._answers: dict[Any, tuple[int, float | None]] = {}
+        self._taken = 0
+        self._window = _LONGEST
         #: when places for answers were freed, within the window; when a client was last let in
         self._freed: deque[float] = deque()
         self._progress = self._logged = -inf
@@ -145,13 +156,13 @@ class Admission:
     def _is_full(self, now: float) -> bool:
         if len(self._handshakes) >= HANDSHAKES:
             return True
-        if len(self._answers) < ANSWERS or now - self._progress > DEAD:
+        if self._taken < ANSWERS or now - self._progress > DEAD:
             return False
-        return len(self._answers) >= self._count_freed(now)
+        return self._taken >= self._count_freed(now)
 
     def _count_freed(self, now: float) -> int:
         freed = self._freed
-        while freed and freed[0] < now - _WINDOW:
+        while freed and freed[0] < now - self._window:
             freed.popleft()
         return len(freed)
 
@@ -179,7 +190,7 @@ class Admission:
         while self._waiting:
             close(self._waiting.pop().handle)
 
-    def take(self, connection: Any, is_handshake: bool) -> None:
+    def take(self, connection: Any, is_handshake: bool, places: int = 1) -> None:
         """See :func:`take_place`."""
         now = self._clock.seconds()
         if is_handshake:
@@ -187,7 +198,9 @@ class Admission:
             return
         if not self._answers:
             self._progress = now
-        self._answers.add(connection)
+        if connection not in self._answers:
+            self._taken += places
+            self._answers[connection] = places, now if self._taken <= ANSWERS else None
 
     def free(self, connection: Any, is_let_in: bool) -> None:
         """See :func:`free_place`."""
@@ -195,8 +208,14 @@ class Admission:
         if connection in self._handshakes:
             connection.time_lost += now - self._handshakes.pop(connection)
         elif connection in self._answers:
-            self._answers.remove(connection)
-            self._freed.append(now)
+            places, since = self._answers.pop(connection)
+            self._taken -= places
+            if since is not None:
+                wanted = min(max(2 * (now - since), _SHORTEST), _LONGEST)
+                self._window += (wanted - self._window) / 8
+            # a store that is too late must not get more requests for that
+            if is_let_in or places == 1:
+                self._freed += [now] * places
             self._count_freed(now)
             if is_let_in:
                 self._progress = now
@@ -221,13 +240,13 @@ def _accepted(transport: Any) -> Any:
     return getattr(transport, "accepted", None)
 
 
-def take_place(transport: Any, *, is_handshake: bool = False) -> None:
+def take_place(transport: Any, *, is_handshake: bool = False, places: int = 1) -> None:
     """Note that a connection waits for the server, until :func:`free_place`.
 
     These functions do nothing for a transport that no port of ours has accepted.
     """
     if (connection := _accepted(transport)) is not None:
-        connection.server.admission.take(connection, is_handshake)
+        connection.server.admission.take(connection, is_handshake, places)
 
 
 def free_place(transport: Any, *, is_let_in: bool = False) -> None:
@@ -252,16 +271,32 @@ def is_overtaken(transport: Any, by: Any) -> bool:
 
 
 def _is_abandoned(handle: socket.socket | int) -> bool:
-    """Whether the peer has closed without sending anything."""
+    """Whether the peer has closed, and has sent nothing that counts without an answer."""
+    descriptor = handle if isinstance(handle, int) else handle.fileno()
+    if hasattr(select, "POLLRDHUP"):
+        poller = select.poll()
+        poller.register(descriptor, select.POLLRDHUP)
+        if not poller.poll(0):
+            return False
     probe = socket.socket(fileno=handle) if isinstance(handle, int) else handle
     try:
         probe.setblocking(False)
-        return not probe.recv(1, socket.MSG_PEEK)
+        data = probe.recv(_PEEK, socket.MSG_PEEK)
     except OSError as error:
         return not isinstance(error, BlockingIOError)
     finally:
         if probe is not handle:
             probe.detach()
+    # only Linux tells of an end behind unread data
+    return not data or (hasattr(select, "POLLRDHUP") and _is_only_greeting(data))
+
+
+def _is_only_greeting(data: bytes) -> bool:
+    """Whether the input is the first step of TLS, or no more than the CONNECT of MQTT."""
+    if data[0] == _CONNECT and 3 <= len(data) < _PEEK:
+        end = 2 + data[1] if data[1] < 128 else 3 + data[1] - 128 + 128 * data[2]
+        return len(data) <= end
+    return data[0] == _TLS_HANDSHAKE
 
 
 def close(handle: socket.socket | int) -> None:

@@ -107,14 +107,30 @@ def test_the_newest_go_first_only_if_the_queue_stands(site: Site, waited: float,
     assert not is_overtaken(first, by=last)
 
 
-def test_peers_that_have_gone_cost_nothing_unless_they_have_sent_something(site: Site) -> None:
+@pytest.mark.parametrize(
+    ("needless", "needed"),
+    [
+        (b"", b"PUB a 0\r\n\r\n"),
+        (b"\x16\3\1", b"P"),
+        (b"\x10\2ab", b"\x10\2ab\x30\0"),
+        (b"\x10\x80\1" + bytes(128), b"\x10\x80\1" + bytes(129)),
+    ],
+)
+def test_peers_that_have_gone_cost_nothing_unless_they_have_sent_work(
+    site: Site, needless: bytes, needed: bytes
+) -> None:
+    if needless and not hasattr(select, "POLLRDHUP"):
+        pytest.skip("needs Linux")
     places = site.fill()
     gone, brief, _patient = site.connect(3)
-    brief.sendall(b"PUB a 0\r\n\r\n")
+    gone.sendall(needless)
+    brief.sendall(needed)
     for peer in (gone, brief):
         peer.close()
     for waiting in [*site.port.admission._waiting][:2]:
-        assert select.select([waiting.handle], [], [], PATIENCE)[0]
+        poller = select.poll()
+        poller.register(waiting.handle, getattr(select, "POLLRDHUP", select.POLLIN))
+        assert poller.poll(1000 * PATIENCE)
     site.clock.advance(2 * STANDING)
     free_place(places[0])
     site.clock.advance(TICK)

@@ -19,7 +19,7 @@ from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.deliveries import Deliveries
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
 from pubsub.mqtt.publisher import EVERYWHERE
-from pubsub.transport.admission import free_place, take_place
+from pubsub.transport.admission import SESSION_PLACES, free_place, take_place
 from pubsub.transport.tcp import peer_state
 from pubsub.wire.mqtt.reasons import Reason
 
@@ -188,7 +188,7 @@ class ClientSession:
         seconds = channel.patience if can_do_without else context.options.mqtt.js_api_timeout
         self._deadline = context.deadlines.add(seconds, ClientSession._stop_waiting, self)
         if channel.is_open:
-            take_place(self.client.transport)
+            take_place(self.client.transport, places=SESSION_PLACES)
         if follows_will:
             context.deadlines.add(WILL_WAIT, ClientSession._after_will, self)
         elif channel.is_open:
