@@ -40,12 +40,16 @@ class Conditions:
         if self.rounds < MIN_ROUNDS or (self.seconds is not None and self.seconds < MIN_SECONDS):
             raise ValueError(f"--publish needs at least {MIN_ROUNDS} rounds of {MIN_SECONDS:g} s")
 
-    def text(self, quote: str = "`") -> str:
-        """Return the paragraph under a table, with the command between ``quote``."""
+    def text(self, quote: str = "`", *, fewer: bool = False) -> str:
+        """Return the paragraph under a table, with the command between ``quote``.
+
+        :param fewer: whether some rows have fewer rounds, and say so.
+        """
+        count = f"as many interleaved rounds as a row names, or else {self.rounds}"
+        count = count if fewer else f"{self.rounds} interleaved rounds"
         length = "" if self.seconds is None else f" of {self.seconds:g} s"
         sentences = (
-            f"Medians of {self.rounds} interleaved rounds{length}: {', '.join(self.versions)}. "
-            f"Machine: {self.machine}."
+            f"Medians of {count}{length}: {', '.join(self.versions)}. Machine: {self.machine}."
         )
         lines = textwrap.wrap(sentences, _WIDTH, break_on_hyphens=False)
         return "\n".join([*lines, f"Command: {quote}{self.command}{quote}"])
@@ -70,7 +74,9 @@ def _csv_table(markdown: str) -> str:
     return "\n   ".join([".. csv-table::", f":header: {header}\n", *rows])
 
 
-def write(page: str, tables: Mapping[str, str], conditions: Conditions) -> None:
+def write(
+    page: str, tables: Mapping[str, str], conditions: Conditions, *, fewer: bool = False
+) -> None:
     """Replace the text between the :func:`marks` of each table. After an error, the page is
     unchanged.
 
@@ -87,8 +93,8 @@ def write(page: str, tables: Mapping[str, str], conditions: Conditions) -> None:
         if not found:
             raise ValueError(f"{page} lacks the lines {begin!r} and {end!r}")
         if page.endswith(".md"):
-            body = f"\n{table}\n\n{conditions.text()}\n"
+            body = f"\n{table}\n\n{conditions.text(fewer=fewer)}\n"
         else:
-            body = f"\n\n{_csv_table(table)}\n\n{conditions.text('``')}\n\n"
+            body = f"\n\n{_csv_table(table)}\n\n{conditions.text('``', fewer=fewer)}\n\n"
         text = f"{head}{begin}{body}{end}{tail}"
     path(page).write_text(text, encoding="utf-8")

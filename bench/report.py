@@ -52,6 +52,9 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 def times(value: float) -> str:
     """Return a ratio with at least two significant digits."""
+    if value >= 10_000:
+        # the other one has done next to nothing
+        return "≥ 10000×"
     digits = 0 if value >= 100 else 1 if value >= 10 else 2 if value >= 0.1 else 3
     return f"{value:.{digits}f}×"
 

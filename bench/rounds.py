@@ -173,10 +173,11 @@ class Benchmark:
             tables = self.tables(found)
             for title, text in tables.items():
                 print(f"{title}\n\n{text}\n")
-            print(found.conditions.text())
+            fewer = any(found.rounds(row) < found.conditions.rounds for row in found.rows())
+            print(found.conditions.text(fewer=fewer))
             if options.publish and found.rows():
                 chosen = {name: tables[title] for name, title in self.published.items()}
-                publishing.write(self.page, chosen, found.conditions)
+                publishing.write(self.page, chosen, found.conditions, fewer=fewer)
             self.finish(found, options)
         except (ServerFailed, ValueError, OSError) as error:
             print(f"bench.{self.name}: {error}", file=sys.stderr)

@@ -46,6 +46,8 @@ __all__ = [
 
 #: Connections that begin in one turn, so that existing ones are served in between.
 AT_ONCE = 64
+#: The same while handshakes wait: a connection takes its place only a turn after it has begun.
+AMONG_HANDSHAKES = 4
 #: The places for the processor, and the fewest for answers. One host that sends wrong passwords
 #: takes at most half of the latter.
 HANDSHAKES, ANSWERS = 16, 128
@@ -112,7 +114,7 @@ class Admission:
         self._window = _LONGEST
         #: when places for answers were freed, within the window; when a client was last let in
         self._freed: deque[float] = deque()
-        self._progress = self._logged = -inf
+        self._progress = self._logged = self._handshake_at = -inf
         self._latest = -1
         self._shed = 0
         self._call: IDelayedCall | None = None
@@ -125,7 +127,7 @@ class Admission:
     def admit(self) -> None:
         """Begin connections while there are places, and go on in later turns."""
         waiting, now = self._waiting, self._clock.seconds()
-        for _ in range(AT_ONCE):
+        for _ in range(AMONG_HANDSHAKES if now - self._handshake_at < STANDING else AT_ONCE):
             if not waiting:
                 return
             waited = now - waiting[0].since
@@ -194,7 +196,7 @@ class Admission:
         """See :func:`take_place`."""
         now = self._clock.seconds()
         if is_handshake:
-            self._handshakes[connection] = now
+            self._handshakes[connection] = self._handshake_at = now
             return
         if not self._answers:
             self._progress = now

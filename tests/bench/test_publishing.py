@@ -14,6 +14,7 @@ from bench import generator, published, publishing, runner
 from bench.alternatives import __main__ as alternatives
 from bench.bystanders import __main__ as bystanders
 from bench.everyday import __main__ as everyday
+from bench.fleet import __main__ as fleet
 from bench.generator import Failure
 from bench.growth import __main__ as growth
 from bench.links import __main__ as links
@@ -66,7 +67,7 @@ def test_page_that_lacks_a_mark_is_not_changed(read: Read) -> None:
 
 
 @pytest.mark.parametrize(
-    "program", [alternatives, bystanders, everyday, growth, links, mqtt, replicas, streams]
+    "program", [alternatives, bystanders, everyday, fleet, growth, links, mqtt, replicas, streams]
 )
 def test_page_has_the_marks_of_a_program(program: object, read: Read) -> None:
     benchmark: Benchmark = vars(program)["BENCHMARK"]

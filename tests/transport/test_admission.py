@@ -15,6 +15,7 @@ from twisted.logger import Logger, formatEvent
 from pubsub.client.authentication import authenticate
 from pubsub.interfaces import ANONYMOUS
 from pubsub.transport.admission import (
+    AMONG_HANDSHAKES,
     ANSWERS,
     AT_ONCE,
     DEAD,
@@ -195,6 +196,14 @@ def test_an_authenticator_that_is_far_but_fast_gets_more_places(site: Site) -> N
         take_place(transport)
     site.connect()
     assert site.totals.waiting == 0
+
+
+def test_few_begin_before_the_last_ones_have_shown_their_handshakes(site: Site) -> None:
+    for transport in site.fill():
+        free_place(transport)
+    site.peers += [socket.create_connection(site.peers[0].getpeername()) for _ in range(AT_ONCE)]
+    site.port.doRead()
+    assert len(site.begun) == HANDSHAKES + AMONG_HANDSHAKES
 
 
 def test_handshakes_that_have_begun_go_first_and_are_not_charged_for_waiting(site: Site) -> None:

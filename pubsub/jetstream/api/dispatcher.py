@@ -17,6 +17,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
+from pubsub.jetstream.api.shedding import Shedding
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.service_rules import announce_change
 from pubsub.jetstream.streams.work import StreamWork
@@ -165,6 +166,7 @@ class Dispatcher:
         self._strict = strict
         #: the requests that are not about an existing stream
         self._work = StreamWork(account.slices)
+        self._shedding = Shedding()
         #: the requests without an answer
         self._open: dict[ApiRequest, InternalMessage] = {}
         self._sids = [
@@ -240,6 +242,8 @@ class Dispatcher:
             return current.run_request(self._answer, row, request, current)
         request.has_begun = True
         request.check()
+        if row.type == "consumer_create" and (message := self._open.get(request)) is not None:
+            self._shedding.check(request, message.reply, message.payload)
         if known is not None:
             request.commits_before = known.stream.context.commits.begun
             if known.stream.context.replication is not None:

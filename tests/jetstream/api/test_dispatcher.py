@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
+from twisted.internet.defer import Deferred
 
 from pubsub.jetstream.api.dispatcher import ROWS
+from pubsub.steps import awaited
 from tests.jetstream.world import World
 
 
@@ -107,3 +109,27 @@ def test_refused_requests_of_an_account_without_jetstream_are_audited() -> None:
     (event,) = events
     assert event.json["subject"] == "$JS.API.STREAM.INFO.S"
     assert "10039" in event.json["response"]
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_watches_that_have_waited_long_are_refused_once_a_client_has_left(world: World, has_left):
+    def begin(**config):
+        body = json.dumps({"stream_name": "S", "config": config}).encode()
+        name = config.get("durable_name", "")
+        return world.begin(f"$JS.API.CONSUMER.CREATE.S{name and '.'}{name}", body)
+
+    world.stream()
+    busy = Deferred()
+    world.jetstream.accounts["A"].streams["S"].stream.context.work.run(lambda: awaited(busy))
+    if has_left:
+        body = b'{"stream_name":"S","config":{}}'
+        world.client().publish(b"$JS.API.CONSUMER.CREATE.S", body, reply=b"nobody")
+    answers = [begin(), begin(durable_name="d")]
+    world.advance(4)
+    answers.append(begin())
+    world.advance(1.2)
+    busy.callback(None)
+    world.advance()
+    codes = [each[0].json.get("error", {}).get("err_code") for each in answers]
+    assert codes == [10008 if has_left else None, None, None]
+    assert world.request("STREAM.INFO.S")["state"]["consumer_count"] == 3 - has_left

@@ -1,0 +1,1 @@
+"""Measures a fleet of devices that connect at once."""
