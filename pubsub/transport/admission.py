@@ -46,8 +46,8 @@ __all__ = [
 
 #: Connections that begin in one turn, so that existing ones are served in between.
 AT_ONCE = 64
-#: The same while handshakes wait: a connection takes its place only a turn after it has begun.
-AMONG_HANDSHAKES = 4
+#: The same in a crowd: a connection takes its place only a turn after it has begun.
+AMONG_HANDSHAKES, AMONG_ANSWERS = 4, 16
 #: The places for the processor, and the fewest for answers. One host that sends wrong passwords
 #: takes at most half of the latter.
 HANDSHAKES, ANSWERS = 16, 128
@@ -57,7 +57,8 @@ SESSION_PLACES = 4
 #: The least and the most seconds of the window.
 _SHORTEST, _LONGEST = 0.1, 0.5
 #: Seconds without any client let in, after which answers take no places: an authenticator that is
-#: dead, not slow, must not keep out those who do not need it.
+#: dead, not slow, must not keep out those who do not need it. A session store keeps its places:
+#: clients need none while it is gone, and a crowd is what has made it so slow.
 DEAD = 3.0
 #: Seconds of waiting after which the queue stands, and after which a connection is closed.
 STANDING, LONGEST_WAIT = 1.0, 30.0
@@ -110,11 +111,11 @@ class Admission:
         self._handshakes: dict[Any, float] = {}
         #: for each connection that waits for an answer: its places; since when, unless in a crowd
         self._answers: dict[Any, tuple[int, float | None]] = {}
-        self._taken = 0
+        self._taken = self._of_sessions = 0
         self._window = _LONGEST
         #: when places for answers were freed, within the window; when a client was last let in
         self._freed: deque[float] = deque()
-        self._progress = self._logged = self._handshake_at = -inf
+        self._progress = self._logged = self._handshake_at = self._full_at = -inf
         self._latest = -1
         self._shed = 0
         self._call: IDelayedCall | None = None
@@ -127,7 +128,8 @@ class Admission:
     def admit(self) -> None:
         """Begin connections while there are places, and go on in later turns."""
         waiting, now = self._waiting, self._clock.seconds()
-        for _ in range(AMONG_HANDSHAKES if now - self._handshake_at < STANDING else AT_ONCE):
+        most = AMONG_ANSWERS if now - self._full_at < STANDING else AT_ONCE
+        for _ in range(AMONG_HANDSHAKES if now - self._handshake_at < STANDING else most):
             if not waiting:
                 return
             waited = now - waiting[0].since
@@ -137,6 +139,7 @@ class Admission:
                 self._drop(waiting.popleft())
                 continue
             if self._is_full(now):
+                self._full_at = now
                 self._plan(_PAUSE)
                 return
             accepted = waiting.pop() if waited > STANDING else waiting.popleft()
@@ -158,9 +161,8 @@ class Admission:
     def _is_full(self, now: float) -> bool:
         if len(self._handshakes) >= HANDSHAKES:
             return True
-        if self._taken < ANSWERS or now - self._progress > DEAD:
-            return False
-        return self._taken >= self._count_freed(now)
+        taken = self._of_sessions if now - self._progress > DEAD else self._taken
+        return taken >= ANSWERS and taken >= self._count_freed(now)
 
     def _count_freed(self, now: float) -> int:
         freed = self._freed
@@ -202,6 +204,7 @@ class Admission:
             self._progress = now
         if connection not in self._answers:
             self._taken += places
+            self._of_sessions += places * (places > 1)
             self._answers[connection] = places, now if self._taken <= ANSWERS else None
 
     def free(self, connection: Any, is_let_in: bool) -> None:
@@ -212,6 +215,7 @@ class Admission:
         elif connection in self._answers:
             places, since = self._answers.pop(connection)
             self._taken -= places
+            self._of_sessions -= places * (places > 1)
             if since is not None:
                 wanted = min(max(2 * (now - since), _SHORTEST), _LONGEST)
                 self._window += (wanted - self._window) / 8

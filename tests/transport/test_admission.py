@@ -21,6 +21,7 @@ from pubsub.transport.admission import (
     DEAD,
     HANDSHAKES,
     LONGEST_WAIT,
+    SESSION_PLACES,
     STANDING,
     free_place,
     is_overtaken,
@@ -182,6 +183,13 @@ def test_a_slow_authenticator_sets_the_pace_but_a_dead_one_keeps_nobody_out(site
         assert len(logins) == ANSWERS + number + 1
     site.clock.advance(DEAD)
     assert len(logins) == ANSWERS + 10
+
+
+def test_a_session_store_that_has_stalled_gets_no_more_requests(site: Site) -> None:
+    site.on_begin = lambda transport: take_place(transport, places=SESSION_PLACES)
+    site.connect(ANSWERS)
+    site.clock.pump([DEAD] * 3)
+    assert len(site.begun) == ANSWERS // SESSION_PLACES
 
 
 def test_an_authenticator_that_is_far_but_fast_gets_more_places(site: Site) -> None:
