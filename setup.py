@@ -461,7 +461,7 @@ TEST = [
     "pytest-xdist>=3.6",
     "hypothesis>=6.100",
     # with WebSocket
-    "nats-py[aiohttp]>=2.7",
+    "nats-py[aiohttp]>=2.17",
     "paho-mqtt>=2.1",
     # a second opinion about our MQTT packets
     "mqtt5>=0.8; python_version >= '3.11' and implementation_name == 'cpython'",
@@ -538,6 +538,8 @@ setup(
         "prometheus-client>=0.11",
         # 16 is the first with a limit for frames of its own
         "websockets>=16",
+        # For pubsub-admin move, which checks the version: a project may have its own bound.
+        "nats-py[nkeys]",
     ],
     extras_require={
         "argon2": ARGON2,

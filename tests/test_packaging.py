@@ -389,6 +389,7 @@ _DISTRIBUTIONS = {
     "OpenSSL": "pyopenssl",
     "service_identity": "service-identity",
     "nacl": "pynacl",
+    "nats": "nats-py",
     "prometheus_client": "prometheus-client",
 }
 #: optional packages, whose absence the server reports

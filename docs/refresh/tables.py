@@ -34,7 +34,6 @@ __all__ = [
     "consumer_refusals",
     "flags",
     "metrics",
-    "own_options",
     "server_line",
     "stream_changes",
     "stream_fields",
@@ -58,12 +57,6 @@ def flags() -> list[str]:
     """What ``pubsub-server --help`` prints."""
     lines = usage(PROGRAM).strip("\n").splitlines()
     return [".. code-block:: text", "", *(f"   {line}".rstrip() for line in lines)]
-
-
-def own_options() -> list[str]:
-    """The options that nats-server does not have."""
-    rows = [(f"``{row.path}``", f"{row.description}.") for row in TABLE if row.own]
-    return _table("35 65", ("Option", "Meaning"), rows)
 
 
 def _everywhere(path: str) -> str:

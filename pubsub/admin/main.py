@@ -1,5 +1,5 @@
 """``pubsub-admin``: lists, verifies and repairs the streams in a store directory, imports those of
-nats-server, and forces new groups in a cluster."""
+nats-server, forces new groups in a cluster, and moves streams between running systems."""
 
 from __future__ import annotations
 
@@ -43,6 +43,14 @@ _DRY_RUN = """\
 Nothing was changed. Compare all servers that are left, and go on with one only: that with the
 highest term, and among those the highest index.
 """
+#: the flags of each side of a move that name files
+_FILES = {
+    "creds": "a user's JWT and seed",
+    "nkey": "a user's seed",
+    "ca": "the authorities of the server's certificate",
+    "cert": "a client certificate",
+    "key": "its private key",
+}
 _FORCED = "Start this server before the others.\n"
 
 
@@ -68,7 +76,8 @@ def _parser() -> argparse.ArgumentParser:
     """The commands and their options."""
     parser = argparse.ArgumentParser(
         prog=_PROGRAM,
-        description="Work on the streams in a store directory while no server uses it.",
+        description="Work on the streams in a store directory while no server uses it, "
+        "or move streams between running systems.",
         epilog="Exit codes: 0 success, 1 the command failed, 2 wrong arguments, "
         "3 messages are damaged or lost.",
     )
@@ -114,7 +123,45 @@ def _parser() -> argparse.ArgumentParser:
     add("export", _export, "Write the streams to files of nats-server, which must be stopped")
     add("choose", _choose, "Make this server's copy of a stream the one of its cluster")
     add("force", _force, "Make this server's catalog the one of its cluster, which has no quorum")
+    text = "Copy the streams and consumers of an account between running systems"
+    _add_move(commands.add_parser("move", help=text, description=f"{text}."))
     return parser
+
+
+def _add_move(command: argparse.ArgumentParser) -> None:
+    command.set_defaults(run=_move, config="")
+    text = "names or patterns of streams; KV_NAME for a bucket, OBJ_NAME for objects (default: all)"
+    command.add_argument("streams", metavar="STREAM", nargs="*", help=text)
+    modes = command.add_mutually_exclusive_group()
+    for mode, text in (("dry-run", "only print the plan"), ("yes", "go on without a question")):
+        modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=text)
+    text = "of each copy (default: as at the source)"
+    command.add_argument("--replicas", type=int, metavar="N", choices=range(1, 6), help=text)
+    text = "leave out the cluster and the tags of each stream"
+    command.add_argument("--no-placement", action="store_true", help=text)
+    for side, title in (("from", "the source"), ("to", "the target")):
+        add = command.add_argument_group(title).add_argument
+        text = "such as tls://user:password@host:4222"
+        add(f"--{side}", dest=f"{side}_url", metavar="URL", required=True, help=text)
+        for name, text in _FILES.items():
+            add(f"--{side}-{name}", metavar="FILE", default="", help=text)
+        add(f"--{side}-tls-first", action="store_true", help="begin with the TLS handshake")
+        add(f"--{side}-domain", metavar="NAME", default="", help="the domain of its JetStream")
+
+
+def _move(options: argparse.Namespace) -> int:
+    # only this command needs a client
+    from pubsub.admin.move.command import move
+    from pubsub.admin.move.side import Endpoint
+
+    source, target = (
+        Endpoint(*(getattr(options, f"{side}_{name}") for name in Endpoint._fields))
+        for side in ("from", "to")
+    )
+    changes: dict[str, object] = {"placement": None} if options.no_placement else {}
+    if options.replicas:
+        changes["num_replicas"] = options.replicas
+    return 0 if move(source, target, options.streams, changes, options.mode or "") else _FAILED
 
 
 def _complain(text: str) -> None:

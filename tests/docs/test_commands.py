@@ -14,12 +14,14 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from textwrap import indent
 
 import pytest
 
 from pubsub.consensus import library
+from pubsub.embed import serve
 from tests.admin.stores import damage, fill
 from tests.admin.test_imports import write_stream
 from tests.docs import test_long_commands, test_special_commands
@@ -333,7 +335,7 @@ def repair_streams(blocks: list[str], start: Start) -> None:
 @session("docs/howto/from-nats-server.rst")
 def from_nats_server(blocks: list[str], start: Start) -> None:
     """The paths are made relative. tests/interop/test_nats_store.py has a real nats-server."""
-    check, take, take_from, give = (block.replace(" /", " ./") for block in blocks)
+    check, move, take, take_from, give = (block.replace(" /", " ./") for block in blocks)
     with start() as terminal:
         terminal.run("mkdir -p etc/nats var/lib/pubsub")
         terminal.write("etc/nats/server.conf", 'jetstream { store_dir: "./var/lib/nats" }')
@@ -345,6 +347,10 @@ def from_nats_server(blocks: list[str], start: Start) -> None:
         terminal.run("ls var/lib/pubsub/pubsub/streams/A/ORDERS.*; rm -r var/lib/nats/jetstream")
         terminal.run(give)
         terminal.run("ls var/lib/nats/jetstream/A/streams/ORDERS/msgs/1.blk")
+    with start() as terminal, ExitStack() as stack:
+        ports = [stack.enter_context(serve(jetstream=True)).port for _ in range(2)]
+        terminal.run(move.replace("4222", str(ports[0])).replace("4223", str(ports[1])))
+        terminal.see("the same on both sides: 0.")
 
 
 @session("docs/howto/trace-messages.rst")

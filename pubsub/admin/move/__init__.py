@@ -1,0 +1,1 @@
+"""``pubsub-admin move``: copies streams between running systems, by backup and restore."""

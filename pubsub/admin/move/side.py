@@ -1,0 +1,227 @@
+"""One of the two systems, through the API that any client has."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from importlib.metadata import version
+from typing import Any, NamedTuple, TypeAlias
+from urllib.parse import urlsplit
+
+import nats
+from nats.aio.client import Client
+
+from pubsub.credentials.jwt import split_credentials
+from pubsub.credentials.nkeys import KeyPair
+from pubsub.errors import PubSubError, UsageError
+from pubsub.text_files import read_file
+
+__all__ = ["Endpoint", "Fields", "MoveFailed", "Side", "connected"]
+
+Fields: TypeAlias = dict[str, Any]
+
+#: Seconds for an answer or a chunk. A restore answers its last chunk after all its syncs.
+_PATIENCE, _LAST_CHUNK = 20.0, 300.0
+#: The bytes of a chunk, since a restore may sync each; and the chunks that are under way.
+_CHUNK, _WINDOW = 1024 * 1024, 8
+#: This version of nats-py never sends credentials without TLS if that was requested.
+_CLIENT = [2, 17]
+
+
+class MoveFailed(PubSubError):
+    """A system has refused a request, or has not answered.
+
+    :ivar code: that of JetStream's error; 0 without one.
+    """
+
+    def __init__(self, text: str, code: int = 0) -> None:
+        super().__init__(text)
+        self.code = code
+
+
+class Endpoint(NamedTuple):
+    """The flags of one side. All but the URL, the domain and ``tls_first`` are paths."""
+
+    url: str
+    creds: str = ""
+    nkey: str = ""
+    ca: str = ""
+    cert: str = ""
+    key: str = ""
+    domain: str = ""
+    tls_first: bool = False
+
+
+class Side:
+    """A connection.
+
+    :ivar title: such as ``the source``.
+    """
+
+    def __init__(self, title: str, domain: str) -> None:
+        self.title, self.client = title, Client()
+        self._prefix = f"$JS.{domain}.API" if domain else "$JS.API"
+        #: a refused subject shows only here, and its request would just time out
+        self._last_error = ""
+
+    async def note_error(self, error: Exception) -> None:
+        """Keep an error of the connection for the next failure."""
+        self._last_error = str(error).removeprefix("nats: ") or type(error).__name__
+
+    def failure(self, text: str) -> MoveFailed:
+        """An error that names this side, and what its connection has reported."""
+        cause, self._last_error = self._last_error, ""
+        return MoveFailed(f"{self.title} {text}" + f" ({cause})" * bool(cause))
+
+    @property
+    def has_archives(self) -> bool:
+        """Whether its backups have the format of nats-server 2.15."""
+        server = self.client.connected_server_version
+        return (server.major, server.minor) >= (2, 15)
+
+    @property
+    def is_nats_server(self) -> bool:
+        """Whether it is written in Go. The client has no public member for that field."""
+        return bool(getattr(self.client, "_server_info", {}).get("go", "go").startswith("go"))
+
+    @property
+    def forgets_origins(self) -> bool:
+        """Whether a restored stream reads its sources again from their start: nats-server 2.15
+        takes a restored origin for a new one."""
+        return self.is_nats_server and self.has_archives
+
+    async def send(self, subject: str, data: bytes, timeout: float = _PATIENCE) -> Fields:
+        """Send a request, and decode its answer.
+
+        :raises MoveFailed: that is an error, or there is none.
+        """
+        try:
+            answer = json.loads((await self.client.request(subject, data, timeout)).data or b"{}")
+        except nats.errors.NoRespondersError:
+            raise self.failure(f"has no JetStream that answers {subject}") from None
+        except (nats.errors.Error, asyncio.TimeoutError, ValueError):
+            raise self.failure(f"has not answered {subject}") from None
+        if error := answer.get("error"):
+            raise MoveFailed(f"{self.title}: {error.get('description')}", error.get("err_code", 0))
+        return dict(answer)
+
+    async def api(self, verb: str, **fields: object) -> Fields:
+        """The same for the API."""
+        data = json.dumps(fields).encode() if fields else b""
+        return await self.send(f"{self._prefix}.{verb}", data)
+
+    async def pages(self, verb: str, member: str) -> list[Any]:
+        """All items of a list."""
+        items: list[Any] = []
+        while True:
+            page = await self.api(verb, offset=len(items))
+            if missing := [*(page.get("missing") or ()), *(page.get("offline") or ())]:
+                raise self.failure(f"cannot describe {', '.join(missing)} at present")
+            items += page.get(member) or ()
+            if not page.get(member) or len(items) >= page["total"]:
+                return items
+
+    @asynccontextmanager
+    async def backup(
+        self, stream: str, consumers: bool, max_payload: int = _CHUNK
+    ) -> AsyncIterator[tuple[Fields, AsyncIterator[bytes]]]:
+        """The configuration and state of a stream, and the chunks of its archive. The server sends
+        only a few more than were taken."""
+        size = min(_CHUNK, max_payload, self.client.max_payload)
+        inbox = await self.client.subscribe(self.client.new_inbox())
+
+        async def chunks() -> AsyncIterator[bytes]:
+            try:
+                while (message := await inbox.next_msg(_PATIENCE)).data:
+                    yield message.data
+                    if message.reply:
+                        await self.client.publish(message.reply)
+            except (nats.errors.Error, asyncio.TimeoutError):
+                raise self.failure("has not completed its backup") from None
+            status = message.headers or {}
+            if status.get("Status", "204") != "204":
+                raise self.failure(f"has ended its backup: {status.get('Description')}")
+
+        request = {"deliver_subject": inbox.subject, "no_consumers": not consumers}
+        try:
+            sizes = {"chunk_size": size, "window_size": size * _WINDOW}
+            yield await self.api(f"STREAM.SNAPSHOT.{stream}", **request, **sizes), chunks()
+        finally:
+            if self.client.is_connected:
+                await inbox.unsubscribe()
+
+    async def restore(self, config: Fields, state: Fields, chunks: AsyncIterator[bytes]) -> None:
+        """Create a stream from an archive."""
+        begun = await self.api(f"STREAM.RESTORE.{config['name']}", config=config, state=state)
+        async for chunk in chunks:
+            await self.send(begun["deliver_subject"], chunk)
+        await self.send(begun["deliver_subject"], b"", _LAST_CHUNK)
+
+
+def _credentials(endpoint: Endpoint) -> Fields:
+    if endpoint.nkey:
+        return {"nkeys_seed_str": KeyPair(read_file(endpoint.nkey).decode(errors="replace")).seed}
+    if not endpoint.creds:
+        return {}
+    jwt, seed = split_credentials(read_file(endpoint.creds))
+    key = KeyPair(seed)
+    return {
+        "user_jwt_cb": jwt.encode,
+        "signature_cb": lambda nonce: base64.b64encode(key.sign(nonce.encode())),
+    }
+
+
+def _tls(endpoint: Endpoint) -> Fields:
+    if not (endpoint.ca or endpoint.cert or endpoint.key or endpoint.tls_first):
+        return {}
+    try:
+        authority = read_file(endpoint.ca).decode("ascii", "ignore") if endpoint.ca else None
+        context = ssl.create_default_context(cadata=authority)
+        if endpoint.cert or endpoint.key:
+            context.load_cert_chain(endpoint.cert, endpoint.key or None)
+    except (OSError, ValueError) as error:
+        files = ", ".join(filter(None, (endpoint.ca, endpoint.cert, endpoint.key)))
+        raise UsageError(f"cannot use {files} for TLS: {error}") from None
+    return {"tls": context, "tls_handshake_first": endpoint.tls_first}
+
+
+@asynccontextmanager
+async def connected(title: str, endpoint: Endpoint) -> AsyncIterator[Side]:
+    """Connect to a system. A lost connection is not made again, since chunks would be missing.
+
+    :raises MoveFailed: that fails, or the account has no JetStream.
+    """
+    if [int(part) for part in version("nats-py").split(".")[:2]] < _CLIENT:
+        raise MoveFailed("this needs nats-py 2.17 or later: pip install --upgrade nats-py")
+    side, options = Side(title, endpoint.domain), _credentials(endpoint) | _tls(endpoint)
+    url = endpoint.url if "://" in endpoint.url else f"nats://{endpoint.url}"
+    if "tls" in options and url.startswith("nats://"):
+        url = "tls" + url.removeprefix("nats")
+    try:
+        # never the whole URL, which may have a password
+        place = urlsplit(url).netloc.rpartition("@")[2]
+    except ValueError:
+        raise UsageError(f"the URL of {title} is invalid") from None
+    try:
+        await side.client.connect(
+            url,
+            name="pubsub-admin move",
+            allow_reconnect=False,
+            max_reconnect_attempts=1,
+            reconnect_time_wait=0,
+            error_cb=side.note_error,
+            **options,
+        )
+    except (nats.errors.Error, OSError, asyncio.TimeoutError) as error:
+        if not isinstance(error, nats.errors.NoServersError):
+            await side.note_error(error)
+        raise side.failure(f"at {place} cannot be reached") from None
+    try:
+        await side.api("INFO")
+        yield side
+    finally:
+        await side.client.close()
