@@ -145,6 +145,8 @@ class PageRequest:
     fields: Mapping[str, str] = field(default_factory=dict)
     #: returns whether the request is for another server, so that this one does not answer
     is_for_another_server: Callable[[Mapping[str, Any]], bool] = lambda request: False
+    #: releases what it keeps between requests
+    stop: Callable[[], None] = lambda: None
 
 
 class IServerControl(Interface):

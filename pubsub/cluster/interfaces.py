@@ -38,6 +38,9 @@ class IMembers(Interface):
     def routes() -> Iterable[RouteProtocol]:
         """The routes to members of the cluster."""
 
+    def unreached() -> Sequence[str]:
+        """The addresses in the configured routes that are not connected."""
+
 
 class IRouteLinks(Interface):
     """The cluster of a server, which can have a name without having routes."""

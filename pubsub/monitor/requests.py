@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pubsub.server_interfaces import IServerState, PageRequest
+
+if TYPE_CHECKING:
+    from pubsub.monitor.dashboard.shares import TableShares
 
 __all__ = ["page_requests"]
 
@@ -19,7 +22,25 @@ def page_requests(state: IServerState) -> dict[str, PageRequest]:
     """The pages of a server, by the last token of the subject of their requests."""
     page = partial(_page, state)
     mqtt = _mqtt_pages(page) if state.options.mqtt.port else {}
-    return {**_server_pages(state, page), **_process_pages(page), **mqtt}
+    dashboard = {"DASHBOARD": _dashboard(state)}
+    return {**_server_pages(state, page), **_process_pages(page), **mqtt, **dashboard}
+
+
+def _dashboard(state: IServerState) -> PageRequest:
+    made: list[TableShares] = []
+
+    def answer(request: Mapping[str, Any]) -> Any:
+        from pubsub.monitor.dashboard.shares import TableShares
+
+        if not made:
+            made.append(TableShares(state))
+        return made[0].answer(request.get("query", ""))
+
+    def stop() -> None:
+        while made:
+            made.pop().forget()
+
+    return PageRequest("DashboardOptions", answer, {"query": "string"}, stop=stop)
 
 
 def _page(

@@ -76,6 +76,10 @@ class NoMembers:
         """No routes."""
         return _NOTHING
 
+    def unreached(self) -> Sequence[str]:
+        """No addresses."""
+        return _NOTHING
+
 
 @implementer(IRouteLinks)
 class NoCluster:

@@ -173,6 +173,11 @@ class ServerRequests:
         bus.client.subscribe(f"{own}.KICK".encode(), self._kick_requested)
         bus.client.subscribe(f"{own}.LDM".encode(), self._lame_duck_requested)
 
+    def stop(self) -> None:
+        """Release what the pages keep."""
+        for page in self._pages.values():
+            page.stop()
+
     def _page(self, page: PageRequest) -> Callable[[InternalMessage], None]:
         def make(request: Mapping[str, Any]) -> Any:
             if page.is_for_another_server(request):

@@ -108,6 +108,7 @@ class SystemServices:
         if self._running:
             self._running = False
             self._statsz.stop()
+            self._server_requests.stop()
             self._remote_connections.stop()
             self._account_requests.stop()
             self.events.shutdown()

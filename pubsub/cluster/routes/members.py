@@ -75,6 +75,11 @@ class ClusterMembers(RouteTable):
         for url in urls:
             self.addresses.add(url)
 
+    def unreached(self) -> list[str]:
+        """See :meth:`pubsub.cluster.interfaces.IMembers.unreached`."""
+        urls = self.context.options.cluster.routes
+        return [name for url in urls for name in self.addresses.unreached(url)]
+
     def solicit(self, target: Target) -> None:
         """Connect to a server."""
         self.solicitor.solicit(target)

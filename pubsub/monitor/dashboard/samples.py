@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Slices
 
-__all__ = ["KEPT", "SAMPLE_SECONDS", "Sampler"]
+__all__ = ["KEPT", "SAMPLE_SECONDS", "Sampler", "figures"]
 
 #: Seconds between two samples.
 SAMPLE_SECONDS = 1.0
@@ -87,13 +87,13 @@ class Sampler:
     def _take(self, lag: float) -> None:
         """Take a sample; that of several workers needs some time."""
         if self._state.workers is None:
-            self._add(lag, _figures(self._state))
+            self._add(lag, figures(self._state))
             return
         pages = self._slices.run(combined(self._state, varz))
         pages.addCallback(lambda page: self._add(lag, {name: page[name] for name in _SUMS}))
         pages.addErrback(lambda reason: self._log.failure("Error in the dashboard", reason))
 
-    def _add(self, lag: float, figures: dict[str, Any]) -> None:
+    def _add(self, lag: float, sums: dict[str, Any]) -> None:
         if self._next is None:
             return
         state = self._state
@@ -102,7 +102,7 @@ class Sampler:
             "uptime": round(state.now() - state.start),
             # in milliseconds: the longest delay of a timer since the previous sample
             "lag": round(lag * 1000, 2),
-            **figures,
+            **sums,
         }
         self.samples.append(sample)
         self._added(sample)
@@ -115,7 +115,7 @@ _SUMS = (
 )  # fmt: skip
 
 
-def _figures(state: IServerState) -> dict[str, Any]:
+def figures(state: IServerState) -> dict[str, Any]:
     """The same as in ``/varz``, which has much more."""
     usage, traffic = state.usage(), all_traffic(state)
     return {

@@ -46,9 +46,10 @@ class Session:
         slices: Slices,
         clock: IReactorTime,
         seconds: Callable[[], float] = time.thread_time,
+        event: str = "table",
     ) -> None:
         self.viewer = viewer
-        self._view = view
+        self._view, self._event = view, event
         self._slices = slices
         self._clock = clock
         self._seconds = seconds
@@ -76,7 +77,7 @@ class Session:
             try:
                 waiting = next(steps)
             except StopIteration as end:
-                self.viewer.send("table", end.value)
+                self.viewer.send(self._event, end.value)
                 break
             # only the time of the steps counts, not that between them
             spent += self._seconds() - start

@@ -1,8 +1,8 @@
 """Answers the requests of browsers for the dashboard: the page, its files, and a stream of events.
 
-The stream has an event ``sample`` each second with the figures of the whole server, and an event
-``table`` with one page of the table that the browser shows. Another table, another order or another
-page means another stream. Without a viewer, no timer runs and nothing is kept.
+The stream has an event ``sample`` each second with the figures of the whole server, ``health`` with
+its problems, and ``table`` with one page of the table that the browser shows. Another table, order
+or page means another stream. Without a viewer, no timer runs and nothing is kept.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from pubsub._release import VERSION
 from pubsub.client.control import kick
 from pubsub.monitor.dashboard.inspector import Inspector, read_login, read_subject
 from pubsub.monitor.dashboard.samples import Sampler
+from pubsub.monitor.dashboard.servers import own_server
 from pubsub.monitor.dashboard.session import Session, View
 from pubsub.monitor.dashboard.tables import Tables
 from pubsub.monitor.dashboard.viewer import Viewer
@@ -81,7 +82,8 @@ class Dashboard:
         self._state = state
         self._clock = clock
         self._slices = Slices(clock)
-        self._sessions: set[Session] = set()
+        #: for the table of each viewer, the session that sends it the health
+        self._sessions: dict[Session, Session] = {}
         #: the clients that show messages, by the viewer
         self._inspected: dict[Viewer, ITransport] = {}
         self._end: IDelayedCall | None = None
@@ -200,17 +202,21 @@ class Dashboard:
         self._sampler.start()
         self._tables.start()
         session = Session(Viewer(request, self._clock), view, self._slices, self._clock)
-        self._sessions.add(session)
+        health = partial(own_server, self._state)
+        self._sessions[session] = Session(
+            session.viewer, health, self._slices, self._clock, event="health"
+        )
         request.notifyFinish().addErrback(lambda _: self._ended(session))
         session.viewer.send("samples", self._sampler.since(since))
         session.start()
+        self._sessions[session].start()
 
     def _ended(self, session: Session) -> None:
         if session not in self._sessions:
             # The port was closed before this connection, and must leave no timer behind.
             return
         session.stop()
-        self._sessions.remove(session)
+        self._sessions.pop(session).stop()
         if not self._sessions and self._end is None:
             self._end = self._clock.callLater(LINGER, self._forget)
 

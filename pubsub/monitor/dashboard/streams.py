@@ -12,6 +12,7 @@ from pubsub.monitor.dashboard.table import Row, Table
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
+    from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.monitor.query import Query
@@ -65,6 +66,42 @@ def _replicas(replica: Replica) -> dict[str, Any]:
     return {"leader": info.get("leader", ""), "followers": followers, "problem": problem}
 
 
+def _meta(state: IServerState) -> MetaGroup | None:
+    service = state.jetstream
+    return service.cluster.meta if service is not None and service.cluster is not None else None
+
+
+def _stands_in(state: IServerState, copy: StreamCopy) -> bool:
+    """Whether a follower lists its stream: the first one in reach does if the leader is not."""
+    meta = _meta(state)
+    record = meta.catalog.find(copy.account, copy.name) if meta is not None else None
+    if meta is None or record is None or copy.replica is None:
+        return False
+    others = [key for key in record.servers if key != meta.server and meta.is_in_reach(key)]
+    return copy.replica.leader not in others and all(meta.server < key for key in others)
+
+
+def _stranded(state: IServerState) -> Iterator[StreamKey | None]:
+    """The streams whose servers are all missing, if this is the first of the others."""
+    if (meta := _meta(state)) is None:
+        return
+    missing = {key for key in meta.catalog.servers if not meta.is_in_reach(key)} - {meta.server}
+    if missing and meta.server == min(meta.catalog.servers.keys() - missing, default=0):
+        for account in [*meta.catalog.accounts]:
+            for record in [*meta.catalog.account(account).records.values()]:
+                yield (account, record.name) if missing.issuperset(record.servers) else None
+
+
+def _stranded_row(state: IServerState, key: StreamKey) -> Row:
+    meta = _meta(state)
+    record = meta.catalog.find(*key) if meta is not None else None
+    if meta is None or record is None or meta.server in record.servers:
+        return None
+    servers = [{"name": meta.name_of(each), "state": "offline"} for each in record.servers]
+    replicas = {"leader": "", "followers": servers, "problem": "its servers are missing"}
+    return {"account": key[0], "name": key[1], "subjects": [], "replicas": replicas, "lag": None}
+
+
 def _lag(hosted: HostedStream) -> Steps[int]:
     """The most messages that one of the consumers has not received yet, found in steps."""
     lag = 0
@@ -78,12 +115,18 @@ class StreamRates(RateMeter[StreamKey, _StreamCounts]):
     """The counters of all streams.
 
     :param lags: read the lag of each stream, too, which takes much longer than the rest.
+    :param shared: only the streams that no other server lists.
     """
 
-    def __init__(self, state: IServerState, clock: IReactorTime, *, lags: bool = False) -> None:
+    def __init__(
+        self, state: IServerState, clock: IReactorTime, *, lags: bool = False, shared: bool = False
+    ) -> None:
         def read() -> Iterator[tuple[StreamKey, _StreamCounts] | None]:
             for copy in stream_copies(state.jetstream) if state.jetstream is not None else ():
                 store, hosted = copy.store, copy.hosted
+                if shared and hosted is None and not _stands_in(state, copy):
+                    yield None
+                    continue
                 last_seq = size = messages = 0
                 if store is not None:
                     last_seq, size, messages = store.last_seq, store.size, store.messages
@@ -91,6 +134,8 @@ class StreamRates(RateMeter[StreamKey, _StreamCounts]):
                 lag = (yield from _lag(hosted)) if lags and hosted is not None else 0
                 counts = _StreamCounts(last_seq, size, messages, consumers, lag)
                 yield (copy.account, copy.name), counts
+            for key in _stranded(state) if shared else ():
+                yield key and (key, _StreamCounts(0, 0, 0, 0, 0))
 
         super().__init__(clock, read, columns=2)
 
@@ -122,7 +167,7 @@ class StreamTable(Table[StreamKey]):
         """Describe a stream."""
         copy = _copy(self._state, key)
         if copy is None:
-            return None
+            return _stranded_row(self._state, key)
         config, hosted = copy.config, copy.hosted
         return {
             "account": key[0],
@@ -164,10 +209,8 @@ def storage(state: IServerState) -> dict[str, int] | None:
 
 def _cluster(state: IServerState) -> dict[str, Any] | None:
     """The meta group; ``None`` if JetStream is not clustered."""
-    service = state.jetstream
-    if service is None or service.cluster is None:
+    if (meta := _meta(state)) is None:
         return None
-    meta = service.cluster.meta
     servers = meta.catalog.servers
     offline = sorted(server.name for key, server in servers.items() if not meta.is_online(key))
     return {"leader": meta.name_of(meta.leader), "servers": len(servers), "offline": offline}

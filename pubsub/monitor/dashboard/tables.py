@@ -31,13 +31,14 @@ class Tables:
     """The tables of one server.
 
     :param clock: the reactor.
+    :param shared: other servers add their rows, so each stream is in the table of only one.
     """
 
-    def __init__(self, state: IServerState, clock: IReactorTime) -> None:
+    def __init__(self, state: IServerState, clock: IReactorTime, *, shared: bool = False) -> None:
         self._tail = LogTail()
-        streams, accounts = StreamRates(state, clock), AccountRates(state, clock)
+        streams, accounts = StreamRates(state, clock, shared=shared), AccountRates(state, clock)
         links, self._connections = LinkRates(state, clock), ConnectionTables(state, clock)
-        lags = StreamRates(state, clock, lags=True)
+        lags = StreamRates(state, clock, lags=True, shared=shared)
         sessions = SessionRates(state, clock)
         self._meters: tuple[RateMeter[Any, Any], ...] = (streams, lags, accounts, links, sessions)
 

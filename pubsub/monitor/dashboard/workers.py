@@ -24,6 +24,7 @@ class WorkerConnections:
         self._state = state
         self._name = name
         self._offset = max(query.integer("offset"), 0)
+        self._rows = max(query.integer("rows"), 0) or ROWS
         self._options = {each: query.text(each) for each in ("sort", "ascending", "search")}
         query.boolean("ascending")
 
@@ -32,17 +33,17 @@ class WorkerConnections:
         workers = self._state.workers
         assert workers is not None
         # each worker may have all connections up to the end of the page
-        options = {**self._options, "rows": str(self._offset + ROWS)}
+        options = {**self._options, "rows": str(self._offset + self._rows)}
         tables = yield from workers.combine("connection_table", self._name, options)
-        return merged(tables, self._offset)
+        return merged(tables, self._offset, self._rows)
 
 
-def merged(tables: list[dict[str, Any]], offset: int) -> dict[str, Any]:
+def merged(tables: list[dict[str, Any]], offset: int, length: int = ROWS) -> dict[str, Any]:
     """Merge the first rows of several tables into one page."""
     rows = [row for table in tables for row in table["rows"]]
     rows.sort(key=lambda row: (row["order"], row["cid"]))
     return {
         "total": sum(table["total"] for table in tables),
         "offset": offset,
-        "rows": rows[offset : offset + ROWS],
+        "rows": rows[offset : offset + length],
     }

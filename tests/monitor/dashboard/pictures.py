@@ -205,11 +205,11 @@ def main() -> None:
 
 
 def replicas() -> None:
-    """Make the picture of replicated streams, of which one server is down."""
+    """Make the pictures of a cluster that loses one server, and then its quorum."""
 
     async def use(servers: list[ChildServer]) -> ChildServer:
         """Return the leader of the first stream."""
-        client = await nats.connect(servers[0].url)
+        client = await nats.connect(servers[0].url, user="shop", password="p")
         stream = client.jetstream(timeout=30)
         for name in ("ORDERS", "PAYMENTS", "STOCK"):
             await stream.add_stream(name=name, subjects=[f"{name.lower()}.>"], num_replicas=3)
@@ -227,18 +227,29 @@ def replicas() -> None:
     with ExitStack() as stack:
         servers = []
         for number, port in enumerate(ports, 1):
-            config = f"server_name: paris-{number}, http_port: -1\n"
+            config = f"server_name: paris-{number}, http_port: -1\n{_ACCOUNTS}"
             config += f'cluster {{ name: europe, listen: "127.0.0.1:{port}", routes: {routes} }}'
             place = Path(stack.enter_context(TemporaryDirectory()))
             servers.append(stack.enter_context(ChildServer(place, config, jetstream=True)))
         time.sleep(5)
         leader = asyncio.run(use(servers))
         browser = stack.enter_context(Chromium())
-        browser.open(f"{leader.http_url}/#streams")
-        browser.resize(1180, 370, mobile=False)
+        page = Page(browser, leader.http_url)
+        page.enter_login(None, user="sys", **{"pass": "p"})
+        page.finish("Log in")
         browser.prefer("light")
-        browser.wait("document.querySelector('.replica.offline')")
-        browser.picture(PLACE / "replicas-light.png")
+
+        def picture(name: str, section: str, height: int, selector: str, words: str) -> None:
+            page.go(section)
+            browser.resize(1180, height, mobile=False)
+            page.shows(selector, words)
+            time.sleep(4)
+            browser.picture(PLACE / f"{name}-light.png")
+
+        picture("replicas", "streams", 400, ".replica.offline", "paris-3")
+        picture("servers", "overview", 470, ".reasons", "is missing")
+        servers[0 if leader is servers[1] else 1].kill()
+        picture("no-quorum", "overview", 560, ".reasons", "meta leader")
 
 
 def fill_shop(app: Application) -> None:

@@ -84,7 +84,9 @@ def test_other_files_are_not_served(dashboard: Dashboard, name: str) -> None:
 def test_viewer_gets_samples_and_a_table(busy: FakeServer, dashboard: Dashboard) -> None:
     page = view(dashboard, b"table=connections&sort=age")
     busy.clock.advance(0)
-    (samples, table) = page.events()
+    (samples, *others) = page.events()
+    table, health = sorted(others, key=lambda event: "problems" in event)
+    assert (health["name"], health["problems"], health["others"]) == ("edge", [], {})
     assert (len(samples), row_names(table)) == (1, ["alpha", "beta"])
     busy.time += 1
     busy.clock.pump([0.2] * 6 + [0])

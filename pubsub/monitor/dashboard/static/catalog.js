@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 import { createBucket, createStream } from "./editor.js";
 import { bytes, exact } from "./format.js";
 import { PagedTable, ROWS } from "./paged.js";
+import { lagOf } from "./streamview.js";
 import { twoLines } from "./table.js";
 import { View, tabs } from "./view.js";
 
@@ -38,6 +39,8 @@ export class Catalog extends View {
       figure(kind === KINDS.buckets ? "Keys" : "Subjects", (state) => exact(state.num_subjects ?? 0), true),
       figure("Size", (state) => bytes(state.bytes)),
       figure("Consumers", (state) => exact(state.consumer_count), true),
+      { title: "Lag", text: (row) => (row.lag === undefined ? "–" : exact(row.lag)), numeric: true,
+        tip: (row) => row.lagError ?? "Messages that the slowest consumer has not received yet" },
     ], {
       search: "Name", empty: `There are no ${kind.title.toLowerCase()}`,
       change: (query) => {
@@ -71,8 +74,11 @@ export class Catalog extends View {
     this.list.update(this.page);
     // not awaited: a stream without a leader must not hold up the others
     for (const row of rows) {
-      api("STREAM.INFO", [this.kind.prefix + row.name]).catch((error) => ({ error: error.message, alarm: true })).then((info) => {
+      api("STREAM.INFO", [this.kind.prefix + row.name]).catch((error) => ({ error: error.message, alarm: true })).then(async (info) => {
         Object.assign(row, info);
+        this.list.update(this.page);
+        if (!info.state?.consumer_count) return;
+        row.lag = await lagOf(info.config.name, info.state.consumer_count, this).catch((error) => { row.lagError = error.message; });
         this.list.update(this.page);
       });
     }

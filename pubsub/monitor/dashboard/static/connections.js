@@ -10,7 +10,7 @@ import { twoLines } from "./table.js";
 const SLOW = 64 * 1024;
 
 const name = (row) => row.name || `#${row.cid}`;
-const details = (row) => [row.name && `#${row.cid}`, row.library, row.type !== "nats" && row.type, row.tls && `TLS ${row.tls}`]
+const details = (row) => [row.server, row.name && `#${row.cid}`, row.library, row.type !== "nats" && row.type, row.tls && `TLS ${row.tls}`]
   .filter(Boolean).join(" · ");
 const rtt = (row) => (row.rtt ? milliseconds(row.rtt * 1000) : "–");
 const account = (row) => (row.user ? `${row.account} / ${row.user}` : row.account);
@@ -24,6 +24,8 @@ const owner = { title: "Account / user", text: account, minor: true };
 const act = { title: "", class: "act", show: (cell, row) => {
   cell.firstChild ?? cell.append(button("Close", close));
   Object.assign(cell.firstChild.dataset, { cid: row.cid, name: name(row) });
+  // an operator of this server has no say on others
+  cell.firstChild.hidden = row.isOwn === false;
 } };
 
 function close({ target: { dataset } }) {
@@ -61,6 +63,7 @@ const switcher = (current) => h("span", { class: "switch" },
 
 export class Connections {
   static table = "connections";
+  static isShared = true;
 
   constructor(change) {
     this.view = new PagedTable(columns, {
@@ -81,6 +84,7 @@ export class Connections {
 
 export class ClosedConnections {
   static table = "closed";
+  static isShared = true;
 
   constructor(change) {
     this.view = new PagedTable(closedColumns, {

@@ -16,6 +16,8 @@ import { Objects } from "./objects.js";
 import { operator } from "./operator.js";
 import { MqttSessions } from "./mqtt.js";
 import { Overview } from "./overview.js";
+import { health, isSystemUser, servers, verdict, watchServers } from "./servers.js";
+import { Shares, merged, shareOf } from "./shares.js";
 import { Stream } from "./stream.js";
 import { Consumers, Streams } from "./streams.js";
 import { StreamView } from "./streamview.js";
@@ -37,7 +39,9 @@ const PARTS = {
 const main = document.getElementById("main");
 const state = document.getElementById("state");
 const uptime = document.getElementById("uptime");
+const scope = document.getElementById("scope");
 let shown = null;
+let shares = null;
 let name = "";
 
 const stream = new Stream({
@@ -46,13 +50,41 @@ const stream = new Stream({
     setText(uptime, `up ${duration(samples.at(-1).uptime)}`);
     shown?.samples?.(samples);
   },
-  table: (data) => shown?.table?.(data),
+  table: (data) => shares || shown?.table?.(data),
+  health: (own) => {
+    health.own = own;
+    showHealth();
+  },
   state: (text) => {
-    state.className = `dot ${text}`;
-    state.setAttribute("aria-label", text === "live" ? "connected" : "no connection");
-    state.title = text === "live" ? "Live" : "The server does not answer";
+    if (text === "live") return;
+    health.own = null;
+    showHealth();
   },
 });
+
+function showHealth() {
+  const { level, title } = verdict();
+  state.className = `dot ${health.own ? `live ${level}` : "lost"}`;
+  state.setAttribute("aria-label", state.title = title);
+  shown?.health?.();
+  showScope();
+}
+
+// Whose rows a table has, since it must not look complete if it is not.
+function showScope() {
+  const all = servers();
+  const silent = shares && all.filter((row) => row.isMissing || !shares.answers.has(row.name)).map((row) => row.name).join(", ");
+  const text = !shares ? "Only this server. A user of the system account sees all." : shares.error || (silent ? `All servers but ${silent}` : "All servers");
+  setText(scope, SECTIONS[name].isShared && (all.length > 1 || shares?.error) ? text : "");
+  scope.classList.toggle("alarm", Boolean(shares?.error || silent));
+}
+
+function share(table, parameters) {
+  shares = new Shares(session.client, shareOf(table, parameters), (answers) => {
+    if (answers.size) shown.table(merged(answers, session.client.info.server_name, parameters));
+    showScope();
+  });
+}
 
 function change(parameters) {
   const present = Object.entries(parameters).filter(([, value]) => value !== "" && value !== undefined);
@@ -64,7 +96,7 @@ function show() {
   const [wanted, query] = location.hash.slice(1).split("?", 2);
   const next = Object.hasOwn(SECTIONS, wanted) ? wanted : "overview";
   const parameters = Object.fromEntries(new URLSearchParams(query));
-  const { needsLogin, table } = SECTIONS[next];
+  const { needsLogin, isShared, table } = SECTIONS[next];
   if (next !== name || needsLogin) {
     name = next;
     shown?.close?.();
@@ -83,7 +115,11 @@ function show() {
     }
   }
   shown.show?.(parameters);
-  if (table) stream.show(table, parameters);
+  shares?.close();
+  shares = null;
+  if (isShared && isSystemUser()) share(table, parameters);
+  if (health.own) showHealth();
+  if (table && !shares) stream.show(table, parameters);
   // the header needs the stream, which sends little with this table
   else if (stream.query?.table !== "log") stream.show("log", {});
 }
@@ -101,12 +137,13 @@ function showUser() {
   if (!client) for (const open of document.querySelectorAll("dialog")) open.close();
   notify(ended);
   name = "";
+  watchServers();
   show();
 }
 
 async function enter() {
   await logIn();
-  if (session.client && !SECTIONS[name].needsLogin) location.hash = session.client.info.jetstream ? "data" : "messages";
+  if (session.client && !isSystemUser() && !SECTIONS[name].needsLogin) location.hash = session.client.info.jetstream ? "data" : "messages";
 }
 
 function pressed(event) {
@@ -125,6 +162,7 @@ function pressed(event) {
 
 const menu = document.getElementById("sections");
 session.changed = showUser;
+health.changed = () => health.own && showHealth();
 addEventListener("hashchange", show);
 addEventListener("keydown", pressed);
 addEventListener("pagehide", logOut);

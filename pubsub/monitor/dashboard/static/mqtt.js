@@ -18,10 +18,11 @@ const columns = [
 
 export class MqttSessions {
   static table = "mqtt";
+  static isShared = true;
 
   constructor(change) {
     this.view = new PagedTable(columns,
-      { change, order: "queued", search: "Client id or account", empty: "This server stores no such session" });
+      { change, order: "queued", search: "Client id or account", empty: "No such session" });
     this.element = this.view.element;
   }
 

@@ -1,9 +1,10 @@
-// The first page: figures, plots, and the busiest streams and connections.
+// The first page: health, figures, plots, and the busiest streams and connections.
 
 import { columns, mark } from "./connections.js";
 import { h, setText } from "./dom.js";
 import { bytes, count, exact, milliseconds, perSecond } from "./format.js";
 import { Plot } from "./plot.js";
+import { ServerPanel } from "./servers.js";
 import { columns as streamColumns, mark as markStreams } from "./streams.js";
 import { Table } from "./table.js";
 
@@ -72,6 +73,7 @@ export class Overview {
   static table = "overview";
 
   constructor() {
+    this.servers = new ServerPanel();
     this.figures = figures();
     this.plots = plots();
     this.busiest = new Table(columns, { empty: "No client is connected" });
@@ -79,13 +81,17 @@ export class Overview {
     this.streamPanel = h("section", { class: "panel", hidden: true },
       h("header", {}, h("h2", {}, "Busiest streams"), h("a", { class: "all", href: "#streams" }, "all")),
       this.streams.element);
-    this.element = h("div", { class: "overview" },
+    this.element = h("div", { class: "overview" }, this.servers.element,
       h("div", { class: "figures" }, ...this.figures.map((each) => each.element)),
       this.streamPanel,
       h("div", { class: "plots" }, ...this.plots.map((each) => each.element)),
       h("section", { class: "panel" },
         h("header", {}, h("h2", {}, "Busiest connections"), h("a", { class: "all", href: "#connections" }, "all")),
         this.busiest.element));
+  }
+
+  health() {
+    this.servers.update();
   }
 
   samples(samples) {

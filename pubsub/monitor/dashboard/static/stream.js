@@ -4,9 +4,10 @@ import { address } from "./operator.js";
 
 const KEPT = 300;
 const RETRY = 5000;
+const SILENCE = 10000;
 
 export class Stream {
-  // handlers: samples(all), table(data), state("live" | "lost")
+  // handlers: samples(all), table(data), health(row), state("live" | "lost")
   constructor(handlers) {
     this.handlers = handlers;
     this.samples = [];
@@ -28,17 +29,28 @@ export class Stream {
     this.source = source;
     source.addEventListener("samples", (event) => this.add(JSON.parse(event.data)));
     source.addEventListener("table", (event) => this.handlers.table(JSON.parse(event.data)));
+    source.addEventListener("health", (event) => this.handlers.health(JSON.parse(event.data)));
     source.onopen = () => this.handlers.state("live");
-    source.onerror = () => {
-      this.handlers.state("lost");
-      // The browser's own attempts would repeat samples that are here already.
-      source.close();
-      clearTimeout(this.retry);
-      this.retry = setTimeout(() => this.open(), RETRY);
-    };
+    source.onerror = () => this.lose();
+    this.expect();
+  }
+
+  lose() {
+    this.handlers.state("lost");
+    // The browser's own attempts would repeat samples that are here already.
+    this.source.close();
+    clearTimeout(this.retry);
+    this.retry = setTimeout(() => this.open(), RETRY);
+  }
+
+  // A frozen server, or one behind a broken network, closes nothing.
+  expect() {
+    clearTimeout(this.retry);
+    this.retry = setTimeout(() => this.lose(), SILENCE);
   }
 
   add(samples) {
+    this.expect();
     const latest = this.samples.at(-1);
     // after a restart the counters begin again
     if (latest && samples.length && samples[0].in_msgs < latest.in_msgs) this.samples = [];

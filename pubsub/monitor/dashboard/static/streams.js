@@ -3,6 +3,7 @@
 import { h, setText } from "./dom.js";
 import { bytes, count, exact, perSecond } from "./format.js";
 import { PagedTable } from "./paged.js";
+import { isSystemUser } from "./servers.js";
 import { twoLines } from "./table.js";
 
 // A consumer that has so many messages to receive is behind.
@@ -20,12 +21,12 @@ const STATES = {
 };
 
 // The leader, and each follower with the entries that it lacks.
-function showReplicas(cell, { replicas }) {
-  const shown = JSON.stringify(replicas);
+function showReplicas(cell, { replicas, server }) {
+  const shown = JSON.stringify(replicas ?? server ?? "");
   if (cell.dataset.shown === shown) return;
   cell.dataset.shown = shown;
   if (!replicas) {
-    cell.replaceChildren(h("span", { class: "note" }, "only here"));
+    cell.replaceChildren(h("span", { class: "note" }, server ? `only on ${server}` : "only here"));
     return;
   }
   const { leader, followers, problem } = replicas;
@@ -38,17 +39,20 @@ function showReplicas(cell, { replicas }) {
     problem && leader ? h("span", { class: "second", title: problem }, problem) : "");
 }
 
+// Nobody knows the figures of a stream whose servers are missing.
+const figure = (format, name, unit = "") => (row) => (row[name] === undefined ? "–" : format(row[name]) + unit);
+
 export const columns = [
   { title: "Stream", class: "name", tip: (row) => row.subjects.join(", "),
     show: twoLines((row) => row.name, (row) => `${row.account} · ${row.subjects.join(", ")}`, (row) => `#consumers?${place(row)}`) },
   { title: "Replicas", class: "replicas", show: showReplicas },
-  { title: "New/s", text: (row) => perSecond(row.rate), sort: "rate", numeric: true, tip: () => "New messages per second" },
-  { title: "Growth", text: (row) => `${bytes(row.growth)}/s`, sort: "growth", numeric: true, minor: true },
-  { title: "Messages", text: (row) => count(row.messages), sort: "messages", numeric: true },
-  { title: "Size", text: (row) => bytes(row.size), sort: "size", numeric: true, minor: true,
+  { title: "New/s", text: figure(perSecond, "rate"), sort: "rate", numeric: true, tip: () => "New messages per second" },
+  { title: "Growth", text: figure(bytes, "growth", "/s"), sort: "growth", numeric: true, minor: true },
+  { title: "Messages", text: figure(count, "messages"), sort: "messages", numeric: true },
+  { title: "Size", text: figure(bytes, "size"), sort: "size", numeric: true, minor: true,
     tip: (row) => (row.most ? `of ${bytes(row.most)}` : "no limit") },
-  { title: "On", text: (row) => (row.storage === "file" ? "disk" : row.storage), minor: true },
-  { title: "Consumers", text: (row) => exact(row.consumers), sort: "consumers", numeric: true, minor: true },
+  { title: "On", text: (row) => (row.storage === "file" ? "disk" : row.storage ?? "–"), minor: true },
+  { title: "Consumers", text: figure(exact, "consumers"), sort: "consumers", numeric: true, minor: true },
   { title: "Lag", text: (row) => (row.lag === null ? "–" : count(row.lag)), sort: "lag", numeric: true, class: "waiting",
     tip: (row) => (row.lag === null ? "Only the leader knows this" : "Messages that the slowest consumer has not received yet") },
 ];
@@ -80,6 +84,7 @@ const members = ({ leader, servers, offline }) => [
 
 export class Streams {
   static table = "streams";
+  static isShared = true;
 
   constructor(change) {
     this.space = h("span", { class: "note" });
@@ -97,10 +102,10 @@ export class Streams {
   table(data) {
     this.view.update({ ...data, rows: mark(data.rows) });
     const { storage, cluster } = data;
-    this.element.classList.toggle("clustered", Boolean(cluster));
+    this.element.classList.toggle("clustered", Boolean(cluster || data.rows.some((row) => row.isOwn === false)));
     setText(this.members, cluster ? members(cluster) : "");
     this.members.classList.toggle("alarm", Boolean(cluster && (!cluster.leader || cluster.offline.length)));
-    setText(this.space, storage === null ? "JetStream is off"
+    setText(this.space, cluster && isSystemUser() ? "" : storage === null ? "JetStream is off"
       : [used("Disk", storage.file, storage.most_file), storage.memory && used("Memory", storage.memory, storage.most_memory)]
         .filter(Boolean).join(" · "));
   }
@@ -108,6 +113,7 @@ export class Streams {
 
 export class Consumers {
   static table = "consumers";
+  static isShared = true;
 
   constructor(change) {
     this.title = h("b");
@@ -127,7 +133,7 @@ export class Consumers {
 
   table(data) {
     this.view.update({ ...data, rows: mark(data.rows) });
-    setText(this.view.table.empty, data.leader === undefined ? "This stream has no consumers"
+    setText(this.view.table.empty, data.leader === undefined || (data.leader && isSystemUser()) ? "This stream has no consumers"
       : data.leader ? `The consumers run on the leader, ${data.leader}` : "The stream has no leader");
   }
 }

@@ -67,6 +67,17 @@ function facts({ state, created, mirror, sources = [] }) {
   ];
 }
 
+// The most messages that one of the consumers has not received yet.
+export async function lagOf(stream, total, view) {
+  let most = 0;
+  for (let offset = 0; offset < total && !view.closed;) {
+    const { consumers, limit } = await api("CONSUMER.LIST", [stream], { offset });
+    most = Math.max(most, ...consumers.map((each) => each.num_pending));
+    offset += limit || total;
+  }
+  return most;
+}
+
 export class StreamView extends View {
   constructor(_, parameters) {
     const { stream, tab = "messages", search } = parameters;
@@ -109,21 +120,11 @@ export class StreamView extends View {
   // The other details go on for a user who may not list consumers.
   async sampleLag(total) {
     try {
-      this.details.sample(await this.lag(total));
+      this.details.sample(await lagOf(this.parameters.stream, total, this));
     } catch (error) {
       if (!isDenied(error)) throw error;
       this.isLagDenied = true;
       this.details.plot.canvas.replaceWith(h("p", { class: "problem" }, error.message));
     }
-  }
-
-  async lag(total) {
-    let most = 0;
-    for (let offset = 0; offset < total && !this.closed;) {
-      const { consumers, limit } = await api("CONSUMER.LIST", [this.parameters.stream], { offset });
-      most = Math.max(most, ...consumers.map((each) => each.num_pending));
-      offset += limit || total;
-    }
-    return most;
   }
 }

@@ -4,6 +4,7 @@
 import { h, setText, svg } from "./dom.js";
 import { bytes, exact, milliseconds, perSecond } from "./format.js";
 import { button, operate, operator } from "./operator.js";
+import { servers } from "./servers.js";
 
 const WIDTH = 1160;
 const BOX = { width: 200, height: 54 };
@@ -23,7 +24,12 @@ export class Topology {
       h("header", {}, h("h2", {}, "Topology"), this.note, actions), h("div", { class: "rows" }, this.drawing));
   }
 
+  health() {
+    if (this.data) this.table(this.data);
+  }
+
   table(data) {
+    this.data = data;
     const headings = [];
     const others = [];
     let top = TOP;
@@ -36,7 +42,8 @@ export class Topology {
     add("Other clusters", data.clusters.rows, "cluster");
     add("Hubs", [...data.hubs.rows, ...data.missing.map((name) => ({ name, missing: true }))], "hub");
     add("Leaf nodes", data.leafs.rows, "leaf");
-    const { rows } = data.members;
+    const missing = servers().filter((row) => row.isMissing).map(({ name }) => ({ name, missing: true }));
+    const rows = [...data.members.rows.filter((row) => !missing.some(({ name }) => name === row.name)), ...missing];
     const height = Math.max(rows.length * STEP, others.length ? top - 34 - TOP : 0, 2 * STEP);
     const centered = (number) => TOP + (height - number * STEP) / 2;
     const members = column(COLUMNS.members, centered(rows.length), rows, "member");

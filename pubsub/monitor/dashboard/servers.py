@@ -1,0 +1,53 @@
+"""The health of this server, and the other servers as far as its monitoring pages name them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from pubsub._release import VERSION
+from pubsub.monitor.combined import combined
+from pubsub.monitor.dashboard.samples import figures
+from pubsub.monitor.dashboard.streams import storage
+from pubsub.monitor.healthz import HealthzOptions, healthz
+from pubsub.monitor.varz import varz
+
+if TYPE_CHECKING:
+    from pubsub.server_interfaces import IServerState
+    from pubsub.steps import Steps
+
+__all__ = ["own_server"]
+
+#: The number of problems that are named.
+_NAMED = 10
+
+
+def own_server(state: IServerState) -> Steps[dict[str, Any]]:
+    """The row of this server in the table of servers."""
+    errors = (yield from healthz(state, HealthzOptions(details=True))).page.get("errors", [])
+    sums = figures(state) if state.workers is None else (yield from combined(state, varz))
+    service = state.jetstream
+    cluster = service.cluster if service is not None else None
+    return {
+        "name": state.info.server_name,
+        "version": VERSION,
+        "problems": [each["error"] for each in errors[:_NAMED]],
+        "total_problems": len(errors),
+        "is_leaving": state.control.lame_duck,
+        **{name: sums[name] for name in ("cpu", "mem", "connections")},
+        "storage": storage(state),
+        "sync": service.disk.pace if service is not None else 0.0,
+        "leaders": len(cluster.homes.balance) if cluster is not None else None,
+        "meta_leader": cluster.meta.name_of(cluster.meta.leader) if cluster is not None else "",
+        "others": _others(state),
+    }
+
+
+def _others(state: IServerState) -> dict[str, bool]:
+    """Whether each is online. Only JetStream remembers names; else a missing one is an address."""
+    members, service = state.cluster.members, state.jetstream
+    others = {each.remote_name or each.remote_id: True for each in members.routes()}
+    if service is not None and service.cluster is not None and service.cluster.meta.catalog.servers:
+        meta = service.cluster.meta
+        servers = meta.catalog.servers.items()
+        return others | {each.name: meta.is_in_reach(k) for k, each in servers if k != meta.server}
+    return others | dict.fromkeys(members.unreached(), False)

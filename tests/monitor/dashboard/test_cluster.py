@@ -1,0 +1,121 @@
+"""A cluster in a real browser, while its servers freeze and die."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from contextlib import ExitStack, closing
+
+import pytest
+
+from pubsub.testing.child import ChildServer
+from tests.consensus.kit import needs_engine
+from tests.monitor.dashboard.page import Application, Page
+from tests.mqtt.device import Device
+from tests.patience import wait_for
+from tests.ports import free_port
+
+CONFIG = """
+http_port: -1, no_auth_user: ann, system_account: SYS, authorization { timeout: 60 }
+P: "s3cr3t-pä55"
+accounts {
+  SHOP { jetstream: enabled, users: [ { user: ann, password: $P } ] }
+  SYS { users: [ { user: sys, password: $P }
+    { user: limited, password: $P, permissions { publish { deny: "$SYS.REQ.>" } } } ] }
+}
+"""
+STATES = "#health td:nth-child(2)"
+
+
+def start(stack, directory, jetstream=True):
+    ports = {name: free_port() for name in "abc"}
+    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports.values()])
+    servers = {}
+    for name, port in ports.items():
+        config = CONFIG + f"server_name: {name}, server_tags: [{name}]\n"
+        config += f'cluster {{ name: C, listen: "127.0.0.1:{port}", routes: {routes} }}'
+        (directory / name).mkdir()
+        server = ChildServer(directory / name, config, jetstream=jetstream, mqtt=jetstream)
+        servers[name] = stack.enter_context(server)
+    return servers
+
+
+@needs_engine
+@pytest.mark.time_limit(240)
+def test_all_servers_are_shown_until_the_quorum_is_lost(chromium, tmp_path):
+    with ExitStack() as stack:
+        servers = start(stack, tmp_path)
+        page = Page(chromium, servers["a"].http_url)
+        page.lists(STATES, ["healthy", "online", "online"])
+        assert page.texts("#health td:nth-child(3)")[1:] == ["–", "–"]
+        apps = [Application(each.url, name=f"at {name}") for name, each in servers.items()]
+        app = stack.enter_context(closing(apps[0]))
+        app.stream("FAR", "x", placement={"tags": ["c"]})
+        app.stream("ALL", *"xyz", num_replicas=3)
+        for stream in ("FAR", "ALL"):
+            app(app.js.add_consumer(stream, durable_name=f"of_{stream}"))
+        device = stack.enter_context(closing(Device(servers["b"].mqtt_port)))
+        device.connect("lamp", clean=False)
+        page.go("connections", search="at ")
+        page.lists("tbody .first", ["at a"])
+        page.shows("#scope", "Only this server")
+
+        page.log_in("ann")
+        page.go("data")
+        page.shows("tbody tr", "FARFAR.>c1")
+        wait_for(lambda: page.texts("tbody td:last-child")[-2:] == ["3", "1"], "the lags")
+        page.log_in("limited")
+        page.go("overview")
+        page.shows("#health .note", "Permissions Violation")
+
+        page.log_in("sys")
+        page.go("overview")
+        page.shows("#health h2", "All 3 servers are healthy")
+        page.go("connections", search="at ")
+        page.lists("tbody .first", ["at a", "at b", "at c"])
+        page.lists("#scope", ["All servers"])
+        page.go("mqtt")
+        page.lists("tbody .first", ["lamp"])
+        page.go("streams", search=".>", sort="lag")
+        wait_for(lambda: page.texts("tbody td:last-child")[:2] == ["3", "1"], "the lags")
+        page.click("FAR")
+        page.lists("tbody .first", ["of_FAR"])
+        for each in apps[1:]:
+            each.close()
+
+        os.kill(servers["c"].pid, signal.SIGSTOP)
+        page.go("streams", search="L")
+        page.shows("tbody tr", "ALL")
+        page.lists("#scope", ["All servers but c"])
+        servers["c"].kill()
+        page.go("streams", search="FAR")
+        page.shows("tr.alarm", "no leaderc offline")
+        page.go("overview")
+        page.lists(STATES, ["healthy", "healthy", "missing"])
+        page.lists(".degraded .reasons li", ["c is missing"])
+
+        servers["b"].kill()
+        page.shows(".unwell .reasons", "a: JetStream has not established contact with a meta")
+        assert page.texts(STATES)[1:] == ["missing", "missing"]
+        assert chromium.run("document.getElementById('state').className") == "dot live unwell"
+        page.go("streams", search="ALL")
+        page.shows("tr.alarm", "no leader")
+        page.click("Log out")
+        page.go("topology")
+        page.lists(".node.missing .first", ["b", "c"])
+        chromium.open("about:blank")
+
+
+@pytest.mark.slow
+def test_without_jetstream_a_missing_server_is_an_address(chromium, tmp_path):
+    with ExitStack() as stack:
+        servers = start(stack, tmp_path, jetstream=False)
+        page = Page(chromium, servers["a"].http_url)
+        page.lists(STATES, ["healthy", "online", "online"])
+        servers["c"].kill()
+        page.shows(".degraded .reasons", "127.0.0.1:")
+        os.kill(servers["a"].pid, signal.SIGSTOP)
+        page.shows("#health h2", "This server does not answer")
+        servers["a"].kill()
+        chromium.open("about:blank")
