@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
+from statistics import median
 
 from bench import publishing
 from bench.machine import one_line
@@ -130,9 +131,12 @@ def _readme_table(results: Results, names: Collection[str]) -> str:
     lines = []
     for name, metric, backend, title in README_LINES:
         if name in names:
-            found = ratio(results, name, metric, backend, peer.key)
-            cells = [figure_cell(results, name, metric, key) for key in (backend, peer.key)]
-            lines.append([title, *cells, times(found.median) if found else "–"])
+            keys = backend, peer.key
+            cells = [figure_cell(results, name, metric, key) for key in keys]
+            ours, theirs = (results.values(name, key, metric) for key in keys)
+            # the quotient of the two cells, which a reader can check
+            found = times(median(ours) / median(theirs)) if ours and theirs else "–"
+            lines.append([title, *cells, found])
     return table(["", "pubsub", peer.label, "ratio"], lines)
 
 
@@ -157,7 +161,7 @@ def tables(results: Results, names: Collection[str]) -> Iterator[tuple[str, str]
     compiled = replace(results, servers=[one for one in results.servers if one.key != "python"])
     for section, rows in SECTIONS.items():
         if runs := {name: results.runs[name] for name in rows if name in names}:
-            yield section, headline_table(replace(compiled, runs=runs))
+            yield section, headline_table(replace(compiled, runs=runs), targets=False)
     if slow := [name for name in WITHOUT_COMPILER if name in names]:
         yield "without a compiler", _without_compiler(results, slow)
 

@@ -63,6 +63,8 @@ def ratio_cell(found: Spread | None) -> str:
     """Return the median of some ratios with their range; a dash if there are none."""
     if found is None:
         return "–"
+    if found.minimum == found.maximum:
+        return f"**{times(found.median)}**"
     return f"**{times(found.median)}** ({times(found.minimum)}–{times(found.maximum)})"
 
 
@@ -97,8 +99,8 @@ def line_title(row: Row, metric: str) -> str:
     return f"{row.title}: {row.metric_title(metric)}"
 
 
-def headline_table(results: Results) -> str:
-    """Return the short table: medians, ratios with their range, targets."""
+def headline_table(results: Results, *, targets: bool = True) -> str:
+    """Return the short table: medians, ratios with their range, and perhaps targets."""
     ours = main_server(results)
     header = ["", *[server.label for server in results.servers]]
     if ours:
@@ -115,8 +117,8 @@ def headline_table(results: Results) -> str:
                     ratio_cell(ratio(results, row.name, metric, ours.key, peer.key))
                     for peer in results.peers
                 ]
-            lines.append([*line, _promise_cell(results, row, metric)])
-    return table([*header, "target"], lines)
+            lines.append([*line, _promise_cell(results, row, metric)] if targets else line)
+    return table([*header, "target"] if targets else header, lines)
 
 
 def _mixed_cell(results: Results, row: Row, metric: str, mixed: ServerInfo) -> str:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.growth.report import Result
-from bench.growth.rows import CPU, MEMORY, RATE
+from bench.growth.rows import CPU, MEMORY
 from bench.plot_matplotlib import COLOURS, INK
 from bench.plots import axis_ticks
 from bench.report import times
@@ -23,7 +23,6 @@ __all__ = ["save"]
 _AXES = {
     CPU: "CPU time of the server, logarithmic: to the left is better",
     MEMORY: "resident memory in MiB, logarithmic: to the left is better",
-    RATE: "messages per second, logarithmic: to the right is better",
 }
 #: of this server and of the peer
 _SHADES = COLOURS[True][0], COLOURS[False][0]

@@ -9,12 +9,12 @@ from functools import partial
 from bench.growth import buckets, consumers, streams
 from bench.growth.site import HOUR, Site
 
-__all__ = ["CPU", "FACTOR", "MEMORY", "RATE", "ROWS", "Content", "Row"]
+__all__ = ["CPU", "FACTOR", "MEMORY", "ROWS", "Content", "Row"]
 
 #: The large size divided by the small one.
 FACTOR = 10
 #: the units of rows
-CPU, MEMORY, RATE = "ms", "MiB", "messages/s"
+CPU, MEMORY = "ms", "MiB"
 
 
 @dataclass(frozen=True)
@@ -133,5 +133,4 @@ ROWS = (
         streams.publish_to_one,
         False,
     ),
-    Row("single", "one message in flight", _SYNCED, streams.one_in_flight, False, unit=RATE),
 )

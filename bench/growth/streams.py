@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 from bench.clients import wait_for
-from bench.generator import Failure, build, converse
+from bench.generator import Failure
 from bench.growth.consumers import temporary
 from bench.growth.site import DELIVERIES, HOUR, Site, expect
 from pubsub.wire.s2 import S2Reader
@@ -22,7 +22,6 @@ __all__ = [
     "fill_subjects",
     "filter_from_middle",
     "list_subjects",
-    "one_in_flight",
     "publish_to_one",
     "restart_ids",
     "restart_log",
@@ -257,11 +256,3 @@ def publish_to_one(site: Site) -> float:
         expect(site.api.answer()["stream"], name, "stream")
 
     return site.cost_of_each(publish)
-
-
-def one_in_flight(site: Site) -> float:
-    """Return the messages per second of a publisher that waits for each acknowledgement."""
-    seconds = site.part_of(int(1000 * _SECONDS)) / 1000
-    command = [build(), "storing", "--in-flight", 1, "--seconds", max(seconds, 0.2)]
-    done, _, _ = converse([*map(str, command), "--port", str(site.instance.port)], 60, lambda: None)
-    return done["store_rate"]

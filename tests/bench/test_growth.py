@@ -46,7 +46,9 @@ def test_table_has_both_sizes() -> None:
 
 def test_picture_is_drawn_also_with_a_failed_row(tmp_path: Path) -> None:
     pytest.importorskip("matplotlib")
-    rows = results(measured("wake", (), (1, 2))) + results(measured("single", (900,), (1000,)))
+    rows = results(measured("wake", (), (1, 2))) + results(
+        measured("age-memory", (9, 90), (10, 99))
+    )
     picture.save(rows, list(LABELS.values()), tmp_path / "growth.png")
     assert (tmp_path / "growth.png").read_bytes().startswith(b"\x89PNG")
 
