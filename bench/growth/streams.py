@@ -37,8 +37,6 @@ _LOG = [f"S.a{number % 100}.b{number // 100}" for number in range(1000)]
 _WINDOW = 2000
 #: Maximum seconds until messages have passed through sources, or for a chunk of a backup.
 _PATIENCE = 180.0
-#: The length of a run with one message in flight; see ``bench.publishing.MIN_SECONDS``.
-_SECONDS = 2.0
 
 
 def _expect_messages(site: Site, count: int, stream: str = "S") -> None:

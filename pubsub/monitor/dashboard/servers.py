@@ -12,6 +12,7 @@ from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.monitor.varz import varz
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.service import JetStream
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Steps
 
@@ -35,7 +36,7 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
         "is_leaving": state.control.lame_duck,
         **{name: sums[name] for name in ("cpu", "mem", "connections")},
         "storage": storage(state),
-        "sync": service.disk.pace if service is not None else 0.0,
+        "sync": _sync_seconds(service) if service is not None else 0.0,
         "leaders": len(cluster.homes.balance) if cluster is not None else None,
         "meta_leader": cluster.meta.name_of(cluster.meta.leader) if cluster is not None else "",
         "others": _others(state),
@@ -51,3 +52,9 @@ def _others(state: IServerState) -> dict[str, bool]:
         servers = meta.catalog.servers.items()
         return others | {each.name: meta.is_in_reach(k) for k, each in servers if k != meta.server}
     return others | dict.fromkeys(members.unreached(), False)
+
+
+def _sync_seconds(service: JetStream) -> float:
+    """The time of the latest syncs, or the mean on an idle server."""
+    log = service.cluster.meta.log if service.cluster is not None else None
+    return service.disk.pace or (log.sync_seconds / log.syncs if log and log.syncs else 0.0)
