@@ -29,7 +29,7 @@ def test_short_table_has_medians_ratios_and_targets(results: Results) -> None:
         "6.00 M/s",
         "200 k/s",
         "2.00 M/s",
-        "**3.00×** (3.00×–3.00×)",
+        "**3.00×**",
         "≥ 2.5× ✓, python ≥ 100 k/s ✓",
     ]
     assert "≤ 0.25× ✗" in lines[3]

@@ -13,7 +13,7 @@ def test_each_request_declares_its_options() -> None:
     server = FakeServer()
     server.options = Options(mqtt=MqttOptions(port=1883))
     pages = page_requests(server)
-    assert pages.keys() == ANSWERS.keys()
+    assert pages.keys() == {*ANSWERS, "DASHBOARD"}
     kinds = {kind for page in pages.values() for kind in page.fields.values()}
     assert kinds == {"int", "uint64", "bool", "string", "time.Duration"}
     assert pages["CONNZ"].struct == "ConnzEventOptions"

@@ -33,6 +33,9 @@ class FakePage:
         """``{"limit": 99}`` is for another server."""
         return options.get("limit") == 99
 
+    def stop(self) -> None:
+        """It keeps nothing."""
+
 
 class Case:
     """A server with requests, and a requester."""
