@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -13,8 +13,9 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.interfaces import IServerAccess
+    from pubsub.store_interfaces import StoreProblem
 
-__all__ = ["IServerPart", "IServerPartPlugin", "Reload"]
+__all__ = ["IReportingPart", "IServerPart", "IServerPartPlugin", "Reload"]
 
 
 @dataclass(eq=False)
@@ -87,6 +88,16 @@ class IServerPart(Interface):
     def close() -> Deferred[Any] | None:
         """Release everything; the Deferred fires when nothing is left open. The clients are
         disconnected already."""
+
+
+class IReportingPart(Interface):
+    """A part whose work goes on after its start, and can fail. This is optional."""
+
+    is_busy = Attribute("bool: its problems may end soon, so ``serve()`` waits")
+
+    def problems() -> Sequence[StoreProblem]:
+        """What it has not achieved. ``/healthz`` fails meanwhile, unless a request leaves out the
+        streams."""
 
 
 class IServerPartPlugin(Interface):

@@ -30,9 +30,10 @@ from pubsub.config.reload import diff, log_texts
 from pubsub.deprecation import deprecated
 from pubsub.errors import PubSubError
 from pubsub.monitor.usage import UsageMeter
-from pubsub.part_interfaces import IServerPart, Reload
+from pubsub.part_interfaces import IReportingPart, IServerPart, Reload
 from pubsub.parts.authentication import Authentication
 from pubsub.parts.clients import Clients, make_context
+from pubsub.parts.configured_plugin import ConfiguredPlugin
 from pubsub.parts.files import ServerFiles
 from pubsub.parts.hooks import ServerHooks
 from pubsub.parts.jetstream import NoStreams, Streams
@@ -219,11 +220,15 @@ class PubSubServer:
             self._clients,
             links,
             *([self.mqtt.farewell] if self.mqtt is not None else ()),
+            ConfiguredPlugin("streams", self._declares_streams, options, security.access),
             *make_parts(options.parts, security.access),
             ServerFiles(options, self.listener_urls, None if worker is None else worker.pid),
             *([notifier] if notifier is not None else ()),
             *([worker.create_end()] if worker is not None else ()),
         ]
+
+    def _declares_streams(self, options: Options) -> bool:
+        return self._is_first and bool(options.streams or options.buckets)
 
     def _make_mqtt(self, hooks: ServerHooks) -> Mqtt | None:
         if not self.options.mqtt.port:
@@ -277,7 +282,12 @@ class PubSubServer:
 
     def jetstream_problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
-        return self._streams.problems(assigned)
+        of_parts = (problem for part in self.reporting_parts() for problem in part.problems())
+        return [*self._streams.problems(assigned), *of_parts]
+
+    def reporting_parts(self) -> list[IReportingPart]:
+        """Return the parts whose work goes on after their start."""
+        return [IReportingPart(part) for part in self._parts if IReportingPart.providedBy(part)]
 
     @property
     def port(self) -> int:

@@ -58,7 +58,7 @@ LAYERS = (
     ("process",),
     ("system", "monitor"),
     ("parts",),
-    ("telemetry",),
+    ("telemetry", "declared"),
     ("server",),
     ("configured",),
     ("workers", "embedding"),

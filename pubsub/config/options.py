@@ -29,6 +29,7 @@ from pubsub.config.blocks.leafnodes.options import (
 )
 from pubsub.config.blocks.mqtt.options import MqttOptions
 from pubsub.config.blocks.operator.options import ResolverOptions
+from pubsub.config.blocks.streams.options import Declaration
 from pubsub.config.blocks.tls.options import (
     CertificatePair,
     OcspCacheOptions,
@@ -246,6 +247,9 @@ class Options:
     http_login_origins: tuple[str, ...] = ()
     #: JetStream domains by account
     default_js_domain: Mapping[str, str] = field(default_factory=dict)
+    #: those of all accounts
+    streams: tuple[Declaration, ...] = ()
+    buckets: tuple[Declaration, ...] = ()
 
     @property
     def mqtt_replicas(self) -> int:

@@ -20,6 +20,7 @@ from pubsub.config.blocks.jetstream import rows as jetstream_rows
 from pubsub.config.blocks.leafnodes import rows as leafnodes_rows
 from pubsub.config.blocks.mqtt import rows as mqtt_rows
 from pubsub.config.blocks.operator import rows as operator_rows
+from pubsub.config.blocks.streams import rows as streams_rows
 from pubsub.config.blocks.tls import rows as tls_rows
 from pubsub.config.blocks.websocket import rows as websocket_rows
 from pubsub.config.options import AuthorizationOptions, JetStreamOptions, Options, TlsOptions
@@ -42,6 +43,7 @@ TABLE: tuple[Option, ...] = (
     *gateway_rows.ROWS,
     *leafnodes_rows.ROWS,
     *jetstream_rows.ROWS,
+    *streams_rows.ROWS,
     *websocket_rows.ROWS,
     *mqtt_rows.ROWS,
 )

@@ -26,6 +26,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.error import ReactorNotRunning
+from twisted.internet.task import deferLater
 from twisted.logger import ILogObserver, Logger, globalLogPublisher
 
 from pubsub.auth.coroutines import CoroutineRunner
@@ -50,6 +51,8 @@ NOT_RUNNING = "the server is not running"
 #: Seconds for the other threads of a closed server. They end at once, unless they wait for a
 #: database or an archive that does not answer.
 _PATIENCE = 10.0
+#: Seconds for the work of parts, for the routes to servers that run, and between two looks.
+_PARTS, _ROUTES, _GLANCE = 30.0, 1.0, 0.005
 
 
 class ServeArguments(NamedTuple):
@@ -155,10 +158,25 @@ class ServerRun:
                 on_stopped=self._stop_reactor,
             )
             await self._server.open()
+            await self._wait_for_parts(self._server)
             self.ready.set_result(self._server.listener_urls())
         except Exception as error:  # noqa: BLE001  the application gets it
             self._error = error
             self._stop_reactor()
+
+    async def _wait_for_parts(self, server: PubSubServer) -> None:
+        """Wait for the streams of the configuration, unless the application has yet to start other
+        servers of the cluster."""
+        parts, began = server.reporting_parts(), self._reactor.seconds()
+        while any(part.is_busy for part in parts):
+            waited = self._reactor.seconds() - began
+            if waited > _PARTS or (waited > _ROUTES and server.cluster.members.unreached()):
+                break
+            await deferLater(self._reactor, _GLANCE)
+        problems = [problem for part in parts for problem in part.problems()]
+        if problems and not server.options.has_links:
+            await server.close()
+            raise PubSubError("; ".join(f"{each.stream}: {each.text}" for each in problems))
 
     def _read_options(self) -> Options:
         loaded = load_options(self._arguments.path, self._arguments.keywords)

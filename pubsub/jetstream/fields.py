@@ -31,6 +31,7 @@ from pubsub.gojson import fold
 from pubsub.wire.long_json import SHORT_TEXT, JsonArray
 
 __all__ = [
+    "DURATION",
     "InvalidField",
     "JsonFields",
     "WrongKind",
@@ -50,11 +51,13 @@ __all__ = [
     "subjects",
     "text",
     "texts",
+    "value_kinds",
 ]
 
 _Record = TypeVar("_Record", bound="JsonFields")
 _Item = TypeVar("_Item")
 
+DURATION = "duration"
 #: Go's zero time
 NO_TIME = "0001-01-01T00:00:00Z"
 _SECOND = 1_000_000_000
@@ -135,6 +138,8 @@ class _Wire(NamedTuple):
     always: bool
     #: the value that counts as empty besides ``0``, ``""`` and the like
     empty: Sequence[Any] = ()
+    #: see :func:`value_kinds`
+    kind: Any = None
 
 
 def _same(value: Any) -> Any:
@@ -216,8 +221,9 @@ def _made(
     default: Any,
     write: Callable[[Any], Any] = _same,
     always: bool = False,
+    kind: Any = None,
 ) -> Any:
-    return field(default=default, metadata={"json": _Wire(name, read, write, always)})
+    return field(default=default, metadata={"json": _Wire(name, read, write, always, (), kind)})
 
 
 def text(name: str, default: str = "", *, always: bool = False) -> Any:
@@ -240,7 +246,7 @@ def integer(name: str, default: int = 0, *, always: bool = False, kind: str = "i
 
 def duration(name: str, default: int = 0, *, always: bool = False) -> Any:
     """A duration in nanoseconds."""
-    return _made(name, _reads_integer("time.Duration"), default, always=always)
+    return _made(name, _reads_integer("time.Duration"), default, always=always, kind=DURATION)
 
 
 def choice(
@@ -341,7 +347,7 @@ def moment(name: str, *, zero_is_set: bool = False) -> Any:
 
 def optional(name: str, kind: type[JsonFields]) -> Any:
     """An object, or ``None`` if the field is missing."""
-    return _made(name, kind.from_json, None, lambda value: value.to_json())
+    return _made(name, kind.from_json, None, lambda value: value.to_json(), kind=kind)
 
 
 def durations(name: str) -> Any:
@@ -355,7 +361,7 @@ def durations(name: str) -> Any:
             raise InvalidField(f"{name}: more than {_MOST_OBJECTS} durations")
         return tuple(_read_items(lambda item: 0 if item is None else one(item), enumerate(value)))
 
-    return _made(name, read, (), list)
+    return _made(name, read, (), list, kind=DURATION)
 
 
 def sequence(name: str, kind: type[JsonFields]) -> Any:
@@ -368,7 +374,7 @@ def sequence(name: str, kind: type[JsonFields]) -> Any:
             raise InvalidField(f"{name}: more than {_MOST_OBJECTS} objects")
         return tuple(_read_items(kind.from_json, enumerate(value)))
 
-    return _made(name, read, (), lambda items: [item.to_json() for item in items])
+    return _made(name, read, (), lambda items: [item.to_json() for item in items], kind=kind)
 
 
 def always_there(name: str, kind: type[JsonFields]) -> Any:
@@ -376,7 +382,9 @@ def always_there(name: str, kind: type[JsonFields]) -> Any:
     return field(
         # such objects are frozen, so one serves as the default of all
         default_factory=lru_cache(kind),
-        metadata={"json": _Wire(name, kind.from_json, lambda value: value.to_json(), True)},
+        metadata={
+            "json": _Wire(name, kind.from_json, lambda value: value.to_json(), True, (), kind)
+        },
     )
 
 
@@ -473,6 +481,12 @@ def _layout(kind: type) -> _Layout:
     return _LAYOUTS[kind]
 
 
+def value_kinds(record: type[JsonFields]) -> dict[str, Any]:
+    """By the name of each field: :data:`DURATION`, the class of its objects, or ``None``. For a
+    list, that is the kind of its items."""
+    return {name: wire.kind for name, (_, wire) in _layout(record).wires.items()}
+
+
 class JsonFields:
     """Base class for dataclasses with defaults that are stored and sent as JSON objects.
 
@@ -538,7 +552,9 @@ class JsonFields:
         shown, values, layout = {}, self.__dict__, _layout(type(self))
         # most fields are empty
         wanted = map(layout.always.get, layout.attributes, map(values.get, layout.attributes))
-        for attribute, (name, _, write, always, empty) in compress(layout.wires.values(), wanted):
+        for attribute, (name, _, write, always, empty, _) in compress(
+            layout.wires.values(), wanted
+        ):
             value = values[attribute]
             if always or value not in empty:
                 shown[name] = value if write is _same else write(value)

@@ -44,6 +44,8 @@ def test_top_level_keys_are_those_of_nats_server_and_our_own() -> None:
         "http_login",
         "http_login_origins",
         "http_users",
+        "streams",
+        "buckets",
         "log_stalls",
         "max_metric_series",
         "parts",

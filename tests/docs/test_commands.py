@@ -14,14 +14,12 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
 from pathlib import Path
 from textwrap import indent
 
 import pytest
 
 from pubsub.consensus import library
-from pubsub.embed import serve
 from tests.admin.stores import damage, fill
 from tests.admin.test_imports import write_stream
 from tests.docs import test_long_commands, test_special_commands
@@ -347,10 +345,25 @@ def from_nats_server(blocks: list[str], start: Start) -> None:
         terminal.run("ls var/lib/pubsub/pubsub/streams/A/ORDERS.*; rm -r var/lib/nats/jetstream")
         terminal.run(give)
         terminal.run("ls var/lib/nats/jetstream/A/streams/ORDERS/msgs/1.blk")
-    with start() as terminal, ExitStack() as stack:
-        ports = [stack.enter_context(serve(jetstream=True)).port for _ in range(2)]
-        terminal.run(move.replace("4222", str(ports[0])).replace("4223", str(ports[1])))
-        terminal.see("the same on both sides: 0.")
+        terminal.write("old.conf", 'jetstream { store_dir: "./old" }, streams { S {} }')
+        terminal.type("pubsub-server -c old.conf &")
+        terminal.see("S is created")
+        terminal.type("pubsub-server -js -sd ./new -p 4223 2> new.log &")
+        terminal.run(f"until grep -q '{READY}' new.log; do sleep 0.1; done")
+        terminal.run(move)
+        terminal.see("the same on both sides: 1.")
+
+
+@session("docs/howto/declare-streams.rst")
+def declare_streams(blocks: list[str], start: Start) -> None:
+    check, run, show = blocks[0].splitlines()
+    page = (ROOT / "docs/howto/declare-streams.rst").read_text(encoding="utf-8")
+    with start() as terminal:
+        terminal.write("server.conf", page.partition(":class: config")[2].partition(".. code")[0])
+        terminal.run(check)
+        terminal.type(run)
+        terminal.see("ORDERS > billing is created")
+        terminal.run(show)
 
 
 @session("docs/howto/trace-messages.rst")

@@ -65,3 +65,4 @@ s3 = LazySegmentArchivePlugin("s3", "pubsub.jetstream.store.s3_archive:S3Archive
 key_file = LazyEncryptionKeyPlugin("file", "pubsub.jetstream.store.key_file:KeyFilePlugin")
 
 opentelemetry = LazyServerPartPlugin("opentelemetry", "pubsub.telemetry.part:OpenTelemetryPlugin")
+streams = LazyServerPartPlugin("streams", "pubsub.declared.part:DeclaredStreamsPlugin")

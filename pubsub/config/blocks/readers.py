@@ -18,6 +18,7 @@ from pubsub.config.blocks.jetstream import read as jetstream_read
 from pubsub.config.blocks.leafnodes import read as leafnodes_read
 from pubsub.config.blocks.mqtt import read as mqtt_read
 from pubsub.config.blocks.operator import read as operator_read
+from pubsub.config.blocks.streams import read as streams_read
 from pubsub.config.blocks.tls import ocsp
 from pubsub.config.blocks.tls import read as tls_read
 from pubsub.config.blocks.websocket import read as websocket_read
@@ -197,4 +198,5 @@ _SPECIAL: dict[str, Read] = {
     **ocsp.READERS,
     **websocket_read.READERS,
     **mqtt_read.READERS,
+    **streams_read.READERS,
 }

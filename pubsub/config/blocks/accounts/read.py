@@ -19,6 +19,7 @@ from pubsub.config.blocks.authorization.users import (
     read_users,
 )
 from pubsub.config.blocks.jetstream.read import read_account_limits
+from pubsub.config.blocks.streams.read import add_declarations
 from pubsub.config.reading import Problems, Read, Settings, entries, map_of
 from pubsub.config.row import Option
 from pubsub.config.tokens import Token
@@ -48,7 +49,7 @@ def _accounts(row: Option, token: Token, settings: Settings, warn: Warn) -> None
             # an entry that only defines a variable is not an account
             if not element.used_variable:
                 with problems.caught():
-                    account, its_users = _account(name, element, warn)
+                    account, its_users = _account(name, element, settings, warn)
                     accounts.append(account)
                     users += its_users
     problems.raise_all()
@@ -73,7 +74,7 @@ def _check_name(name: str, token: Token) -> None:
 
 
 def _account(
-    name: str, token: Token, warn: Warn
+    name: str, token: Token, settings: Settings, warn: Warn
 ) -> tuple[AccountOptions, list[tuple[UserOptions, Token]]]:
     map_of(token, "Expected map entries for accounts")
     _check_name(name, token)
@@ -81,7 +82,10 @@ def _account(
     fields: dict[str, Any] = {}
     for row, _, element in entries("accounts.*", token, problems):
         with problems.caught():
-            fields[row.name] = _field(row, element, name, warn)
+            if row.name in ("streams", "buckets"):
+                add_declarations(row, element, settings, name)
+            else:
+                fields[row.name] = _field(row, element, name, warn)
     problems.raise_all()
     users = fields.pop("users", [])
     fields["trace"] = fields.pop("msg_trace", None)

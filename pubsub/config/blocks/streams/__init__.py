@@ -1,0 +1,1 @@
+"""The blocks ``streams`` and ``buckets``."""

@@ -1,0 +1,1 @@
+"""The streams and buckets of the configuration: a plugin that creates and updates them."""

@@ -1,0 +1,182 @@
+"""Turns the entries of a configuration into those of JetStream's API, and checks them."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from pubsub.config.durations import parse_duration
+from pubsub.config.reading import Problems, map_of
+from pubsub.config.tokens import Token, plain
+from pubsub.config.values import invalid
+from pubsub.jetstream.consumers.config import ConsumerConfig
+from pubsub.jetstream.consumers.rules import check_consumer
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.fields import DURATION, InvalidField, JsonFields, value_kinds
+from pubsub.jetstream.limits import ServerLimits
+from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.jetstream.streams.rules import check_stream
+from pubsub.router.subjects import overlaps
+from pubsub.steps import complete
+from pubsub.values.identity import GLOBAL_ACCOUNT
+from pubsub.values.jetstream import NO_LIMITS
+
+if TYPE_CHECKING:
+    from pubsub.config.blocks.streams.options import Declaration
+    from pubsub.config.options import Options
+
+__all__ = ["ApiFields", "DeclaredStream", "read_declared"]
+
+ApiFields: TypeAlias = dict[str, Any]
+
+#: the names that clients have for the fields of a bucket
+_BUCKET_NAMES = {
+    "history": "max_msgs_per_subject",
+    "ttl": "max_age",
+    "max_value_size": "max_msg_size",
+}
+_BUCKET = {"discard": "new", "allow_rollup_hdrs": True, "deny_delete": True, "allow_direct": True}
+_LONGEST_HISTORY = 64
+#: Fields that follow from the entry, or that only the server or an operator should set.
+_RESERVED = frozenset(["name", "durable_name", "direct", "sourcing", "sealed"])
+
+
+class DeclaredStream(NamedTuple):
+    """A stream or a bucket, with only the fields that its entry decides."""
+
+    account: str
+    config: ApiFields
+    consumers: Mapping[str, ApiFields]
+
+
+@contextmanager
+def _at(token: Token, name: str) -> Iterator[None]:
+    try:
+        yield
+    except (InvalidField, ApiError) as error:
+        text = error.to_json()["description"] if isinstance(error, ApiError) else error
+        raise invalid(f"{name}: {text}", token) from None
+
+
+def _nanoseconds(token: Token, name: str) -> int:
+    if token.value == 0 and token.value is not False:
+        return 0
+    if not isinstance(token.value, str):
+        # without quotes, 5m is five million
+        raise invalid(f'{name} must be a duration such as 30s, "5m" or 7d', token)
+    days = re.fullmatch(r"([0-9]{1,5})d(.*)", token.value)
+    try:
+        seconds = parse_duration(f"{24 * int(days[1])}h{days[2]}" if days else token.value)
+    except ValueError as error:
+        raise invalid(f"{name}: {error}", token) from None
+    return round(seconds * 1_000_000) * 1000
+
+
+def _value(token: Token, name: str, kind: Any) -> object:
+    if isinstance(token.value, list):
+        return [_value(each, name, kind) for each in token.value]
+    if kind == DURATION:
+        return _nanoseconds(token, name)
+    if kind is not None:
+        return _fields(map_of(token, f"{name} must be a block, {{ … }}"), kind)
+    return token.value.isoformat() if isinstance(token.value, datetime) else plain(token)
+
+
+def _fields(
+    entries: Mapping[str, Token], record: type[JsonFields], aliases: Mapping[str, str] = {}
+) -> ApiFields:
+    kinds, found, problems = value_kinds(record), {}, Problems()
+    for key, token in entries.items():
+        name = aliases.get(key.lower(), key.lower())
+        with problems.caught():
+            if name in kinds:
+                found[name] = _value(token, key, kinds[name])
+                with _at(token, key):
+                    record.from_json({name: found[name]})
+            elif not token.used_variable:
+                near = difflib.get_close_matches(name, [*kinds, *aliases], n=1)
+                hint = f"; did you mean {near[0]}?" if near else ""
+                raise invalid(f'unknown field "{key}"{hint}', token)
+    problems.raise_all()
+    return found
+
+
+def _entries(token: Token, name: str, *refused: str) -> dict[str, Token]:
+    entries = {k.lower(): v for k, v in map_of(token, f"{name} must be a block, {{ … }}").items()}
+    for key in entries.keys() & {*_RESERVED, *refused}:
+        raise invalid(f"{name}: {key} cannot be set here", entries[key])
+    return entries
+
+
+def _stream(entry: Declaration, is_bucket: bool) -> DeclaredStream:
+    name, token = entry.name, entry.token
+    entries = _entries(token, name, *("subjects", "mirror", "sources", "consumers") * is_bucket)
+    entries.pop("account", None)
+    listed = map_of(
+        entries.pop("consumers", Token({})), "consumers must be a block, { NAME { … } }"
+    )
+    config = {"name": name, **_fields(entries, StreamConfig, _BUCKET_NAMES if is_bucket else {})}
+    if is_bucket:
+        history = config.setdefault("max_msgs_per_subject", 1)
+        if not re.fullmatch(r"[\w-]+", name, re.ASCII) or not 1 <= history <= _LONGEST_HISTORY:
+            text = f"a name of letters, digits, _ and -, and a history of 1 to {_LONGEST_HISTORY}"
+            raise invalid(f"{name}: a bucket needs {text}", token)
+        config = _BUCKET | config | {"name": f"KV_{name}", "subjects": [f"$KV.{name}.>"]}
+    with _at(token, name):
+        whole = complete(check_stream(StreamConfig.from_json(config), NO_LIMITS, ServerLimits()))
+    consumers = {}
+    for durable, each in listed.items():
+        if not each.used_variable:
+            fields = _fields(_entries(each, durable), ConsumerConfig)
+            consumers[durable] = {"durable_name": durable, "ack_policy": "explicit", **fields}
+            with _at(each, durable):
+                given = ConsumerConfig.from_json(consumers[durable])
+                complete(check_consumer(given, whole, NO_LIMITS, ServerLimits()))
+    return DeclaredStream(entry.account or GLOBAL_ACCOUNT, config, consumers)
+
+
+def _account_fault(account: str, options: Options) -> str:
+    if not (options.jetstream.enabled or options.has_links):
+        return "the server has no JetStream"
+    if options.operator or options.trusted_keys:
+        return "" if account else "with an operator, an entry needs the public key of its account"
+    configured = {each.name: each for each in options.accounts}
+    if not account:
+        has_others = configured.keys() - {options.system_account, "$SYS"}
+        return "the global account has no JetStream beside others" if has_others else ""
+    if account not in configured:
+        return f"there is no account {account}"
+    return "" if configured[account].jetstream else f"the account {account} has no JetStream"
+
+
+def _clash(stream: DeclaredStream, other: DeclaredStream) -> str:
+    if stream.account != other.account:
+        return ""
+    if stream.config["name"] == other.config["name"]:
+        return "the account has two entries for this stream"
+    ours, theirs = (each.config.get("subjects", ()) for each in (stream, other))
+    is_shared = any(overlaps(a.encode(), b.encode()) for a in ours for b in theirs)
+    return f"its subjects overlap with those of {other.config['name']}" if is_shared else ""
+
+
+def read_declared(options: Options) -> list[DeclaredStream]:
+    """Return the streams and the buckets.
+
+    :raises pubsub.errors.ConfigError: with the position of each mistake.
+    """
+    found: list[DeclaredStream] = []
+    problems = Problems()
+    for is_bucket, entries in ((False, options.streams), (True, options.buckets)):
+        for entry in entries:
+            with problems.caught():
+                stream = _stream(entry, is_bucket)
+                clashes = (_clash(stream, other) for other in found)
+                if text := _account_fault(entry.account, options) or max(clashes, default=""):
+                    raise invalid(f"{entry.name}: {text}", entry.token)
+                found.append(stream)
+    problems.raise_all()
+    return found

@@ -1,0 +1,249 @@
+"""The server part that creates and updates the streams of the configuration.
+
+It is a client of JetStream's API, so any server of a cluster can run it. It works after a start and
+after a reload, and then rests. It sends no request that deletes.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import CancelledError, Deferred, ensureDeferred
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from pubsub.declared.changes import (
+    applied_entries,
+    consumer_loss,
+    entry_digest,
+    stream_loss,
+    with_entry,
+)
+from pubsub.declared.entries import ApiFields, DeclaredStream, read_declared
+from pubsub.errors import ConfigError, PubSubError, RequestTimeout
+from pubsub.jetstream import errors
+from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
+from pubsub.parts.part import ServerPart
+from pubsub.store_interfaces import StoreProblem
+
+if TYPE_CHECKING:
+    from pubsub.config.options import Options
+    from pubsub.interfaces import IInternalClient, IServerAccess
+    from pubsub.part_interfaces import Reload
+
+__all__ = ["DeclaredStreams", "DeclaredStreamsPlugin"]
+
+#: Seconds for an answer; and the shortest and the longest pause between two attempts.
+_PATIENCE, _FIRST_PAUSE, _LONGEST_PAUSE = 5.0, 0.1, 5.0
+_ABSENT = {errors.STREAM_NOT_FOUND.number, errors.CONSUMER_NOT_FOUND.number}
+#: The cluster has no leader yet, or another server was quicker.
+_PASSING = {
+    0,
+    errors.CLUSTER_NOT_AVAIL.number,
+    errors.STREAM_NAME_EXIST.number,
+    errors.CONSUMER_ALREADY_EXISTS.number,
+}
+
+
+class _Refused(Exception):
+    """A request has failed. The code is 0 if it has no answer."""
+
+    def __init__(self, text: str, code: int = 0) -> None:
+        super().__init__(text)
+        self.code = code
+
+
+@implementer(IReportingPart)
+class DeclaredStreams(ServerPart):
+    """The streams of one server's configuration."""
+
+    name = "declared streams"
+    _log = Logger()
+
+    def __init__(self, options: Options, server: IServerAccess) -> None:
+        self._server = server
+        self._is_shared = options.has_links
+        self._streams = read_declared(options)
+        #: the streams before the last reload; ``None`` without one
+        self._former: list[DeclaredStream] | None = None
+        #: by account and name, why a stream is not done yet
+        self._open: dict[tuple[str, str], _Refused] = {}
+        #: further attempts repeat no warning
+        self._warned: set[tuple[str, str]] = set()
+        self._clients: dict[str, IInternalClient] = {}
+        self._work: Deferred[None] | None = None
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether more time may be enough to create what is missing."""
+        coming = {*_PASSING, errors.CLUSTER_NO_PEERS.number}
+        return any(each.code in coming for each in self._open.values())
+
+    def problems(self) -> list[StoreProblem]:
+        """The entries that are not done."""
+        return [
+            StoreProblem(f"it is not as configured yet: {reason}", *key)
+            for key, reason in self._open.items()
+        ]
+
+    def start(self) -> None:
+        """Begin the work. The start must not wait for it, since a cluster may have to form."""
+        self._warned.clear()
+        first = _Refused("the server is checking it")
+        self._open = {(each.account, each.config["name"]): first for each in self._streams}
+        self._work = ensureDeferred(self._run())
+        self._work.addErrback(self._failed)
+
+    def prepare(self, options: Options) -> list[DeclaredStream]:
+        """Check the entries."""
+        return read_declared(options)
+
+    def apply(self, reload: Reload, prepared: list[DeclaredStream]) -> None:
+        """Begin again, when JetStream has the new accounts."""
+        self.stop()
+        self._former, self._streams = self._streams, prepared
+        reload.afterwards.append(self.start)
+
+    def stop(self) -> None:
+        """End the work."""
+        if self._work is not None:
+            self._work.cancel()
+        while self._clients:
+            self._clients.popitem()[1].close()
+
+    def _failed(self, failure: Any) -> None:
+        if not failure.check(CancelledError):
+            self._log.failure("The streams of the configuration are not applied", failure)
+            self._open = dict.fromkeys(self._open, _Refused("an internal error", -1))
+
+    async def _run(self) -> None:
+        pause = 0.0
+        while self._open:
+            await deferLater(self._server.clock, pause)
+            pause = min(2 * pause or _FIRST_PAUSE, _LONGEST_PAUSE)
+            for stream in self._streams:
+                if (key := (stream.account, stream.config["name"])) not in self._open:
+                    continue
+                try:
+                    await self._settle_stream(stream)
+                except _Refused as error:
+                    if error.code not in _PASSING:
+                        self._warn(" > ".join(key), f"cannot be created: {error}")
+                    self._open[key] = error
+                else:
+                    del self._open[key]
+
+    async def _request(self, account: str, verb: str, body: ApiFields | None = None) -> ApiFields:
+        accounts = self._server.accounts
+        if accounts.find(account) is None and accounts.missing is not None:
+            # With an operator, no client may have made the server fetch its JWT.
+            with suppress(PubSubError):
+                if (fetched := accounts.missing(account)) is not None:
+                    await fetched
+        if accounts.find(account) is None:
+            raise _Refused("its account is unknown", -1)
+        if account not in self._clients:
+            self._clients[account] = self._server.internal_client(account)
+        data = json.dumps(body).encode() if body else b""
+        try:
+            reply = await self._clients[account].request(
+                f"$JS.API.{verb}".encode(), data, _PATIENCE
+            )
+            answer: ApiFields = json.loads(reply.payload)
+        except (RequestTimeout, ValueError):
+            raise _Refused("JetStream does not answer") from None
+        if error := answer.get("error"):
+            raise _Refused(error.get("description", ""), error.get("err_code", -1))
+        return answer
+
+    async def _info(self, account: str, verb: str) -> ApiFields | None:
+        try:
+            return await self._request(account, verb)
+        except _Refused as error:
+            if error.code not in _ABSENT:
+                raise
+        return None
+
+    async def _settle_stream(self, stream: DeclaredStream) -> None:
+        account, name = stream.account, stream.config["name"]
+        former = [s for s in self._former or () if (s.account, s.config["name"]) == (account, name)]
+        before = [entry for s in former for entry in (s.config, *s.consumers.values())]
+        info = await self._info(account, f"STREAM.INFO.{name}")
+        verb = f"STREAM.{'UPDATE' if info else 'CREATE'}.{name}"
+        label, loss = f"{account} > {name}", partial(stream_loss, info or {})
+        if config := self._changed(label, info, stream.config, before, loss):
+            info = await self._send(label, account, verb, config, info) or info
+        assert info is not None, "a creation that fails raises its error"
+        for durable, entry in stream.consumers.items():
+            found = await self._info(account, f"CONSUMER.INFO.{name}.{durable}")
+            loss = partial(consumer_loss, info["config"], found or {})
+            if config := self._changed(f"{label} > {durable}", found, entry, before, loss):
+                action = "update" if found else "create"
+                body = {"stream_name": name, "config": config, "action": action}
+                verb = f"CONSUMER.CREATE.{name}.{durable}"
+                await self._send(f"{label} > {durable}", account, verb, body, found)
+
+    def _changed(
+        self,
+        label: str,
+        info: ApiFields | None,
+        entry: ApiFields,
+        before: list[ApiFields],
+        loss: Callable[[ApiFields], str],
+    ) -> ApiFields | None:
+        """Return the configuration to send, if any.
+
+        :param before: the entries of its stream before the last reload.
+        """
+        if info is None:
+            return with_entry({}, entry)
+        applied, digest = applied_entries(info["config"]), entry_digest(entry)
+        is_edited = self._former is not None and entry not in before
+        if digest in applied[-1:]:
+            return None
+        if digest in applied and self._is_shared and not is_edited:
+            self._warn(label, "keeps a later entry than that of this server")
+            return None
+        config = with_entry(info["config"], entry)
+        if name := loss(config):
+            self._warn(label, f"is not changed, since its new {name} may remove messages")
+            return None
+        return config
+
+    async def _send(
+        self, label: str, account: str, verb: str, body: ApiFields, info: ApiFields | None
+    ) -> ApiFields | None:
+        """Create something, or update it if it has an info. An impossible update is only logged."""
+        try:
+            answer = await self._request(account, verb, body)
+        except _Refused as error:
+            if info is None or error.code in _PASSING:
+                raise
+            self._warn(label, f"is not changed: {error}")
+            return None
+        done = "updated" if info else "created"
+        self._log.info("Configuration: {label} is {done}", label=label, done=done)
+        return answer
+
+    def _warn(self, label: str, text: str) -> None:
+        if (label, text) not in self._warned:
+            self._warned.add((label, text))
+            self._log.warn("Configuration: {label} {text}", label=label, text=text)
+
+
+@implementer(IServerPartPlugin)
+class DeclaredStreamsPlugin:
+    """Creates the part for the blocks ``streams`` and ``buckets``."""
+
+    name = "streams"
+
+    def create(self, options: Mapping[str, Any], server: IServerAccess) -> DeclaredStreams:
+        """Create the part; ``configuration`` has all options of the server."""
+        if "configuration" not in options:
+            raise ConfigError("write the blocks streams and buckets in place of this entry")
+        return DeclaredStreams(options["configuration"], server)

@@ -1,0 +1,209 @@
+"""Streams, consumers and buckets in the configuration."""
+
+from __future__ import annotations
+
+import json
+import time
+from contextlib import ExitStack, closing, contextmanager
+from urllib.error import HTTPError
+from urllib.request import urlopen
+
+import pytest
+from zope.interface.verify import verifyObject
+
+from pubsub.config.build import configure
+from pubsub.declared.entries import read_declared
+from pubsub.declared.part import DeclaredStreams, DeclaredStreamsPlugin
+from pubsub.embed import serve
+from pubsub.errors import ConfigError, PubSubError
+from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
+from pubsub.server import PubSubServer
+from pubsub.testing.child import ChildServer
+from tests.auth.jwt.world import UNLIMITED, World
+from tests.consensus.kit import needs_engine
+from tests.monitor.dashboard.page import Application
+from tests.patience import wait_for
+from tests.ports import free_port
+
+SECOND = 10**9
+ORDERS = 'streams { S { subjects: ["S.>"], %s, consumers { c { %s } } } }\n'
+
+
+def declared(text):
+    return read_declared(configure(path="f", text=f"jetstream: enabled\n{text}").options)
+
+
+def test_fields_have_the_units_of_the_configuration():
+    stream, bucket = declared("""
+        accounts { A { jetstream: enabled, buckets { b { history: 5, ttl: 1d12h } } } }
+        streams { S { account: A, Max_Bytes: 1KB, consumer_limits { inactive_threshold: "5m" }
+          sources: [{ name: O, opt_start_time: 2026-01-02T03:04:05Z }]
+          consumers { c { backoff: [1s, "250ms"] } } } }
+    """)
+    assert (stream.account, stream.config["max_bytes"]) == ("A", 1024)
+    assert stream.config["consumer_limits"] == {"inactive_threshold": 300 * SECOND}
+    assert stream.consumers["c"]["backoff"] == [SECOND, SECOND // 4]
+    assert (bucket.config["name"], bucket.config["max_age"]) == ("KV_b", 36 * 3600 * SECOND)
+    verifyObject(IServerPartPlugin, DeclaredStreamsPlugin())
+    verifyObject(IReportingPart, DeclaredStreams(configure().options, None))
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("streams: 5", "f:2:1: streams must be a block"),
+        ("streams { S { max_ag: 1h } }", 'f:2:15: unknown field "max_ag"; did you mean max_age?'),
+        ("streams { S { max_age: 5m } }", "f:2:15: max_age must be a duration"),
+        ("streams { S { max_age: 5x } }", "f:2:15: max_age: time: unknown unit"),
+        ("streams { S { storage: tape } }", "f:2:15: storage: "),
+        ("streams { S { placement { tag: x } } }", 'f:2:27: unknown field "tag"'),
+        ("streams { S { sealed: true } }", "f:2:15: S: sealed cannot be set"),
+        ("streams { S { num_replicas: 9 } }", "f:2:11: S: maximum replicas"),
+        ('streams { "a.b" {} }', "f:2:11: a.b: stream name"),
+        ('streams { S { consumers { "a b" {} } } }', "f:2:27: a b: "),
+        ("streams { S { consumers { c { idle_heartbeat: 1s } } } }", "f:2:27: c: "),
+        ('streams { S { subjects: ["a.*"] }, T { subjects: [a.b] } }', "overlap with those of S"),
+        ("streams { KV_b {} }, buckets { b {} }", "two entries"),
+        ("buckets { b { history: 65 } }", "f:2:11: b: a bucket needs"),
+        ("streams { S { account: B } }", "there is no account B"),
+        ("accounts { A { streams { S {} } } }", "f:2:26: S: the account A has no JetStream"),
+        ("accounts { A {} }, streams { S {} }", "the global account has no JetStream"),
+        ("accounts { A { streams { S { account: B } } } }", "f:2:30: account must be"),
+        ("jetstream: disabled, streams { S {} }", "the server has no JetStream"),
+    ],
+)
+def test_a_mistake_has_its_position(text, error):
+    with pytest.raises(ConfigError) as raised:
+        declared(text)
+    assert error in str(raised.value)
+
+
+def health(server, query=""):
+    try:
+        with urlopen(f"{server.http_url}/healthz{query}"):
+            return ""
+    except HTTPError as error:
+        with error:
+            return json.load(error)["error"]
+
+
+@contextmanager
+def running(directory, text):
+    """Yield a function that reloads a server with other entries, and a client."""
+    path = directory / "server.conf"
+    path.write_text(text)
+    store = {"store_dir": directory}
+    with serve(path, jetstream=store, http_port=-1) as server:
+
+        def reload(text):
+            path.write_text(text)
+            server.submit(PubSubServer.reload).result()
+            wait_for(lambda: not health(server), "the streams")
+
+        with closing(Application(server.url)) as app:
+            yield reload, app
+
+
+def test_changes_are_applied_but_no_message_is_lost(tmp_path, caplog):
+    def config():
+        return app.api("STREAM.INFO.S")["config"]
+
+    with running(tmp_path, "") as (reload, app):
+        reload(ORDERS % ("max_age: 30d", "ack_wait: 5s") + "buckets { b { history: 2 } }")
+        assert app(app(app.js.key_value("b")).put("k", b"v")) == 1
+        for _ in range(3):
+            app(app.js.publish("S.a"))
+        app.api("STREAM.UPDATE.S", **{**config(), "description": "by hand"})
+        reload(ORDERS % ("max_msgs: 3", "ack_wait: 9s"))
+        expected = config()
+        assert [*map(expected.get, ("max_age", "max_msgs", "description"))] == [0, 3, "by hand"]
+        assert app.api("CONSUMER.INFO.S.c")["config"]["ack_wait"] == 9 * SECOND
+        for change in (
+            "max_msgs: 2", "max_bytes: 9", "max_msgs_per_subject: 2", "retention: interest",
+            "storage: memory",
+        ):  # fmt: skip
+            caplog.clear()
+            reload(ORDERS % (change, "ack_wait: 9s"))
+            assert (config(), app.messages("S")) == (expected, 3)
+            assert "$G > S is not changed" in caplog.text
+        with pytest.raises(ConfigError, match="max_ag"):
+            reload(ORDERS % ("max_ag: 1s", ""))
+        reload("")
+        assert (app.messages("S"), app.messages("KV_b")) == (3, 1)
+    with running(tmp_path, ORDERS % ("max_age: 30d", "")) as (_, app):
+        assert (config()["max_age"], app.messages("S")) == (30 * 86_400 * SECOND, 3)
+
+
+def test_a_filter_does_not_release_waiting_messages(tmp_path):
+    with running(tmp_path, ORDERS % ("retention: interest", "")) as (reload, app):
+        app(app.js.publish("S.a"))
+        reload(ORDERS % ("retention: interest", "filter_subject: S.b"))
+        assert (app.messages("S"), app.api("CONSUMER.INFO.S.c")["num_pending"]) == (1, 1)
+
+
+def test_serve_fails_if_a_stream_cannot_be_created():
+    with pytest.raises(PubSubError, match=r"S: .*replicas > 1 not supported"):
+        serve(jetstream=True, streams={"S": {"num_replicas": 3}}).start()
+
+
+def test_with_an_operator_an_entry_names_its_account(tmp_path):
+    world = World(now=time.time())
+    limits = {**UNLIMITED, "disk_storage": -1, "mem_storage": -1, "streams": 1, "consumer": -1}
+    key = world.account.public_key
+    config = f"""
+        http_port: -1, operator: "{world.operator_jwt()}", resolver: MEMORY, workers: 2
+        resolver_preload {{
+          {key}: "{world.account_jwt(limits=limits)}"
+          {world.system.public_key}: "{world.account_jwt(world.system, name="SYS")}"
+        }}
+        streams {{ A {{ account: {key} }}, B {{ account: {key} }} }}
+    """
+    with ChildServer(tmp_path, config, jetstream=True) as server:
+        wait_for(lambda: "> B': it is not as configured yet: maximum" in health(server), "an error")
+        assert not health(server, "?js-server-only=true")
+        server.reload(config.replace(f", B {{ account: {key} }}", ""))
+        wait_for(lambda: not health(server, f"?account={key}&stream=A"), "the stream")
+    with pytest.raises(ConfigError, match="needs the public key"):
+        declared(config.replace(f"account: {key}", ""))
+
+
+@needs_engine
+def test_a_new_cluster_forms_and_an_outdated_file_changes_nothing(tmp_path, caplog):
+    ports = [free_port() for _ in range(3)]
+    routes = [f"nats://127.0.0.1:{port}" for port in ports]
+
+    def write(number, limit):
+        (tmp_path / f"{number}.conf").write_text(
+            ORDERS % (f"num_replicas: 3, max_msgs: {limit}", "")
+        )
+
+    def start(number):
+        return stack.enter_context(
+            serve(
+                tmp_path / f"{number}.conf", server_name=f"n{number}", http_port=-1,
+                jetstream={"store_dir": tmp_path / str(number)},
+                cluster={"name": "c", "port": ports[number], "routes": routes},
+            )
+        )  # fmt: skip
+
+    def limit():
+        return app.api("STREAM.INFO.S")["config"]["max_msgs"]
+
+    with ExitStack() as stack:
+        for number in range(3):
+            write(number, 10)
+        servers = [start(0)]
+        assert health(servers[0])
+        servers += [start(1), start(2)]
+        app = stack.enter_context(closing(Application(servers[0].url)))
+        assert app.api("CONSUMER.INFO.S.c")["name"] == "c"
+        write(0, 20)
+        servers[0].submit(PubSubServer.reload).result()
+        wait_for(lambda: limit() == 20, "the change")
+        servers[2].stop()
+        start(2)
+        wait_for(lambda: "S keeps a later entry" in caplog.text, "the warning")
+        assert limit() == 20
+        write(0, 10)
+        servers[0].submit(PubSubServer.reload).result()
+        wait_for(lambda: limit() == 10, "the return")
