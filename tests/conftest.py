@@ -7,6 +7,7 @@ import gc
 import os
 import platform
 import sys
+from collections import Counter
 from collections.abc import Callable, Generator, Iterator
 from functools import cache
 from importlib import metadata
@@ -81,6 +82,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Skip the slow tests in the usual run (see tests/thorough.py)."""
     if config.getoption("-m") or os.environ.get("PUBSUB_THOROUGH"):
         return
+    cases: Counter[str] = Counter()
+    for item in items:
+        if item.get_closest_marker("sampled") and not item.get_closest_marker("slow"):
+            test = item.nodeid.partition("[")[0]
+            # an odd step, so that both routers get their turns
+            if cases[test] % 3:
+                item.add_marker("slow")
+            cases[test] += 1
     slow = [item for item in items if item.get_closest_marker("slow")]
     if slow:
         config.hook.pytest_deselected(items=slow)

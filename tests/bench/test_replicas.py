@@ -30,6 +30,7 @@ def test_each_peer_with_a_figure_has_a_ratio() -> None:
     "row",
     [pytest.param(row.name, marks=() if row.name == "queue" else pytest.mark.slow) for row in ROWS],
 )
+@pytest.mark.slow
 def test_a_row_is_measured(row: str, capsys: pytest.CaptureFixture[str]) -> None:
     native_backend()
     options = ["--server", shlex.join(OWN_COMMAND), "--peer", "", "--rounds", "1", "--rows", row]

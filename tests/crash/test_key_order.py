@@ -77,6 +77,7 @@ async def _scenario(server: ChildServer, crashes: int) -> Totals:
     return totals
 
 
+@pytest.mark.slow
 def test_each_key_keeps_its_order_and_all_its_messages(tmp_path: Path) -> None:
     with _server(tmp_path, "-") as server:
         totals = asyncio.run(_scenario(server, 12 if THOROUGH else 2))

@@ -85,6 +85,7 @@ def test_6888_killed_servers_keep_the_stream(cluster):
     survives(cluster(), faults.kill_of_a_leader, faults.kill_of_some)
 
 
+@pytest.mark.slow
 def test_leader_without_a_quorum_neither_acknowledges_nor_reads(cluster):
     """The analysis found a promise of linearizability and availability at once."""
 

@@ -21,7 +21,9 @@ VARIABLE |= {"pinned_id", "bytes", "request"}
 #: the end of the name of a mirror's consumer
 _RANDOM = re.compile(r"(?<=JS_MIRROR_)[\w-]+")
 #: the advisories about a deleted stream and its consumers; nats-server can lose them
-_OF_DELETION = re.compile(r"\$JS\.EVENT\.ADVISORY\.(STREAM\.DELETED\.|CONSUMER\.DELETED\.\w\.[cg] )")
+_OF_DELETION = re.compile(
+    r"\$JS\.EVENT\.ADVISORY\.(STREAM\.DELETED\.|CONSUMER\.DELETED\.\w\.[cg] )"
+)
 
 
 def events(client: Client, last: str) -> list[str]:

@@ -68,6 +68,7 @@ async def test_next_server_ends_the_open_transaction_of_one_that_is_cut_off(site
 
 
 @pytest_twisted.ensureDeferred
+@pytest.mark.slow
 async def test_silent_connections_are_replaced(site: Site) -> None:
     url, relay = database().new_schema(), site.relay(database())
     one = await site.start(url)

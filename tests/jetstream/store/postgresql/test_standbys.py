@@ -38,6 +38,7 @@ async def end_waits(primary: Database, how: str, payload: bytes) -> None:
 
 @pytest.mark.parametrize("how", ["pg_cancel_backend", "pg_terminate_backend"])
 @pytest_twisted.ensureDeferred
+@pytest.mark.sampled
 async def test_commit_that_has_not_waited_for_the_standby_is_not_acknowledged(
     site: Site, how: str
 ) -> None:
@@ -61,6 +62,7 @@ async def test_commit_that_has_not_waited_for_the_standby_is_not_acknowledged(
 
 
 @pytest_twisted.ensureDeferred
+@pytest.mark.slow
 async def test_publishers_get_an_error_when_commits_hang(site: Site) -> None:
     primary = site.database()
     one = await site.start(primary.url(), takeover=SHORT)
