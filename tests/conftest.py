@@ -158,6 +158,17 @@ def patient_clients() -> None:
     make_nats_py_patient()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def own_temporary_root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keep a pytest that a test starts away from the directories of earlier runs.
+
+    It would delete the oldest ones at its end, which takes minutes after a run of all tests.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTEST_DEBUG_TEMPROOT", str(tmp_path_factory.mktemp("t")))
+        yield
+
+
 @pytest.fixture
 def free_port() -> Callable[[], int]:
     """A function that returns a free TCP port of 127.0.0.1, for tests that need the port before it
