@@ -81,7 +81,7 @@ from pubsub.values.services import ServiceRoute, ShadowSubscription
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
-    from twisted.internet.interfaces import IReactorTime
+    from twisted.internet.interfaces import IProtocolFactory, IReactorTime
 
     from pubsub.config.options import Options
     from pubsub.errors import ClientFault, ClosedState
@@ -102,6 +102,8 @@ __all__ = [
     "IClient",
     "IClientObserver",
     "IConnectionHook",
+    "IEditingRouter",
+    "IHeaderEditor",
     "IInterestListener",
     "ILink",
     "ILinkExtras",
@@ -169,6 +171,8 @@ class IAccountMember(Interface):
 class IClient(IAccountMember):
     """The connection of a client."""
 
+    client_id: str = Attribute('str: that of an MQTT client, ``""`` for others')
+
     def hold(seconds: float) -> None:
         """Read nothing from the client for that time."""
 
@@ -226,6 +230,34 @@ class IStreamHook(Interface):
         :raises pubsub.errors.MessageNotStored: the stream does not store the message. The
             publisher receives the text in place of an acknowledgement.
         """
+
+
+class IHeaderEditor(Interface):
+    """Changes the headers of messages from clients and leaf nodes. Third-party code.
+
+    It gets a message that matches one of ``subjects`` after the mappings, or whose headers contain
+    one of ``markers``, and those that other editors get. All others cost no Python call.
+    """
+
+    subjects: Sequence[bytes] = Attribute("Sequence[bytes]: patterns, for all accounts")
+    markers: Sequence[bytes] = Attribute("Sequence[bytes]: texts; their letter case is ignored")
+
+    def edit(sender: IAccountMember, subject: bytes, headers: bytes) -> bytes:
+        """Return a whole header block, or ``headers`` itself, which is ``b""`` without headers.
+
+        Permissions and hooks come afterwards. The ``Nmqtt-`` headers must stay the first ones.
+        Raise a :class:`pubsub.errors.ClientFault` to refuse the message.
+        """
+
+
+class IEditingRouter(Interface):
+    """A router that calls header editors. This is optional; those of this package do."""
+
+    header_editors = Attribute("pubsub.router.header_editors.HeaderEditors, or ``None``")
+
+    def set_header_editor(name: str, editor: IHeaderEditor | None) -> None:
+        """Add or replace the editor with this name, and read its attributes; ``None`` removes
+        it."""
 
 
 class IMessageHookPlugin(Interface):
@@ -460,6 +492,14 @@ class IServerAccess(Interface):
 
     def client_of(link: ILink) -> IClient | None:
         """The client with this link; ``None`` if it is not the link of a client."""
+
+    def client_port(
+        name: str, settings: Callable[[Options], Any], factory: IProtocolFactory
+    ) -> Any:
+        """For server parts: a :class:`pubsub.part_interfaces.IClientPort` for this factory.
+
+        :param settings: returns the :class:`pubsub.part_interfaces.PortSettings` for options.
+        """
 
     def server_info() -> Mapping[str, Any]:
         """nats-server's ServerInfo: ``name``, ``host``, ``id``, ``ver``, … as in events."""

@@ -4,18 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from zope.interface import Attribute, Interface
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IProtocol, ITransport
 
-    from pubsub.config.options import Options
+    from pubsub.config.options import Options, TlsOptions
     from pubsub.interfaces import IServerAccess
     from pubsub.store_interfaces import StoreProblem
 
-__all__ = ["IReportingPart", "IServerPart", "IServerPartPlugin", "Reload"]
+__all__ = [
+    "IClientPort",
+    "IReportingPart",
+    "IServerPart",
+    "IServerPartPlugin",
+    "PortSettings",
+    "Reload",
+]
 
 
 @dataclass(eq=False)
@@ -88,6 +96,34 @@ class IServerPart(Interface):
     def close() -> Deferred[Any] | None:
         """Release everything; the Deferred fires when nothing is left open. The clients are
         disconnected already."""
+
+
+class PortSettings(NamedTuple):
+    """The address and the TLS of an :class:`IClientPort`. A reload changes only certificates."""
+
+    #: for the log, such as ``https``
+    scheme: str
+    host: str
+    #: -1 for any free one
+    port: int
+    tls: TlsOptions | None = None
+
+
+class IClientPort(IServerPart):
+    """A port for another protocol, from ``IServerAccess.client_port``. Its peers become ordinary
+    clients, so authenticators, permissions, limits and hooks apply to them.
+
+    The part that has it passes each call of :class:`IServerPart` on, and closes the connections.
+    """
+
+    def accepted(transport: ITransport) -> None:
+        """Apply the limits of TLS; the factory's protocols call this in ``connectionMade``."""
+
+    def connect(transport: ITransport, client: IProtocol) -> ITransport:
+        """Connect a protocol that speaks NATS's client protocol to the server, in memory.
+
+        The server sees the address and the certificate of the peer of ``transport``.
+        """
 
 
 class IReportingPart(Interface):

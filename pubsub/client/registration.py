@@ -328,6 +328,11 @@ class RegisteredClient(Connection):
         closed."""
         return self._describe(client_info)
 
+    @property
+    def client_id(self) -> str:
+        """That of an MQTT client, ``""`` for others."""
+        return self.connect.client_id
+
     def peer_name(self) -> str:
         """The name in the client's CONNECT."""
         return self.connect.name

@@ -9,15 +9,19 @@ from weakref import WeakSet
 from twisted.internet.threads import deferToThreadPool
 from zope.interface import implementer
 
+from pubsub.errors import UnfitPlugin
 from pubsub.interfaces import IServerAccess
 from pubsub.router.internal import InternalClient
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IProtocolFactory
 
     from pubsub.accounts.registry import Accounts
     from pubsub.accounts.users import Users
+    from pubsub.config.options import Options
     from pubsub.interfaces import IClient, ILink, IRouter, IServerIdentity
+    from pubsub.part_interfaces import IClientPort, PortSettings
 
 __all__ = ["ServerAccess"]
 
@@ -59,6 +63,8 @@ class ServerAccess:
         self._linked = linked
         #: sends messages through gateways; replaced if there are any
         self.gateways: Callable[[str, bytes, bytes, bytes, bytes], bool] = lambda *message: False
+        #: implements :meth:`client_port`; set when the server has its authenticators
+        self.create_port: Callable[..., IClientPort] | None = None
         #: without those that were closed and forgotten; a router keeps the others
         self._clients: WeakSet[InternalClient] = WeakSet()
 
@@ -90,6 +96,14 @@ class ServerAccess:
     def client_of(self, link: ILink) -> IClient | None:
         """Return the client of a link, ``None`` if there is none."""
         return self.accounts.client_of(link)
+
+    def client_port(
+        self, name: str, settings: Callable[[Options], PortSettings], factory: IProtocolFactory
+    ) -> IClientPort:
+        """Create a port whose peers become clients."""
+        if self.create_port is None:
+            raise UnfitPlugin("only a server part can have a port for clients")
+        return self.create_port(name, settings, factory)
 
     def server_info(self) -> Mapping[str, Any]:
         """nats-server's ServerInfo, without number and time."""

@@ -267,7 +267,7 @@ class MqttProtocol(ClientProtocol):
             return
         if not self._register(identity):
             return
-        will = connect.will_of(request)
+        will = self._edited(connect.will_of(request))
         if will is not None and (reason := self._refusal_of(will)):
             self.log(LogLevel.error, f"Publish Violation - Will {go_quote(will.subject[:256])}")
             if self.version == 5:
@@ -293,6 +293,15 @@ class MqttProtocol(ClientProtocol):
         # as for a PUBLISH, the subject after the mappings counts
         mapped = self.context.accounts.mapped(self.identity.account, subject)
         return not subject.startswith(_RESERVED) and (allows is None or allows(mapped))
+
+    def _edited(self, will: WillMessage | None) -> WillMessage | None:
+        """Apply the header editors to a will now, since the client is gone when it is published."""
+        link, editors = self.link, getattr(self.context.router, "header_editors", None)
+        if will is None or editors is None or link is None:
+            return will
+        subject = self.context.accounts.mapped(link.account, will.subject)
+        headers = editors.edit(link, self, subject, will.headers, len(will.payload))
+        return None if headers is None else will._replace(headers=headers)
 
     def _refusal_of(self, will: WillMessage) -> Reason:
         """Check a will now, since the client is gone when it is published."""

@@ -3,7 +3,7 @@
 
 The steps of a message, each a function that calls the next::
 
-    publish                 counters, mapping, permissions, reserved subjects, hook, +OK
+    publish                 counters, mapping, editors, permissions, reserved subjects, hook, +OK
     match_and_deliver       find the subscriptions; later turns do what takes long: see backlog
     deliver_to_all          all without a queue group, one of each group
     deliver_to_one          a subscription of any role: forward requests to imported services
@@ -12,7 +12,7 @@ The steps of a message, each a function that calls the next::
     append_client_frame     MSG or HMSG
 
 Python code runs only if the connection or the account needs it: for traces, permissions and
-mappings (the first use of a subject), hooks, and subscribers inside this process.
+mappings (the first use of a subject), hooks, header editors, and subscribers inside this process.
 
 This is one file because the C compiler inlines the steps of a delivery only within one unit.
 """
@@ -30,6 +30,7 @@ from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.faults cimport log_failure, report_fault, report_slow_consumer
 from pubsub.router.native.gateway_matching cimport count_groups, gateway_matches_of
 from pubsub.router.native.hashing cimport hash_bytes
+from pubsub.router.native.headers cimport concerns_editors, edit_headers
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport delivered_to, members, primary_of, queue_of, sid_of
 from pubsub.router.native.interest cimport end_subscription
@@ -490,17 +491,7 @@ cdef inline bint may_be_reserved(char first) noexcept nogil:
     return first == c'_' or first == c'$'
 
 
-cdef int publish(Conn* conn, Message* m, bint answer) except -1:
-    """Publish a complete message of a peer; the number of deliveries.
-
-    :param answer: whether to answer ``+OK`` to a verbose client: it sent a PUB line.
-    """
-    cdef Account* account = conn.account
-    # The message points to both until it is delivered.
-    cdef bytes subject = None
-    cdef bytes whole = None
-    cdef int delivered
-    cdef uint64_t h
+cdef inline void count_message(Conn* conn, Account* account, Message* m) noexcept:
     conn.in_msgs += 1
     conn.in_bytes += m.size
     if conn.capabilities & COUNTED:
@@ -509,6 +500,22 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
     elif conn.capabilities & SERVER:
         count_server_message(conn, account, m)
     conn.active = True
+
+
+cdef int publish(Conn* conn, Message* m, bint answer) except -1:
+    """Publish a complete message of a peer; the number of deliveries.
+
+    :param answer: whether to answer ``+OK`` to a verbose client: it sent a PUB line.
+    """
+    cdef Account* account = conn.account
+    # The message points to these until it is delivered.
+    cdef bytes subject = None
+    cdef bytes whole = None
+    cdef bytes edited = None
+    cdef char digits[48]
+    cdef int delivered
+    cdef uint64_t h
+    count_message(conn, account, m)
     if account.mapper != NULL and conn.capabilities & (PARSED | SUPERCLUSTER) == PARSED:
         subject = map_subject(conn, m)
         m.subject = subject
@@ -520,6 +527,13 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
     # An empty payload is not worth a line, in either direction.
     if conn.trace and m.size:
         (<object>conn.handler).traced("in", "MSG_PAYLOAD", <bytes>m.payload[:m.size])
+    if (
+        conn.core.editors != NULL and conn.capabilities & (PARSED | SUPERCLUSTER) == PARSED
+        and concerns_editors(conn.core, m)
+    ):
+        edited = edit_headers(conn, m, digits)
+        if edited is None:
+            return 0
     if (
         may_be_reserved(m.subject[0]) or (m.rlen and may_be_reserved(m.reply[0]))
         or conn.publish_check != NULL or conn.core.hook != NULL
@@ -560,14 +574,7 @@ cdef int publish_repeated(Conn* conn, Message* m) except -1:
     cdef uint64_t since = core.deferred_total
     cdef Result* known
     cdef int delivered
-    conn.in_msgs += 1
-    conn.in_bytes += m.size
-    if conn.capabilities & COUNTED:
-        account.in_msgs += 1
-        account.in_bytes += m.size
-    elif conn.capabilities & SERVER:
-        count_server_message(conn, account, m)
-    conn.active = True
+    count_message(conn, account, m)
     enter_delivery(core)
     try:
         if conn.line_result != NULL and conn.line_epoch == account.epoch:
@@ -591,6 +598,11 @@ cdef int publish_repeated(Conn* conn, Message* m) except -1:
 
 cdef bint is_ordinary(Conn* conn, Message* m) noexcept:
     """Whether messages with this line need only matching and delivering."""
+    if (
+        conn.core.editors != NULL and not conn.capabilities & SUPERCLUSTER
+        and concerns_editors(conn.core, m)
+    ):
+        return False
     if conn.capabilities & SERVER:
         return (
             not conn.trace and m.qlen == 0 and m.olen == 0 and m.hdr <= 0 and not conn.optimistic

@@ -7,6 +7,7 @@ cdef class NativeRouter(NativeGateways):
     cdef object _interest_listeners
     cdef object _subscription_listeners
     cdef object _hook
+    cdef readonly object header_editors
     cdef object _tracker
     cdef object _tracer
 

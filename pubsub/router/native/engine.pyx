@@ -11,7 +11,7 @@ from libc.stdlib cimport free, malloc
 from zope.interface import classImplements
 
 from pubsub.deprecation import deprecated
-from pubsub.interfaces import ILink, ILinkExtras, IRouter, IRouterExtras
+from pubsub.interfaces import IEditingRouter, ILink, ILinkExtras, IRouter, IRouterExtras
 from pubsub.interfaces import LinkCounters, LinkOptions, PeerKind, ServerPeer
 from pubsub.router.adapters import complete_handler
 from pubsub.router.native.accounts import link_order
@@ -24,6 +24,7 @@ from pubsub.router.native.descriptions cimport describe
 from pubsub.router.native.gateway_delivery cimport send_gateway_reply, send_to_gateways
 from pubsub.router.native.gateways cimport NativeGateways
 from pubsub.router.native.hashing cimport secret_key
+from pubsub.router.native.headers cimport starts_of
 from pubsub.router.native.index cimport remove_all
 from pubsub.router.native.interest cimport subscriptions_by_age
 from pubsub.router.native.literal_index cimport forget_results
@@ -549,6 +550,18 @@ cdef class NativeRouter(NativeGateways):
     def set_hook(self, hook):
         self._hook, self.core.hook = hook, NULL if hook is None else <PyObject*>hook
 
+    def set_header_editor(self, str name, editor):
+        from pubsub.router.header_editors import with_editor
+
+        editors = self.header_editors = with_editor(self.header_editors, name, editor)
+        self.core.editors = NULL if editors is None else <PyObject*>editors
+        if editors is not None:
+            subjects, markers = editors.subjects, editors.markers
+            self.core.edited_subjects, self.core.markers = <PyObject*>subjects, <PyObject*>markers
+            self.core.edited_starts = starts_of(subjects)
+        for link in self._links:
+            (<NativeLink>link).conn.line_len = 0
+
     def set_tracker(self, tracker):
         self._tracker, self.core.tracker = tracker, NULL if tracker is None else <PyObject*>tracker
 
@@ -583,4 +596,4 @@ cdef class NativeRouter(NativeGateways):
 DEFAULT_OPTIONS = LinkOptions()
 DEFAULT_PEER = ServerPeer()
 classImplements(NativeLink, ILink, ILinkExtras)
-classImplements(NativeRouter, IRouter, IRouterExtras)
+classImplements(NativeRouter, IRouter, IRouterExtras, IEditingRouter)

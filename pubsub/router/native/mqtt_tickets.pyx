@@ -27,6 +27,7 @@ from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
 from pubsub.router.native.delivery cimport is_refused, map_subject, match_and_deliver_parsed
 from pubsub.router.native.faults cimport report_fault
 from pubsub.router.native.hashing cimport hash_bytes
+from pubsub.router.native.headers cimport concerns_editors, edit_headers
 from pubsub.router.native.latency_tracking cimport is_tracked, track_answer
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.mqtt_codec cimport (
@@ -347,7 +348,10 @@ cdef bint admit(MqttPublisher client, Answer answer, Incoming* message) except -
     cdef Conn* conn = client.conn
     cdef Sized sized
     cdef Message* m = &sized.m
+    # The message points to these until it is delivered.
     cdef bytes mapped
+    cdef bytes edited
+    cdef char digits[48]
     fill(&sized, conn.account, message)
     if m.subject[0] == c'$' and starts_with(m.subject, m.slen, b"$MQTT.", 6):
         report_fault(conn, PublishPermissionViolation(m.subject[:m.slen]))
@@ -364,6 +368,13 @@ cdef bint admit(MqttPublisher client, Answer answer, Incoming* message) except -
     cdef uint64_t h = hash_bytes(m.subject, m.slen, &conn.core.hash_key)
     if conn.trace:
         (<object>conn.handler).traced("in", "MSG_PAYLOAD", <bytes>m.payload[:m.size])
+    if conn.core.editors != NULL and concerns_editors(conn.core, m):
+        edited = edit_headers(conn, m, digits)
+        if edited is None:
+            return False
+        # The editors never remove the header block.
+        message.headers = span(m.payload, m.hdr)
+        message.payload = span(m.payload + m.hdr, m.size - m.hdr)
     if is_refused(conn, m, h):
         return False
     if message.flags:

@@ -14,6 +14,7 @@ from pubsub.router.native.gateway_delivery cimport (
     deliver_gateway_reply, report_missing_interest, send_gateway_reply,
 )
 from pubsub.router.native.hashing cimport hash_bytes
+from pubsub.router.native.headers cimport concerns_editors, edit_headers
 from pubsub.router.native.permissions cimport AllowedReplies, Decisions
 from pubsub.router.native.prefixes cimport ack_end, find_mapped_reply, has_prefix, prefix_length
 from pubsub.router.native.text cimport starts_with
@@ -93,6 +94,8 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
     """Publish a complete message of another server; the number of deliveries."""
     cdef bytes written = None
     cdef bytes subject = None
+    cdef bytes edited = None
+    cdef char digits[48]
     cdef bint refused = False
     conn.in_msgs += 1
     conn.in_bytes += m.size
@@ -120,6 +123,10 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
         is_for_servers(m.subject, m.slen) or is_for_servers(m.reply, m.rlen)
     ):
         return 0
+    if conn.kind == LEAF_KIND and conn.core.editors != NULL and concerns_editors(conn.core, m):
+        edited = edit_headers(conn, m, digits)
+        if edited is None:
+            return 0
     if m.rlen and has_prefix(m.reply, m.rlen):
         m.gateway_flags = PREFIXED_REPLY
     if m.rlen and ack_end(m.reply, m.rlen):

@@ -518,6 +518,10 @@ cdef struct Core:
     # list
     PyObject* retired
     PyObject* hook
+    # HeaderEditors, or NULL
+    PyObject* editors
+    # see headers.starts_of
+    uint64_t edited_starts
     # IServiceTracker
     PyObject* tracker
     # IMessageTracer; and the IMessageTrace of the message that is being delivered, if any
@@ -605,6 +609,9 @@ cdef struct Core:
     int64_t spent_at_once
     int (*deliver_long)(Conn*, Account*, Message*, uint64_t, Result*) except -1
     int (*postpone)(Account*, Conn*, Message*) except -1
+    # the tuples ``subjects`` and ``markers`` of ``editors``, which owns them
+    PyObject* edited_subjects
+    PyObject* markers
     # set by the first MQTT link: no other server loads these units
     Py_ssize_t (*parse_mqtt)(Conn*, const char*, size_t) except -1
     int (*send_to_mqtt)(Conn*, Conn*, Sub*, Message*) except -1

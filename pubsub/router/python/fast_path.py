@@ -287,12 +287,14 @@ def _find_route(link: PythonLink, key: bytes, subject: bytes) -> Route | None:
 
 def _compute_route(link: PythonLink, subject: bytes, with_headers: bool) -> Route:
     """The route to the subscribers; odd if any of them needs more than a frame."""
+    editors = link.router.header_editors
     if (
         is_reserved(link, subject)
         or is_tracked(subject)
         or not _recall(link.publish_check, subject)
         or (link.options.pedantic and not is_valid_literal(subject))
         or (with_headers and link.home.traceparent)
+        or (editors is not None and (with_headers or editors.concern(subject, b"")))
         or _may_concern_gateways(link, subject)
     ):
         return _ODD_ROUTE

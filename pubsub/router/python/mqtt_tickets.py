@@ -304,9 +304,9 @@ class MqttPublisher(MqttOutput):
             if message.subject.startswith(RESERVED):
                 link.handler.fault(PublishPermissionViolation(message.subject))
                 answer.reason = Reason.NOT_AUTHORIZED
-            elif admit(link, message, data):
-                self._check_copies(flags, message, data)
-                self._distribute(flags, answer, message, data)
+            elif (admitted := admit(link, message, data)) is not None:
+                self._check_copies(flags, message, admitted)
+                self._distribute(flags, answer, message, admitted)
             else:
                 answer.reason = Reason.NOT_AUTHORIZED
         if qos or answer.keepers or answer.failure:

@@ -1,4 +1,4 @@
-"""The steps between parsing a message and matching it: checks, hooks and mappings."""
+"""The steps between parsing a message and matching it: checks, editors, hooks and mappings."""
 
 from __future__ import annotations
 
@@ -106,6 +106,10 @@ def _publish_routed(
         return 0
     if home.is_system and link.kind == PeerKind.LEAF and _is_for_servers(message):
         return 0
+    if link.router.header_editors is not None and link.kind == PeerKind.LEAF:
+        if (edited := _edit_headers(link, message, payload)) is None:
+            return 0
+        payload = edited
     delivered = deliver_gateway_reply(link, home, message, payload)
     if delivered is not None:
         return delivered
@@ -142,15 +146,19 @@ def _server_may_publish(link: Link, subject: bytes) -> bool:
 
 
 def _publish(link: Link, message: Message, payload: bytes, parsed: bool) -> int:
-    if not admit(link, message, payload):
+    admitted = admit(link, message, payload)
+    if admitted is None:
         return 0
     if parsed and link.options.verbose:
         write_ok(link)
-    return publish_admitted(link, message, payload, parsed)
+    return publish_admitted(link, message, admitted, parsed)
 
 
-def admit(link: Link, message: Message, payload: bytes) -> bool:
-    """Count a client's message and map its subject; whether permissions and the hook allow it."""
+def admit(link: Link, message: Message, payload: bytes) -> bytes | None:
+    """Count a client's message, map its subject and edit its headers.
+
+    :returns: its headers and payload; ``None`` if an editor, a permission or the hook refuses it.
+    """
     link.in_msgs += 1
     link.in_bytes += message.size
     link.last_activity = link.last_input = link.router.clock()
@@ -158,16 +166,37 @@ def admit(link: Link, message: Message, payload: bytes) -> bool:
         _map_subject(link, link.home.mapping, message)
     if link.trace:
         traced_payload(link, "in", payload)
+    if link.router.header_editors is not None and link.capabilities & LIMITED:
+        if (edited := _edit_headers(link, message, payload)) is None:
+            return None
+        payload = edited
     if not _permitted(link, message):
-        return False
+        return None
     hook = link.router.hook
     if hook is not None and link.capabilities & LIMITED:
         cut = message.header_size
         result = hook.publishing(
             cast(ILink, link), message.subject, message.reply, payload[:cut], payload[cut:]
         )
-        return result is True or is_accepted(result)
-    return True
+        return payload if result is True or is_accepted(result) else None
+    return payload
+
+
+def _edit_headers(link: Link, message: Message, payload: bytes) -> bytes | None:
+    """Give a message the headers of the editors, and return its data; ``None`` if it is dropped."""
+    editors, cut = link.router.header_editors, message.header_size
+    assert editors is not None
+    if not editors.concern(message.subject, payload[:cut]):
+        return payload
+    size = message.size - cut
+    headers = editors.edit(cast(ILink, link), link.handler, message.subject, payload[:cut], size)
+    if headers is None or link.closed:
+        return None
+    message.size = len(headers) + size
+    message.size_digits = b"%d" % message.size
+    if headers:
+        message.header_size, message.header_digits = len(headers), b"%d" % len(headers)
+    return headers + payload[cut:]
 
 
 def publish_admitted(link: Link, message: Message, payload: bytes, parsed: bool) -> int:

@@ -14,6 +14,8 @@ from zope.interface import implementer
 
 from pubsub.interfaces import (
     GatewayNames,
+    IEditingRouter,
+    IHeaderEditor,
     IInterestListener,
     ILink,
     ILinkHandler,
@@ -69,7 +71,7 @@ _NOTHING = TrafficCounters(0, 0, 0, 0)
 _PROMPT = 64
 
 
-@implementer(IRouter, IRouterExtras)
+@implementer(IRouter, IRouterExtras, IEditingRouter)
 class PythonRouter(Router):
     """See :class:`~pubsub.interfaces.IRouter`.
 
@@ -98,6 +100,7 @@ class PythonRouter(Router):
         self.decisions: Interned[Callable[..., bool], Decisions] = Interned(Decisions)
         self.mappings: Interned[ISubjectMapper, SubjectMapping] = Interned(SubjectMapping)
         self.hook: IMessageHook | None = None
+        self.header_editors = None
         self.current_requester: ILinkHandler | None = None
         self.tracker: IServiceTracker | None = None
         self.tracer: IMessageTracer | None = None
@@ -192,6 +195,14 @@ class PythonRouter(Router):
     def set_hook(self, hook: IMessageHook | None) -> None:
         """See :meth:`IRouter.set_hook <pubsub.interfaces.IRouter.set_hook>`."""
         self.hook = hook
+        for account in self._accounts.values():
+            account.version += 1
+
+    def set_header_editor(self, name: str, editor: IHeaderEditor | None) -> None:
+        """See :meth:`pubsub.interfaces.IEditingRouter.set_header_editor`."""
+        from pubsub.router.header_editors import with_editor
+
+        self.header_editors = with_editor(self.header_editors, name, editor)
         for account in self._accounts.values():
             account.version += 1
 

@@ -39,6 +39,7 @@ from pubsub.router.python.subscription import RemoteKey, RemoteSubscription, Sub
 from pubsub.router.python.turns import Turns
 
 if TYPE_CHECKING:
+    from pubsub.router.header_editors import HeaderEditors
     from pubsub.router.python.account import Account
     from pubsub.router.python.cache import ResultCache
     from pubsub.router.python.index import Entry, Result
@@ -323,6 +324,7 @@ class Router(ABC):
     decisions: Interned[Callable[..., bool], Decisions]
     mappings: Interned[ISubjectMapper, Mapping]
     hook: IMessageHook | None
+    header_editors: HeaderEditors | None
     #: see ``IRouter.requester``
     current_requester: ILinkHandler | None
     tracker: IServiceTracker | None
