@@ -66,7 +66,7 @@ LINUX_ONLY = (f"{NATIVE}/accepting.pyx", f"{NATIVE}/poller.pyx")
 LEVELS = {
     # loops over bytes or subscribers; with -O2, core delivery takes 6 % more instructions
     "-O3": {
-        "router": "delivery gateway_delivery matching parser server_delivery server_lines",
+        "router": "delivery gateway_delivery headers matching parser server_delivery server_lines",
         "jetstream": "progress records selection",
         "wire": "crc32 frame_reader highwayhash s2_blocks",
     },
@@ -81,7 +81,7 @@ LEVELS = {
     # in the path of messages, but with a small share of its time, or mostly calling Python
     "-O1": {
         "router": """
-            backlog engine gateway_matching group_names grouping headers large_dicts long_delivery
+            backlog engine gateway_matching group_names grouping large_dicts long_delivery
             long_matching mqtt_delivery mqtt_parser mqtt_tickets pending_requests permissions
             poller prefixes server_publish services sockets unsubscribe_all
         """,
@@ -520,6 +520,7 @@ setup(
     package_dir={"": "."},
     package_data={
         "pubsub": ["py.typed"],
+        "pubsub.http_gateway": ["openapi.json"],
         "pubsub.monitor.dashboard": ["static/*", "static/uplot/*"],
         **{folder.replace("/", "."): ["*.pxd", "*.h", "*.pyi"] for folder in COMPILED},
     },

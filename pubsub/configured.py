@@ -105,6 +105,7 @@ def _tcp_listeners(options: Options) -> Iterator[tuple[str, str, int]]:
     yield "prof_port", options.host, options.prof_port
     yield "websocket", options.websocket.host, options.websocket.port
     yield "mqtt", options.mqtt.host, options.mqtt.port
+    yield "http_gateway", options.http_gateway.host, options.http_gateway.port
     yield "cluster", options.cluster.host, options.cluster.port
     yield "gateway", options.gateway.host, options.gateway.port
     yield "leafnodes", options.leafnodes.host, options.leafnodes.port

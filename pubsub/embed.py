@@ -94,6 +94,11 @@ class EmbeddedServer:
         return self._first_url("mqtt", "mqtt")
 
     @property
+    def http_gateway_url(self) -> str:
+        """The URL for calls, with ``http_gateway={"listen": "127.0.0.1:-1", "no_tls": True}``."""
+        return self._first_url("http_gateway", "http_gateway")
+
+    @property
     def listeners(self) -> Mapping[str, Sequence[str]]:
         """The URLs by their kind, as in the ports file: ``nats``, ``websocket``, ``cluster``…"""
         if self._listeners is None:

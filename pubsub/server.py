@@ -64,7 +64,7 @@ from pubsub.transport.inprocess import (
 if TYPE_CHECKING:
     import socket
 
-    from twisted.internet.interfaces import IProtocol
+    from twisted.internet.interfaces import IProtocol, IProtocolFactory
 
     from pubsub.client.factory import ClientFactory
     from pubsub.config.options import Options
@@ -72,6 +72,8 @@ if TYPE_CHECKING:
     from pubsub.errors import ClosedState
     from pubsub.jetstream.service import JetStream
     from pubsub.logs.server_log import ServerLog
+    from pubsub.part_interfaces import PortSettings
+    from pubsub.parts.client_port import ClientPort
     from pubsub.parts.links import ServerLinks
     from pubsub.parts.mqtt import Mqtt
     from pubsub.parts.sequence import PreparedParts
@@ -80,6 +82,7 @@ if TYPE_CHECKING:
     from pubsub.process.files import ServerPorts
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreProblem
+    from pubsub.transport.tls import ServerTls
     from pubsub.wire.info import ServerInfo
 
 __all__ = ["PreparedReload", "PubSubServer"]
@@ -175,6 +178,8 @@ class PubSubServer:
             options, security.access, hooks.for_streams, self
         )
         self.mqtt = self._make_mqtt(hooks)
+        self._ports: dict[str, ClientPort] = {}
+        security.access.create_port = self._make_port
         self._monitoring = Monitoring(self, reactor, self._tls)
         parts = self._make_parts(options, hooks, authentication, links)
         self._parts = PartSequence(parts, self._clients)
@@ -193,12 +198,13 @@ class PubSubServer:
     ) -> list[IServerPart]:
         """Return all parts in their order."""
         security, notifier, worker = self.security, self._notifier, self._worker
+        access = security.access
         reload = self.reload if worker is None else worker.request_reload
         system = SystemAccount(security, self, self.figures, self.context, reload, worker=worker)
         self.ocsp = Ocsp(
             self._reactor,
             self.context,
-            lambda: (self._tls.current, self.websockets.tls, self.mqtt.tls if self.mqtt else None),
+            self._client_tls,
             lambda: self.leafs.tls,
             lambda: {"Router": self.cluster.tls, "Gateway": self.gateways.tls},
             system.certificate_refused,
@@ -209,6 +215,7 @@ class PubSubServer:
             security,
             system,
             hooks,
+            ConfiguredPlugin("stamp_sender", lambda new: new.stamp_sender, options, access),
             self._streams,
             authentication,
             self._tls,
@@ -217,11 +224,12 @@ class PubSubServer:
             *([worker.create_gate()] if worker is not None else ()),
             self.websockets,
             *([self.mqtt] if self.mqtt is not None else ()),
+            ConfiguredPlugin("http_gateway", lambda new: new.http_gateway.port, options, access),
             self._clients,
             links,
             *([self.mqtt.farewell] if self.mqtt is not None else ()),
-            ConfiguredPlugin("streams", self._declares_streams, options, security.access),
-            *make_parts(options.parts, security.access),
+            ConfiguredPlugin("streams", self._declares_streams, options, access),
+            *make_parts(options.parts, access),
             ServerFiles(options, self.listener_urls, None if worker is None else worker.pid),
             *([notifier] if notifier is not None else ()),
             *([worker.create_end()] if worker is not None else ()),
@@ -229,6 +237,18 @@ class PubSubServer:
 
     def _declares_streams(self, options: Options) -> bool:
         return self._is_first and bool(options.streams or options.buckets)
+
+    def _client_tls(self) -> dict[tuple[str, ...], ServerTls | None]:
+        ports = [self.websockets, *([self.mqtt] if self.mqtt else ()), *self._ports.values()]
+        return {("tls",): self._tls.current} | {(each.name, "tls"): each.tls for each in ports}
+
+    def _make_port(
+        self, name: str, settings: Callable[[Options], PortSettings], factory: IProtocolFactory
+    ) -> ClientPort:
+        from pubsub.parts.client_port import ClientPort
+
+        port = self._ports[name] = ClientPort(name, settings, factory, self.security, self.context)
+        return port
 
     def _make_mqtt(self, hooks: ServerHooks) -> Mqtt | None:
         if not self.options.mqtt.port:
@@ -359,6 +379,7 @@ class PubSubServer:
             self._monitoring.profile_addresses(),
             self.websockets.addresses(),
             self.mqtt.addresses() if self.mqtt is not None else (),
+            self._ports["http_gateway"].addresses() if "http_gateway" in self._ports else (),
         )
 
     # start and end

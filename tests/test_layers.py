@@ -58,7 +58,7 @@ LAYERS = (
     ("process",),
     ("system", "monitor"),
     ("parts",),
-    ("telemetry", "declared"),
+    ("telemetry", "declared", "stamps", "http_gateway"),
     ("server",),
     ("configured",),
     ("workers", "embedding"),

@@ -96,6 +96,7 @@ def test_no_other_module_reads_a_whole_text_file() -> None:
     """Those listed read the server's own files, or binary ones."""
     root = Path(__file__).parent.parent / "pubsub"
     own = (
+        "http_gateway/routing.py",
         "jetstream/natsfiles/",
         "jetstream/store/postgresql/",
         "monitor/dashboard/",

@@ -219,6 +219,8 @@ def identity(
         name_tag=user.name,
         tags=user.tags,
         still_valid=still_valid,
+        # the service may have checked only a token
+        is_user_unverified=not user.name,
     )
 
 

@@ -71,10 +71,10 @@ def apply_reload(context: ClientContext, old: Options) -> None:
         _close_excess(context)
     if new.trusted_proxies != old.trusted_proxies:
         _close_by_proxy(context)
-    if new.tls is not None or new.websocket.tls is not None or new.mqtt.tls is not None:
+    if checked := [each for each in registry.open.values() if each.context.options.tls is not None]:
         # The checks are spread over several turns, since each certificate needs a verification of
         # signatures.
-        context.deadlines.spread(_check_tls, list(registry.open.values()))
+        context.deadlines.spread(_check_tls, checked)
     clients = list(registry.open.values())
     if identities_may_change(old, new):
         for client in clients:

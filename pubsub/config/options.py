@@ -18,6 +18,7 @@ from pubsub.config.blocks.authorization.options import (
 )
 from pubsub.config.blocks.cluster.options import ClusterOptions, RouteUrl
 from pubsub.config.blocks.gateway.options import GatewayOptions, GatewayUrl, RemoteGatewayOptions
+from pubsub.config.blocks.http_gateway.options import HttpGatewayOptions
 from pubsub.config.blocks.http_users.options import HttpUser
 from pubsub.config.blocks.jetstream.options import JetStreamOptions
 from pubsub.config.blocks.leafnodes.options import (
@@ -62,6 +63,7 @@ __all__ = [
     "ClusterOptions",
     "GatewayOptions",
     "GatewayUrl",
+    "HttpGatewayOptions",
     "HttpUser",
     "JetStreamOptions",
     "LeafNodeOptions",
@@ -238,8 +240,8 @@ class Options:
     #: where in the file each option is; ignored when a reload compares options
     places: Places = field(default=Places(), repr=False, compare=False)
     #: descriptors of sockets that systemd or the supervisor of workers has opened, by the option
-    #: with their address: ``"port"``, ``"http_port"``, ``"https_port"``, ``"websocket"`` or
-    #: ``"mqtt"``
+    #: with their address: ``"port"``, ``"http_port"``, ``"https_port"``, ``"websocket"``,
+    #: ``"mqtt"`` or ``"http_gateway"``
     inherited: Mapping[str, int] = field(default_factory=dict, repr=False, compare=False)
     mqtt: MqttOptions = MqttOptions()
     #: whether NATS users may log in to the dashboard, and its URLs for other machines
@@ -250,6 +252,9 @@ class Options:
     #: those of all accounts
     streams: tuple[Declaration, ...] = ()
     buckets: tuple[Declaration, ...] = ()
+    #: the subjects whose messages get headers with their sender
+    stamp_sender: tuple[str, ...] = ()
+    http_gateway: HttpGatewayOptions = HttpGatewayOptions()
 
     @property
     def mqtt_replicas(self) -> int:

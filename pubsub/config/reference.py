@@ -67,6 +67,7 @@ _ALIKE = {
     "leafnodes.remotes.tls": "tls",
     "websocket.tls": "tls",
     "mqtt.tls": "tls",
+    "http_gateway.tls": "tls",
 }
 
 #: Placeholders for names that the user chooses.

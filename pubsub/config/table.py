@@ -15,6 +15,7 @@ from pubsub.config.blocks.authorization import rows as authorization_rows
 from pubsub.config.blocks.cluster import rows as cluster_rows
 from pubsub.config.blocks.core import limits, listening, logging, monitoring, process
 from pubsub.config.blocks.gateway import rows as gateway_rows
+from pubsub.config.blocks.http_gateway import rows as http_gateway_rows
 from pubsub.config.blocks.http_users import rows as http_users_rows
 from pubsub.config.blocks.jetstream import rows as jetstream_rows
 from pubsub.config.blocks.leafnodes import rows as leafnodes_rows
@@ -46,6 +47,7 @@ TABLE: tuple[Option, ...] = (
     *streams_rows.ROWS,
     *websocket_rows.ROWS,
     *mqtt_rows.ROWS,
+    *http_gateway_rows.ROWS,
 )
 
 _BY_PATH = {row.path: row for row in TABLE}

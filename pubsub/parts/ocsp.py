@@ -46,7 +46,7 @@ class Ocsp(ServerPart):
     """``ocsp``, ``ocsp_cache`` and ``tls { ocsp_peer }``.
 
     :param context: of the server's clients.
-    :param clients: returns the TLS of the listeners for clients: TCP, WebSocket and MQTT.
+    :param clients: returns the TLS of the listeners for clients, by the path of its block.
     :param leafs: returns that of the listener for leaf nodes.
     :param links: returns those of the listeners for other servers, by the kind of connection.
     :param report: publishes events about refused certificates.
@@ -60,7 +60,7 @@ class Ocsp(ServerPart):
         self,
         reactor: Any,
         context: ClientContext,
-        clients: Callable[[], tuple[ServerTls | None, ...]],
+        clients: Callable[[], Mapping[tuple[str, ...], ServerTls | None]],
         leafs: Callable[[], ServerTls | None],
         links: Callable[[], Mapping[str, ServerTls | None]],
         report: Report,
@@ -137,8 +137,7 @@ class Ocsp(ServerPart):
 
         :raises pubsub.errors.PubSubError: one has not; the error has the path of its block.
         """
-        paths = [("tls",), ("websocket", "tls"), ("mqtt", "tls")]
-        listeners = [*zip(paths, self._clients(), strict=False)]
+        listeners = [*self._clients().items()]
         listeners += [((_LINK_BLOCKS[kind], "tls"), tls) for kind, tls in self._links().items()]
         for path, tls in listeners:
             if tls is not None:
@@ -180,7 +179,7 @@ class Ocsp(ServerPart):
         :raises OcspError: there is none for one of them.
         """
         subjects: dict[bytes, StapledCertificate] = {}
-        listeners = [*self._links().items(), *(("Client", tls) for tls in self._clients())]
+        listeners = [*self._links().items(), *(("Client", tls) for tls in self._clients().values())]
         for kind, tls in listeners:
             found = dict(self._subjects(kind, tls)) if tls is not None else {}
             if tls is not None and found:
@@ -225,6 +224,8 @@ class Ocsp(ServerPart):
         """Create the checks if a ``tls`` block requires them."""
         options = self._context.options
         blocks = [options.tls, options.websocket.tls, options.mqtt.tls, options.leafnodes.tls]
+        # for the ports of plugins; the object of the client port outlives its block
+        blocks += [tls.options for path, tls in self._clients().items() if tls and path != ("tls",)]
         blocks += [remote.tls for remote in options.leafnodes.remotes]
         blocks += [tls.options for tls in self._links().values() if tls is not None]
         needed = any(tls is not None and tls.ocsp_peer is not None for tls in blocks)
@@ -248,7 +249,7 @@ class Ocsp(ServerPart):
     def _use(self, checks: PeerChecks) -> None:
         check = partial(_check, checks)
         self._context.check_peer = check
-        for tls in filter(None, self._clients()):
+        for tls in filter(None, self._clients().values()):
             tls.check_peer = partial(check, tls.options, "Client", "client")
         leafs = self._leafs()
         if leafs is not None:

@@ -71,7 +71,9 @@ def prepare_listener(
 
         with concerning(block, "tls"):
             tls = ServerTls(own.tls, reactor)
-    if not getattr(options, block).has_credentials and _maps(own.tls) == _maps(options.tls):
+    # the block of a plugin has no credentials, and need not be an option
+    has_credentials = getattr(getattr(options, block, None), "has_credentials", False)
+    if not has_credentials and _maps(own.tls) == _maps(options.tls):
         return Prepared(tls, None)
     with concerning(block):
         return Prepared(tls, security.authenticators(own))

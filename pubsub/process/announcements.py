@@ -176,6 +176,7 @@ def server_ports(
     profiles: Iterable[tuple[str, str, int]] = (),
     websockets: Iterable[tuple[str, str, int]] = (),
     mqtt: Iterable[tuple[str, str, int]] = (),
+    http_gateway: Iterable[tuple[str, str, int]] = (),
 ) -> ServerPorts:
     """Return the contents of the ports file.
 
@@ -186,6 +187,7 @@ def server_ports(
     :param profiles: scheme, host and port of ``prof_port``.
     :param websockets: scheme, host and port for clients over WebSocket.
     :param mqtt: the same for MQTT clients.
+    :param http_gateway: the same for calls over HTTP.
     """
     scheme = "tls" if options.tls is not None else "nats"
     return ServerPorts(
@@ -196,6 +198,7 @@ def server_ports(
         profile=[url for each in profiles for url in listener_urls(*each)],
         websocket=[url for each in websockets for url in listener_urls(*each)],
         mqtt=[url for each in mqtt for url in listener_urls(*each)],
+        http_gateway=[url for each in http_gateway for url in listener_urls(*each)],
     )
 
 

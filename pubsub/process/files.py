@@ -55,6 +55,7 @@ class ServerPorts:
     websocket: Sequence[str] = ()
     #: not in nats-server's file
     mqtt: Sequence[str] = ()
+    http_gateway: Sequence[str] = ()
 
     def to_json(self) -> str:
         """Return one line, ``{"nats":["nats://127.0.0.1:4222"],…}``."""

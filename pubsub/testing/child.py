@@ -157,6 +157,11 @@ class ChildServer:
         return int(urlsplit(self.mqtt_url).port or 0)
 
     @property
+    def http_gateway_url(self) -> str:
+        """The URL of the HTTP gateway, with an ``http_gateway`` block."""
+        return self._listener("http_gateway")
+
+    @property
     def pid(self) -> int:
         """The process id.
 

@@ -152,6 +152,8 @@ class Identity:
     )
     #: the Authentication Data with which an :class:`AuthExchange` ends
     auth_data: bytes = b""
+    #: ``user`` is only what the client calls itself, so ``stamp_sender`` leaves it out
+    is_user_unverified: bool = field(default=False, compare=False)
 
 
 #: The identity of clients if no credentials are configured.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["WorkerPorts"]
 
 #: the options whose port all workers share
-_SHARED = ("port", "websocket", "mqtt")
+_SHARED = ("port", "websocket", "mqtt", "http_gateway")
 
 
 class WorkerPorts:
@@ -40,6 +40,7 @@ class WorkerPorts:
             "https_port": (http_host, options.https_port),
             "websocket": (websocket.host, 0 if options.leafnodes.port else websocket.port),
             "mqtt": (options.mqtt.host, options.mqtt.port),
+            "http_gateway": (options.http_gateway.host, options.http_gateway.port),
         }
         #: the sockets that systemd has opened: all workers accept connections from the same one
         self._opened = {

@@ -55,6 +55,7 @@ def test_identity_has_the_claims_of_the_answer(case: Case) -> None:
 
 def test_without_a_name_in_the_answer_the_user_is_the_one_of_connect(case: Case) -> None:
     assert case.authenticate().user == "eve"
+    assert case.authenticate().is_user_unverified
     assert case.authenticate(user="", auth_token="t0ken").user == "[REDACTED]"
     assert case.authenticate(user="").user == case.service.requests[-1].claims.user_nkey
 

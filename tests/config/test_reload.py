@@ -189,7 +189,8 @@ def test_reloadable_options_are_those_of_nats_server() -> None:
         """
         client_advertise cluster leafnodes websocket mqtt jetstream hooks mappings max_connections
         max_payload max_control_line max_connect_line feature_flags max_metric_series http_users
-        streams buckets http_debug http_login http_login_origins log_stalls
+        streams buckets stamp_sender http_gateway
+        http_debug http_login http_login_origins log_stalls
         ping_interval ping_max write_deadline no_fast_producer_stall connect_error_reports
         reconnect_error_reports log_file logtime logtime_utc log_format syslog remote_syslog debug
         trace trace_verbose trace_headers max_traced_msg_len pid_file ports_file_dir server_tags

@@ -46,6 +46,8 @@ def test_top_level_keys_are_those_of_nats_server_and_our_own() -> None:
         "http_users",
         "streams",
         "buckets",
+        "stamp_sender",
+        "http_gateway",
         "log_stalls",
         "max_metric_series",
         "parts",

@@ -22,6 +22,7 @@ from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import UNLIMITED, World
 from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application
+from tests.mqtt.device import Nats
 from tests.patience import wait_for
 from tests.ports import free_port
 
@@ -207,3 +208,30 @@ def test_a_new_cluster_forms_and_an_outdated_file_changes_nothing(tmp_path, capl
         write(0, 10)
         servers[0].submit(PubSubServer.reload).result()
         wait_for(lambda: limit() == 10, "the return")
+
+
+def test_a_user_needs_no_right_to_create_a_stream_and_gains_none(tmp_path):
+    (tmp_path / "f").write_text("""accounts {
+        A { jetstream: enabled, streams { S {} }
+            users: [{ user: a, password: secret, permissions { publish: S } }] }
+        B { jetstream: enabled, users: [{ user: b, password: secret }] }
+    }""")
+    with serve(tmp_path / "f", jetstream=True) as server:
+        with closing(Nats(server.port, "a")) as limited:
+            limited.publish("$JS.API.STREAM.DELETE.S", b"")
+            assert b"Permissions Violation" in limited.line()
+            assert limited.request("S")["seq"] == 1
+        with closing(Nats(server.port, "b")) as stranger:
+            assert stranger.request("$JS.API.STREAM.INFO.S")["error"]["code"] == 404
+
+
+def test_a_leaf_node_creates_its_streams_in_its_own_domain():
+    port = free_port()
+    remotes = [{"url": f"nats://127.0.0.1:{port}"}]
+    with (
+        serve(jetstream={"domain": "hub"}, leafnodes={"port": port}, streams={"H": {}}) as hub,
+        serve(jetstream={"domain": "e"}, leafnodes={"remotes": remotes}, streams={"E": {}}) as edge,
+    ):
+        for server, name in (hub, "H"), (edge, "E"):
+            with closing(Nats(server.port)) as client:
+                assert client.request("$JS.API.STREAM.NAMES")["streams"] == [name]

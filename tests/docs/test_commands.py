@@ -354,12 +354,45 @@ def from_nats_server(blocks: list[str], start: Start) -> None:
         terminal.see("the same on both sides: 1.")
 
 
+def write_configuration(terminal: Terminal, name: str) -> None:
+    page = (ROOT / "docs/howto" / name).read_text(encoding="utf-8")
+    terminal.write("server.conf", page.partition(":class: config")[2].partition(".. code")[0])
+
+
+@session("docs/howto/stamp-sender.rst")
+def stamp_sender(blocks: list[str], start: Start) -> None:
+    run, publish, show = blocks[0].splitlines()
+    with start() as terminal:
+        write_configuration(terminal, "stamp-sender.rst")
+        terminal.type(run)
+        terminal.see("ORDERS is created")
+        terminal.run(publish)
+        terminal.run(show)
+        terminal.see("Pubsub-User: shop")
+        terminal.run(f"! {show} | grep -q boss")
+
+
+@session("docs/howto/http-gateway.rst")
+def http_gateway(blocks: list[str], start: Start) -> None:
+    need("curl", "apt-get install curl")
+    run, *calls, follow = lines("\n".join(blocks))
+    with start() as terminal:
+        write_configuration(terminal, "http-gateway.rst")
+        terminal.type(run)
+        terminal.see("KV_settings is created")
+        for call in calls:
+            terminal.run(f"{call}; echo")
+        for answer in '"seq":1}', '"revision":1}', '"revision":2}', "\nred\n":
+            terminal.see(answer)
+        terminal.type(f"{follow} &")
+        terminal.see('"data":"tea"')
+
+
 @session("docs/howto/declare-streams.rst")
 def declare_streams(blocks: list[str], start: Start) -> None:
     check, run, show = blocks[0].splitlines()
-    page = (ROOT / "docs/howto/declare-streams.rst").read_text(encoding="utf-8")
     with start() as terminal:
-        terminal.write("server.conf", page.partition(":class: config")[2].partition(".. code")[0])
+        write_configuration(terminal, "declare-streams.rst")
         terminal.run(check)
         terminal.type(run)
         terminal.see("ORDERS > billing is created")

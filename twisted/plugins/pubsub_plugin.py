@@ -66,3 +66,5 @@ key_file = LazyEncryptionKeyPlugin("file", "pubsub.jetstream.store.key_file:KeyF
 
 opentelemetry = LazyServerPartPlugin("opentelemetry", "pubsub.telemetry.part:OpenTelemetryPlugin")
 streams = LazyServerPartPlugin("streams", "pubsub.declared.part:DeclaredStreamsPlugin")
+stamp_sender = LazyServerPartPlugin("stamp_sender", "pubsub.stamps.part:SenderStampsPlugin")
+http_gateway = LazyServerPartPlugin("http_gateway", "pubsub.http_gateway.part:HttpGatewayPlugin")

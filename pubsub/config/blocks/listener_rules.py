@@ -6,13 +6,20 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import fields
 
-from pubsub.config.options import RANDOM_PORT, MqttOptions, Options, WebSocketOptions
+from pubsub.config.options import (
+    RANDOM_PORT,
+    HttpGatewayOptions,
+    MqttOptions,
+    Options,
+    WebSocketOptions,
+)
 from pubsub.config.places import Places
 from pubsub.errors import ReloadRefused
 
 __all__ = ["check_listener", "validate_credentials"]
 
 _Block = MqttOptions | WebSocketOptions
+_Any = _Block | HttpGatewayOptions
 
 #: options of the ``tls`` block that need a restart, with names like those of nats-server
 _FIXED = {
@@ -48,7 +55,7 @@ def validate_credentials(path: str, block: _Block, options: Options, places: Pla
                 raise places.error(text, f"{path}.authorization")
 
 
-def check_listener(title: str, old: _Block, new: _Block, reloadable: Collection[str] = ()) -> None:
+def check_listener(title: str, old: _Any, new: _Any, reloadable: Collection[str] = ()) -> None:
     """Return if the change is allowed while the server runs.
 
     :param title: the block in errors.

@@ -13,6 +13,7 @@ from pubsub.config.blocks.accounts.mappings import expanded, read_mappings
 from pubsub.config.blocks.authorization import read as authorization_read
 from pubsub.config.blocks.cluster import read as cluster_read
 from pubsub.config.blocks.gateway import read as gateway_read
+from pubsub.config.blocks.http_gateway import read as http_gateway_read
 from pubsub.config.blocks.http_users import read as http_users_read
 from pubsub.config.blocks.jetstream import read as jetstream_read
 from pubsub.config.blocks.leafnodes import read as leafnodes_read
@@ -147,6 +148,10 @@ def _login_origins(row: Option, token: Token, settings: Settings, warn: Warn) ->
     settings["http_login_origins"] = string_list(row, token)
 
 
+def _stamp_sender(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
+    settings["stamp_sender"] = string_list(row, token)
+
+
 def _feature_flags(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
     flags = {}
     for name, element in map_of(token, "feature_flags must be a map, { name: true }").items():
@@ -181,6 +186,7 @@ _SPECIAL: dict[str, Read] = {
     "server_name": _server_name,
     "server_tags": _server_tags,
     "http_login_origins": _login_origins,
+    "stamp_sender": _stamp_sender,
     "feature_flags": _feature_flags,
     "mappings": _mappings,
     "prof_block_rate": lambda row, token, settings, warn: without_effect(row, token, warn),
@@ -199,4 +205,5 @@ _SPECIAL: dict[str, Read] = {
     **websocket_read.READERS,
     **mqtt_read.READERS,
     **streams_read.READERS,
+    **http_gateway_read.READERS,
 }

@@ -63,6 +63,13 @@ ROWS = (
         flag=Flag(("router",), "<name>"),
     ),
     Option(
+        "stamp_sender",
+        K.STRINGS,
+        "Subjects whose messages get the headers Pubsub-User and Pubsub-Account",
+        own=True,
+        reloadable=True,
+    ),
+    Option(
         "hooks",
         K.LIST,
         "Message hooks, called in this order: names or blocks { plugin, options }",

@@ -22,6 +22,7 @@ def validate_ocsp(options: Options, places: Places) -> None:
         "tls": options.tls,
         "websocket.tls": options.websocket.tls,
         "mqtt.tls": options.mqtt.tls,
+        "http_gateway.tls": options.http_gateway.tls,
         "leafnodes.tls": options.leafnodes.tls,
     }
     for path, tls in listeners.items():

@@ -25,7 +25,7 @@ __all__ = ["READERS", "finish_tls", "read_tls"]
 _AUTO_FALLBACK = 0.05
 
 #: other blocks with certificates that OCSP can check
-_WITH_OCSP = ("websocket.", "mqtt.", "leafnodes.")
+_WITH_OCSP = ("websocket.", "mqtt.", "http_gateway.", "leafnodes.")
 _KNOWN_URLS = "tls.verify_cert_and_check_known_urls"
 _FINGERPRINT = re.compile(r"[a-f0-9]{64}")
 

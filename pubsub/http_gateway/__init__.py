@@ -1,0 +1,1 @@
+"""The block ``http_gateway``: publishing and reading over HTTP."""

@@ -1,0 +1,98 @@
+"""Finds the call for a request, and decides about pages of other origins."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from importlib.resources import files
+from typing import TYPE_CHECKING
+from urllib.parse import unquote_to_bytes
+
+from pubsub.http_gateway import buckets, events, messages
+from pubsub.http_gateway.answers import HttpAnswer, HttpError
+from pubsub.values.origins import Origin
+
+if TYPE_CHECKING:
+    from twisted.web.http_headers import Headers
+
+    from pubsub.http_gateway.channel import GatewayRequest
+
+__all__ = ["allowed_origin", "dispatch"]
+
+_Call = Callable[["GatewayRequest", bytes], Awaitable[HttpAnswer | None]]
+
+
+async def _describe(call: GatewayRequest, name: bytes) -> HttpAnswer:
+    text = files(__package__).joinpath("openapi.json").read_bytes()
+    return HttpAnswer(200, text, content_type=b"application/json")
+
+
+_PARAMETERS = frozenset([b"timeout", b"inbox_prefix"])
+#: An EventSource can set no header.
+_OF_EVENTS = _PARAMETERS | {b"subject", b"deliver", b"last_event_id", b"access_token"}
+_KEYS = {b"GET": buckets.get, b"HEAD": buckets.get, b"PUT": buckets.put, b"DELETE": buckets.delete}
+#: the path, the calls by method, and the parameters
+_ROUTES: list[tuple[re.Pattern[bytes], Mapping[bytes, _Call], Collection[bytes]]] = [
+    (re.compile(rb"/v1/store/(.*)"), {b"POST": messages.store}, _PARAMETERS),
+    (re.compile(rb"/v1/publish/(.*)"), {b"POST": messages.publish}, _PARAMETERS),
+    (re.compile(rb"/v1/request/(.*)"), {b"POST": messages.request}, _PARAMETERS),
+    (re.compile(rb"/v1/kv/(.*)"), _KEYS, _PARAMETERS),
+    (re.compile(rb"/v1/streams/([^/]*)/events"), {b"GET": events.follow}, _OF_EVENTS),
+    (re.compile(rb"/v1/(openapi\.json)"), {b"GET": _describe}, ()),
+]
+
+
+def allowed_origin(headers: Headers, allowed: Collection[Origin]) -> bytes | None:
+    """Return the origin of the page that calls, ``None`` for other programs.
+
+    :raises HttpError: it is not listed. A browser adds a user's credentials to the calls of any
+        page, so these must not even begin.
+    """
+    origins = headers.getRawHeaders(b"Origin")
+    if origins is None:
+        # images, scripts and links have no Origin
+        if headers.getRawHeaders(b"Sec-Fetch-Site", [b"none"])[0] in (b"none", b"same-origin"):
+            return None
+    else:
+        try:
+            if len(origins) == 1 and Origin.parse(origins[0].decode()) in allowed:
+                return origins[0]
+        except ValueError:
+            pass
+    raise HttpError(403, "the origin of the page is not in allowed_origins")
+
+
+def dispatch(request: GatewayRequest) -> Awaitable[HttpAnswer | None]:
+    """Begin the call of a request.
+
+    :raises HttpError: there is none.
+    """
+    for pattern, calls, parameters in _ROUTES:
+        if (found := pattern.fullmatch(request.path)) is None:
+            continue
+        if request.method == b"OPTIONS":
+            return _preflight(request, calls)
+        if request.method not in calls:
+            methods = _methods(calls).decode()
+            raise HttpError(405, f"the method must be one of {methods}", Allow=methods)
+        for name, values in request.args.items():
+            if name not in parameters or len(values) > 1:
+                known = ", ".join(sorted(map(bytes.decode, parameters))) or "none"
+                raise HttpError(400, f"the parameters, each at most once, are: {known}")
+        return calls[request.method](request, unquote_to_bytes(found[1]))
+    raise HttpError(404, "there is no such call: see /v1/openapi.json")
+
+
+def _methods(calls: Collection[bytes]) -> bytes:
+    return b", ".join([*calls, b"OPTIONS"])
+
+
+async def _preflight(request: GatewayRequest, calls: Collection[bytes]) -> HttpAnswer:
+    names = request.getHeader(b"Access-Control-Request-Headers") or b""
+    headers = [
+        (b"Allow", _methods(calls)),
+        (b"Access-Control-Allow-Methods", _methods(calls)),
+        (b"Access-Control-Allow-Headers", names),
+        (b"Access-Control-Max-Age", b"600"),
+    ]
+    return HttpAnswer(204, b"", headers)

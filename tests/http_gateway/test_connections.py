@@ -1,0 +1,207 @@
+"""The gateway's connections: limits, logins, TLS, reloads and workers."""
+
+from __future__ import annotations
+
+import socket
+import ssl
+import time
+from contextlib import closing, suppress
+from urllib.parse import urlsplit
+
+import pytest
+from zope.interface.verify import verifyObject
+
+from pubsub.config.build import configure
+from pubsub.configured import try_out
+from pubsub.errors import ConfigError, ReloadRefused
+from pubsub.http_gateway.part import HttpGatewayPlugin
+from pubsub.part_interfaces import IClientPort, IServerPartPlugin
+from pubsub.testing.child import ChildServer
+from tests.auth.jwt.world import World
+from tests.certs import Authority
+from tests.http_gateway.caller import GATEWAY, basic
+from tests.mqtt.device import Nats
+from tests.patience import PATIENCE, wait_for
+
+POST = b"POST /v1/publish/a HTTP/1.1\r\nHost: x\r\n"
+
+
+def connect(lab, data=b""):
+    raw = socket.create_connection(
+        ("127.0.0.1", urlsplit(lab.server.http_gateway_url).port), PATIENCE
+    )
+    lab.stack.enter_context(raw).sendall(data)
+    return raw
+
+
+def let_time_pass(lab):
+    """Let all deadlines expire; return the number of connections that had one."""
+
+    def expire(gateway):
+        limited = [each for each in gateway._channels if each.deadline < float("inf")]
+        for each in limited:
+            each.deadline = 0
+        gateway.tick()
+        return len(limited)
+
+    return lab.gateway(expire)
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("http_gateway { port: 1 }", "f:1:1: http_gateway needs a tls block"),
+        ("http_gateway { no_tls: true }", "needs listen or port"),
+        ("http_gateway { port: 1, no_tls: true, allowed_origins: a }", "f:1:39: allowed_origins"),
+        ("http_gateway { port: 4222, no_tls: true }", "already used by port"),
+        ("http_gateway { port: 1, tls { cert_file: x, key_file: y } }", "f:1:"),
+    ],
+)
+def test_a_mistake_has_its_position(text, error):
+    with pytest.raises(ConfigError, match=error):
+        try_out(configure(path="f", text=text).options)
+
+
+def test_a_large_body_is_refused_before_it_is_read(lab):
+    lab.start(GATEWAY, max_payload=20_000, max_pending=30_000)
+    verifyObject(IServerPartPlugin, HttpGatewayPlugin())
+    lab.gateway(lambda gateway: verifyObject(IClientPort, gateway.port))
+    assert lab.caller()("POST publish/a", b"x" * 20_000).status == 204
+    reader = lab.nats("", "a")
+    for rest, status in [
+        (b"Content-Length: 20001\r\nExpect: 100-continue\r\n\r\n", b"413"),
+        (b"Transfer-Encoding: chunked\r\n\r\n4e21\r\n%b\r\n0\r\n\r\n" % (b"x" * 20_001), b"413"),
+        (b"Content-Length: %b\r\nA: b\r\n\r\n" % (b"9" * 5000), b"400"),
+    ]:
+        assert (
+            connect(lab, POST + rest + POST + b"\r\n").recv(999).startswith(b"HTTP/1.1 " + status)
+        )
+    assert lab.caller()("POST publish/a", b"x" * 5_000_000).json()["error"]["code"] == 413
+    connect(lab, POST + b"Content-Length: 20000\r\n\r\n" + b"x" * 19_000)
+    wait_for(lambda: lab.gateway(lambda gateway: gateway.bodies), "the first body")
+    assert lab.caller()("POST publish/a", b"x" * 19_000).status == 503
+    assert lab.caller()("POST publish/a", b"small").status == 204
+    assert reader.receive()[3] == b"small"
+    let_time_pass(lab)
+    wait_for(lambda: not lab.gateway(lambda gateway: gateway.bodies + len(gateway._channels)))
+
+
+def test_pipelined_calls_are_answered_in_order(lab):
+    lab.start(GATEWAY)
+    pair = POST + b"Content-Length: 1\r\n\r\nx" + b"GET /x HTTP/1.1\r\n\r\n"
+    with connect(lab, pair * 200 + POST + b"Connection: close\r\n\r\n").makefile("rb") as answers:
+        statuses = [line[9:12] for line in answers if line.startswith(b"HTTP/1.1")]
+    assert statuses == [b"204", b"404"] * 200 + [b"204"]
+
+
+def test_peers_that_do_not_read_get_no_more_and_are_closed(lab):
+    lab.start(GATEWAY + "buckets { b {} }", jetstream=True)
+    for number in range(30):
+        assert lab.caller()(f"PUT kv/b/{number}", b"x" * 500_000).status == 200
+    connect(lab, b"GET /v1/kv/b/1 HTTP/1.1\r\n\r\n" * 500)
+    connect(lab, b"GET /v1/streams/KV_b/events HTTP/1.1\r\n\r\n")
+
+    def buffered(gateway):
+        blocked = [each.transport for each in gateway._channels if each.is_blocked]
+        return [len(each.dataBuffer) + each._tempDataLen for each in blocked]
+
+    wait_for(lambda: len(lab.gateway(buffered)) == 2, "full buffers")
+    assert max(lab.gateway(buffered)) < 1_500_000
+    wait_for(lambda: not let_time_pass(lab) and not lab.gateway(lambda each: each._channels))
+    wait_for(lambda: not lab.server.submit(lambda server: len(server.registry.open)).result())
+
+
+def test_limits_and_reloads_apply_to_calls_under_way(lab):
+    def config(password):
+        user = f"{{ user: ann, password: {password} }}"
+        limits = "limits { max_connections: 2, max_payload: 900 }"
+        account = f"users: [{user}], jetstream: enabled, {limits}"
+        return f"{GATEWAY}accounts {{ A {{ {account}, streams {{ S {{}} }} }} }}"
+
+    lab.start(config("secret"), jetstream=True)
+    caller, events = lab.caller("ann"), lab.caller("ann").follow("S/events")
+    assert caller("POST publish/a", b"x" * 901).status == 413
+    assert caller("POST publish/a").status == 204
+    assert lab.caller("ann")("POST publish/a").status == 429
+    lab.reload(config("other"))
+    assert [each["data"]["error"]["code"] for each in events] == [401]
+    assert caller("POST publish/a").status == 401
+    caller.authorization = basic("ann", "other")
+    assert caller("POST publish/a", Origin="https://a.test").status == 204
+    events = lab.caller("", caller.authorization).follow("S/events", Origin="https://a.test")
+    lab.reload(config("other").replace("a.test", "b.test"))
+    with suppress(OSError):
+        assert not [*events]
+    assert caller("POST publish/a", Origin="https://a.test").status == 403
+    with pytest.raises(ReloadRefused, match="HTTPGateway"):
+        lab.reload(config("other").replace(GATEWAY, ""))
+
+
+def test_a_rate_limit_holds_across_connections(lab):
+    limit = "account { messages: 0.001 }, burst: 1000"
+    lab.start(f"{GATEWAY}hooks: [{{ plugin: rate_limit, options {{ {limit} }} }}]")
+    assert [lab.caller()("POST publish/a").status for _ in range(3)] == [204, 429, 429]
+
+
+def test_a_bearer_is_a_token_or_a_jwt(lab):
+    lab.start(GATEWAY + "authorization { token: t0ken }\nstreams { S {} }", jetstream=True)
+    assert lab.caller("", "Bearer other")("POST store/S").status == 401
+    assert lab.caller("", "bearer t0ken")("POST store/S").status == 200
+    assert "t0ken" not in str(next(lab.caller().follow("S/events?access_token=t0ken")))
+    world = World(now=time.time())
+    lab.start(f"""{GATEWAY} operator: "{world.operator_jwt()}", resolver: MEMORY
+        resolver_preload {{
+          {world.account.public_key}: "{world.account_jwt()}"
+          {world.system.public_key}: "{world.account_jwt(world.system, name="SYS")}"
+        }}""")
+    for is_bearer, status in (True, 204), (False, 401):
+        token = world.user_jwt(bearer_token=is_bearer)
+        assert lab.caller("", f"Bearer {token}")("POST publish/a").status == status
+
+
+def test_a_certificate_is_a_login_until_its_authority_is_removed(lab, tmp_path):
+    authority, other = Authority(tmp_path), Authority(tmp_path, "other")
+    own = authority.issue("server")
+
+    def tls(trusted):
+        files = f'cert_file: "{own.cert_file}", key_file: "{own.key_file}"'
+        return (
+            f'tls {{ {files}, ca_file: "{trusted.cert_file}", verify_and_map: true, timeout: 60 }}'
+        )
+
+    def caller(name):
+        context, issued = (
+            ssl.create_default_context(cafile=authority.cert_file),
+            authority.issue(name, client=True),
+        )
+        context.load_cert_chain(issued.cert_file, issued.key_file)
+        return lab.caller(tls=context)
+
+    users = 'authorization { users: [{ user: "CN=ann" }] }\n'
+    lab.start(
+        f"{users}http_gateway {{ port: -1, {tls(authority)} }}".replace(
+            "port:", 'host: "127.0.0.1", port:'
+        )
+    )
+    ann = caller("ann")
+    assert (ann("POST publish/a").status, caller("eve")("POST publish/a").status) == (204, 401)
+    assert ann("POST publish/a", b"x" * 3_000_000).status == 413
+    assert ann("POST publish/a").status == 204
+    lab.reload(f'{users}http_gateway {{ host: "127.0.0.1", port: -1, {tls(other)} }}')
+    wait_for(lambda: ann("POST publish/a").status == 401, "the refusal")
+    # Without its certificate, the name of such a user is not enough.
+    lab.start(users + GATEWAY + tls(authority))
+    assert lab.caller("", basic("CN=ann", ""))("POST publish/a").status == 401
+
+
+def test_all_workers_take_calls_and_stamp_them(lab, tmp_path):
+    config = GATEWAY + "workers: 2, stamp_sender: S, streams { S {} }"
+    with ChildServer(tmp_path, config, jetstream=True) as server:
+        wait_for(lambda: lab.caller(server=server)("POST store/S").status == 200, "the stream")
+        events = [lab.caller(server=server).follow("S/events?deliver=new") for _ in range(8)]
+        for number in range(2, 10):
+            assert lab.caller(server=server)("POST store/S").json()["seq"] == number
+            for each in events:
+                assert next(each)["data"]["headers"] == {"Pubsub-Account": ["$G"]}
+        with closing(Nats(server.port)) as client:
+            assert client.request("$JS.API.STREAM.INFO.S")["state"]["consumer_count"] == 8
