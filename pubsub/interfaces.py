@@ -171,8 +171,6 @@ class IAccountMember(Interface):
 class IClient(IAccountMember):
     """The connection of a client."""
 
-    client_id: str = Attribute('str: that of an MQTT client, ``""`` for others')
-
     def hold(seconds: float) -> None:
         """Read nothing from the client for that time."""
 
@@ -247,6 +245,8 @@ class IHeaderEditor(Interface):
 
         Permissions and hooks come afterwards. The ``Nmqtt-`` headers must stay the first ones.
         Raise a :class:`pubsub.errors.ClientFault` to refuse the message.
+
+        :param sender: a client also has ``client_id``, which is ``""`` unless it speaks MQTT.
         """
 
 

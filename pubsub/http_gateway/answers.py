@@ -41,8 +41,8 @@ class HttpError(Exception):
 
     @property
     def is_passing(self) -> bool:
-        """Whether the same call may succeed later."""
-        return self.status in (503, 504)
+        """Whether the same call may succeed later. A stream that is offline has the code 500."""
+        return self.status in (429, 500, 503, 504)
 
     def answer(self) -> HttpAnswer:
         """Return the error in the form that JetStream's API has."""

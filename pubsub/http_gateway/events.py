@@ -11,6 +11,7 @@ import json
 import os
 import re
 from base64 import b64encode
+from random import uniform
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.task import deferLater
@@ -28,9 +29,12 @@ __all__ = ["follow"]
 _POLICIES = (b"all", b"new", b"last", b"last_per_subject")
 #: A batch: its messages, which take some milliseconds, and its bytes unless one message has more.
 _BATCH, _BYTES = 128, 256 * 1024
-#: Seconds: of a pull; between heartbeats; without any, until the consumer is replaced; for the
-#: answer about a new one; between attempts; and until an abandoned consumer is removed.
-_PULL, _HEARTBEAT, _SILENCE, _CREATION, _PAUSE, _ABANDONED = 15, 1, 3.0, 2.0, 0.25, 30
+#: Seconds: of a pull; between heartbeats; without any, until the consumer is replaced.
+_PULL, _HEARTBEAT, _SILENCE = 15, 1, 3.0
+#: Seconds: at least, for the answer about a new consumer; until an abandoned one is removed.
+_CREATION, _ABANDONED = 2.0, 30
+#: The first and the longest pause between two attempts.
+_PAUSE, _LONGEST_PAUSE = 0.25, 4.0
 _NANO = 10**9
 #: Consumers that try to deliver one message. A deny list withholds it without an error.
 _ATTEMPTS = 3
@@ -90,19 +94,23 @@ class _Follower:
         self._session = await call.session()
         # An EventSource that gets any other status than 200 never tries again.
         end = call.clock.seconds() + call.timeout if self._last is None else float("inf")
+        pause = _PAUSE
         try:
             while True:
                 try:
                     await self._create_consumer()
+                    pause = _PAUSE
                     await self._deliver()
                 except HttpError as error:
                     if not (error.is_passing and self._session.is_open):
                         raise
                     if self._last is not None:
-                        await call.send_events(b": waiting for the stream\n\n")
+                        await call.send_events(b": %b\n" % error.answer().body)
                     elif call.clock.seconds() >= end:
                         raise
-                await deferLater(call.clock, _PAUSE)
+                # all followers of a stream lose it together, and must not return together
+                await deferLater(call.clock, pause * uniform(0.5, 1))
+                pause = min(2 * pause, _LONGEST_PAUSE)
         finally:
             if self._name and self._session.is_open:
                 self._session.send(self._api(b"DELETE"), b"", b"")

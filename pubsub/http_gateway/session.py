@@ -210,7 +210,8 @@ class GatewaySession(Protocol):
         if self._missing > 0:
             return
         buffer, at = b"".join(self._input), 0
-        while (end := buffer.find(b"\n", at) + 1) > 0:
+        # a stored subject can begin with LF
+        while (end := buffer.find(b"\r\n", at) + 2) > 1:
             line = buffer[at:end]
             if not line.startswith((b"MSG ", b"HMSG ")):
                 at = end

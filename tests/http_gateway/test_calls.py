@@ -22,8 +22,9 @@ authorization { users: [
   { user: web, password: secret, allowed_connection_types: [WEBSOCKET] }
 ] }
 streams {
-  S { subjects: ["S.>"], max_msg_size: 1000 }, E { subjects: ["E.>"] }, H { subjects: ["H.>"] }
+  S { subjects: ["S.*"], max_msg_size: 1000 }, E { subjects: ["E.*"] }, H { subjects: ["H.*"] }
   G { subjects: [G], max_msgs: 2 }, L { subjects: [L] }, D { subjects: [D] }
+  N { subjects: ["*.N.N.N.N.N.N.N.N"], no_ack: true }
 }
 buckets { b { history: 5 } }
 """
@@ -238,6 +239,12 @@ def test_events_cross_batches_and_the_loss_of_their_consumer(lab):
     assert ids(events, 1) == [304]
     caller.close()
     wait_for(lambda: not client.request("$JS.API.CONSUMER.NAMES.L")["total"], "the removal")
+
+
+def test_a_subject_with_line_breaks_is_text_in_its_event(lab):
+    client, subject = lab.nats("ann"), "\na\rb" + ".N" * 8
+    client.publish(subject, b"x")
+    assert next(lab.caller("ann").follow("N/events"))["data"]["subject"] == subject
 
 
 def test_events_end_with_the_reason(lab):
