@@ -112,7 +112,7 @@ def cluster_info(replica: Replica) -> dict[str, Any]:
     site, leader = replica.site, replica.leader
     info: dict[str, Any] = omit_empty(name=site.cluster, raft_group=group_name(replica))
     if leader:
-        since = render_moment(replica.leader_since)
+        since = render_moment(replica.health.leader_since)
         info.update(leader=_identify(site, leader)[0], leader_since=since)
     info.update(system_account=True, traffic_account=site.system_account)
     if others := _members(replica, without=leader):

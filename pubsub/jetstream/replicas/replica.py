@@ -36,7 +36,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from twisted.internet.defer import Deferred, fail, inlineCallbacks, succeed
-from twisted.logger import Logger
+from twisted.logger import Logger, LogLevel
 from zope.interface import implementer
 
 from pubsub.consensus.interfaces import IStateMachine, NotLeader, server_of
@@ -46,6 +46,7 @@ from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.replicas import info
 from pubsub.jetstream.replicas.catchup import Recovery
 from pubsub.jetstream.replicas.following import Following
+from pubsub.jetstream.replicas.health import NO_QUORUM, ReplicaHealth
 from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
 from pubsub.jetstream.replicas.leadership import Leadership
 from pubsub.jetstream.replicas.local_reads import LocalReads
@@ -70,8 +71,6 @@ if TYPE_CHECKING:
 
 __all__ = ["NO_QUORUM", "Replica", "ReplicaSite", "ReplicaState"]
 
-#: Seconds without a leader after which a group has lost its quorum, as in nats-server.
-NO_QUORUM = 10.0
 #: Seconds until a replica that has ended begins again.
 _RETRY = 1.0
 #: Seconds that a stopping server takes to hand a stream over. The others may be stopping, too.
@@ -152,6 +151,7 @@ class Replica:
         self.reserved: Collection[int] = ()
         self.desired: Mapping[str, Any] | None = None
         self.state, self.is_removed = FOLLOWING, False
+        self.health = ReplicaHealth(self)
         stores = cast("IReplicatingStore", site.stores[storage])
         self.recovery = Recovery(
             self, stores, account_name, name, created, group_id, site.clock, site.slices
@@ -172,15 +172,8 @@ class Replica:
         #: what its owner has asked for; ``state`` follows when it can
         self._is_founding = self._is_retired = self._is_closed = self._is_forgotten = False
         self._is_updating = self._is_outdated = False
-        #: why the store has to be rebuilt, why the stream cannot start, why the group has ended
-        self._diverged = self._unstartable = self._ended = ""
-        #: the rule of this class that it has broken
-        self._violation = ""
         #: what the group was told last: whether to pause, and whether to decline
         self._switches = (False, False)
-        #: since when the group has no leader; ``None`` if it has one
-        self._leaderless: float | None = None
-        self._leader_since = (-1.0, 0)
         self._timers: dict[Callable[[], object], IDelayedCall] = {}
         self._waiting: list[Deferred[None]] = []
 
@@ -213,18 +206,9 @@ class Replica:
         return server_of(self.group.leader) if self.group is not None else 0
 
     @property
-    def leader_since(self) -> int:
-        """When the leader has changed, in nanoseconds since 1970; the same in all answers."""
-        changed = self.group.leader_changed if self.group is not None else 0.0
-        if self._leader_since[0] != changed:
-            age = round((self.site.clock.seconds() - changed) * 1e9)
-            self._leader_since = changed, self.site.now() - age
-        return self._leader_since[1]
-
-    @property
     def leaderless(self) -> float:
         """The seconds for which the group has had no leader; 0.0 if it has one."""
-        return 0.0 if self._leaderless is None else self.site.clock.seconds() - self._leaderless
+        return self.health.leaderless
 
     @property
     def is_settled(self) -> bool:
@@ -234,14 +218,7 @@ class Replica:
     @property
     def problem(self) -> str:
         """What is wrong with this replica, for the operator; ``""`` if nothing."""
-        if self._violation:
-            return self._violation
-        stalled = self.store.write_error if self.store is not None else ""
-        text = self.recovery.problem or self._diverged or stalled or self._unstartable
-        # without their account, the replicas begin to elect a leader only after that time
-        if not text and self.leaderless >= NO_QUORUM * (1 if self.account is not None else 2):
-            return self._ended or "its group has no leader: most of its replicas are unavailable"
-        return text or self._ended
+        return self.health.problem
 
     def cluster_info(self) -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""
@@ -330,7 +307,7 @@ class Replica:
         :param founding: true while the stream must not run yet.
         """
         if account is not self.account:
-            self._unstartable = ""
+            self.health.unstartable = ""
         self.account, self._is_founding = account, founding
         self._update()
 
@@ -389,7 +366,8 @@ class Replica:
     def _erase(self) -> None:
         def failed(failure: Failure) -> None:
             if self.group is group:
-                self._warn(f"cannot overwrite an erased message yet: {failure.getErrorMessage()}")
+                reason = failure.getErrorMessage()
+                self.health.log(f"cannot overwrite an erased message yet: {reason}")
             if not self._is_closed:
                 self._later(NO_QUORUM, self._erase)
 
@@ -427,7 +405,7 @@ class Replica:
 
     def adopt(self, store: IReplicatedStream | None) -> None:
         """Use a store that catching up has created or rebuilt."""
-        self._unstartable = ""
+        self.health.unstartable = ""
         self._adopt(store)
 
     def recovery_changed(self) -> None:
@@ -453,7 +431,7 @@ class Replica:
         try:
             store.apply(position, *bodies)
         except Diverged as error:
-            self._diverged = f"it differs from its leader at entry {position.index}: {error}"
+            self.health.diverged = f"it differs from its leader at entry {position.index}: {error}"
             self._update()
             return
         if store.write_error:
@@ -491,14 +469,13 @@ class Replica:
 
     def changed(self) -> None:
         """Notice another leader, or other members."""
-        if self.leader:
-            self._leaderless = None
-            self._cancel(self._lost_quorum)
-        elif self._leaderless is None:
-            self._leaderless = self.site.clock.seconds()
+        if self.health.note_leader():
             self._later(NO_QUORUM, self._lost_quorum)
-        if (self.is_removed or self._ended) and self.group is not None and self.group.is_current:
-            self.is_removed, self._ended = False, ""
+        elif self.leader:
+            self._cancel(self._lost_quorum)
+        has_ended = self.is_removed or self.health.ended
+        if has_ended and self.group is not None and self.group.is_current:
+            self.is_removed, self.health.ended = False, ""
         self._later(0, self._notify)
         self._update()
 
@@ -507,9 +484,7 @@ class Replica:
 
     def _lost_quorum(self) -> None:
         self._update()
-        if self.account is not None and self.store is not None and not self.is_removed:
-            self._warn(f"it has had no leader for {NO_QUORUM:g} s, as its replicas have no quorum")
-            self.site.slices.run(info.advise_all(self, "QUORUM_LOST"))
+        self.health.lost_quorum()
 
     def sync(self) -> Deferred[int]:
         """Make the applied entries durable."""
@@ -530,8 +505,7 @@ class Replica:
         """Stop the stream. The store has only committed changes, so it can join again."""
         self.group, self._early, self.is_removed = None, None, not reason
         if reason:
-            self._ended = f"its replica has ended, and joins the group again: {reason}"
-            self._warn(self._ended)
+            self.health.group_ended(reason)
         if self.state in _RUNNING:
             self._abandon()
         self._later(_RETRY, self._begin_again)
@@ -549,7 +523,7 @@ class Replica:
     def _is_unfit(self) -> bool:
         """Whether the store cannot take changes."""
         store = self.store
-        if store is None or self._violation or self._diverged or self.recovery.busy:
+        if store is None or self.health.violation or self.health.diverged or self.recovery.busy:
             return True
         return bool(store.write_error or store.damage)
 
@@ -559,7 +533,7 @@ class Replica:
         to be drained before."""
         if self.state in _RUNNING:
             return False
-        if self._is_retired or self._unstartable or (self._is_unfit and not self.reopening):
+        if self._is_retired or self.health.unstartable or (self._is_unfit and not self.reopening):
             return True
         # If no server has the account, one leads all the same, so that the members can change.
         return self.account is None and self.leaderless < NO_QUORUM
@@ -567,7 +541,7 @@ class Replica:
     @property
     def _may_run(self) -> bool:
         """Whether the stream should run if this replica leads."""
-        if self._is_founding or self._transfers or self._unstartable or self._is_closed:
+        if self._is_founding or self._transfers or self.health.unstartable or self._is_closed:
             return False
         return self.account is not None
 
@@ -592,7 +566,7 @@ class Replica:
     def _change_role(self) -> None:
         if self.state is FOLLOWING:
             is_complete = self.leads and not self._proposed and not self._is_unfit
-            if self._diverged and self.store is not None:
+            if self.health.diverged and self.store is not None:
                 self._distrust()
             elif is_complete and self._may_run and not self._releases:
                 self._promote()
@@ -607,7 +581,7 @@ class Replica:
         group, store = self.group, self.store
         if group is None:
             return
-        pauses = self.reopening or self.recovery.busy or bool(self._diverged)
+        pauses = self.reopening or self.recovery.busy or bool(self.health.diverged)
         switches = pauses or bool(store is not None and store.write_error), self._declines
         if switches != self._switches:
             self._switches = switches
@@ -630,7 +604,7 @@ class Replica:
                 self._fail(f"of {last} entries, {committed} are committed and {applied} applied")
             elif not group.leads and (self._proposed or (runs and self._early is None)):
                 self._fail(f"it has {'a stream' if runs else 'proposals'}, and does not lead")
-        return not self._violation
+        return not self.health.violation
 
     def _may(self, transition: str, *origins: ReplicaState) -> bool:
         """End the replica unless it is in one of these states; return whether it is."""
@@ -641,22 +615,14 @@ class Replica:
 
     def _fail(self, reason: str) -> None:
         """Leave the stream to the other replicas."""
-        if self._violation:
+        if self.health.violation:
             return
-        self._violation = f"a bug has ended its replica until this server restarts: {reason}"
-        self._log.error(
-            "Stream {account} > {stream}: {text}",
-            account=self.account_name,
-            stream=self.name,
-            text=self._violation,
-        )
+        self.health.violated(reason)
         # the state itself may be what is wrong
         if self._leadership is not None:
             self.state = DRAINING
         elif self.state in _RUNNING:
             self.state = FOLLOWING
-        # it knows nothing about the group any more, and must not try to replace that
-        self._leaderless = None
         self._halt().addCallback(lambda _: self.site.changed(self))
 
     # transitions
@@ -705,18 +671,13 @@ class Replica:
         leadership.start(notes).addCallbacks(self._started, failed)
 
     def _started(self, _: object) -> None:
-        self._log.info(
-            "Stream {account} > {stream}: this server is its leader",
-            account=self.account_name,
-            stream=self.name,
-        )
+        self.health.log("this server is its leader", LogLevel.info)
         self._later(0, self._notify)
         if len(self.servers) > 1:
             self.site.slices.run(info.advise_all(self, "LEADER_ELECTED"))
 
     def _not_started(self, reason: str) -> None:
-        self._unstartable = f"it cannot start on this server: {reason}"
-        self._warn(self._unstartable)
+        self.health.not_started(reason)
         self._update()
 
     def _drain(self, *, deleted: bool = False) -> Deferred[None]:
@@ -773,7 +734,7 @@ class Replica:
                 notes.revert(store, self.site.slices)
             self._resume(store, notes)
             group, applied = self.group, store.applied
-            if self._is_closed or group is None or applied is None or self._diverged:
+            if self._is_closed or group is None or applied is None or self.health.diverged:
                 return
             if applied.index < group.applied.index:
                 # the log still has the entries that the store could not write
@@ -782,11 +743,11 @@ class Replica:
 
         def failed(failure: Failure) -> None:
             failure.trap(StoreFailed)
-            self._diverged = failure.getErrorMessage()
+            self.health.diverged = failure.getErrorMessage()
             self._resume(None)
 
         def go_on(_: None) -> None:
-            reason, self._diverged = self._diverged, ""
+            reason, self.health.diverged = self.health.diverged, ""
             if reason and not self._is_closed:
                 self.recovery.rebuild(reason)
             if self.group is not None and not self._is_closed:
@@ -937,7 +898,7 @@ class Replica:
     def _leave_group(self, store: IReplicatedStream) -> Deferred[None]:
         """Make the store a single one."""
         if not self._may("leave its group", FOLLOWING, *_RUNNING, ENDED):
-            return fail(StoreFailed(self._violation))
+            return fail(StoreFailed(self.health.violation))
         group, self.group = self.group, None
         leadership, self._leadership, self.state = self._leadership, None, ENDED
         self._close_group()
@@ -973,11 +934,3 @@ class Replica:
     def _cancel(self, call: Callable[[], object]) -> None:
         if call in self._timers:
             self._timers.pop(call).cancel()
-
-    def _warn(self, text: str) -> None:
-        self._log.warn(
-            "Stream {account} > {stream}: {text}",
-            account=self.account_name,
-            stream=self.name,
-            text=text,
-        )
