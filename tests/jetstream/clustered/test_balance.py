@@ -22,6 +22,12 @@ from tests.simulation.machine import Machine
 slow = pytest.mark.slow
 
 
+@pytest.fixture
+def cluster():
+    with Cluster(3, jetstream="balance_leaders: true") as cluster:
+        yield cluster
+
+
 def counts(cluster: Cluster) -> list[int]:
     return [len(each.server.jetstream.accounts["A"].streams) for each in cluster]
 
@@ -43,7 +49,7 @@ def configure(machine: Machine, old: str, new: str) -> None:
 
 @slow
 def test_leaders_even_out_after_a_rolling_restart_and_then_stay() -> None:
-    with Cluster(5) as cluster:
+    with Cluster(5, jetstream="balance_leaders: true") as cluster:
         for number in range(20):
             cluster.client().stream(f"S{number}")
         for machine in cluster:
@@ -158,7 +164,7 @@ def test_only_a_difference_that_lasts_moves_a_stream(cluster: Cluster) -> None:
 
 def test_a_reload_switches_it_off_and_on(cluster: Cluster) -> None:
     crowd(cluster, "ST")
-    configure(cluster["n1"], "store_dir", "balance_leaders: false, store_dir")
+    configure(cluster["n1"], "leaders: true", "leaders: false")
     cluster.advance(5)
     assert counts(cluster) == [2, 0, 0]
     configure(cluster["n1"], "balance_leaders: false", "balance_leaders: true")
@@ -176,7 +182,7 @@ _UNSUITABLE: dict[str, Callable[[Machine], object]] = {
     "frozen": Machine.pause,
     "lame duck": lambda it: it.stop(gently=True),
     "slow disk": Machine.slow_syncs,
-    "off": lambda it: configure(it, "store_dir", "balance_leaders: false, store_dir"),
+    "off": lambda it: configure(it, "leaders: true", "leaders: false"),
     "tag": lambda it: configure(it, "system_account", "server_tags: [hdd], system_account"),
 }
 
