@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2"]
+__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_3"]
 
 #: The releases that announce no level.
 LEVEL_1: Final = 1
@@ -22,5 +22,7 @@ LEVEL_1: Final = 1
 #: The times of messages may go back; consumers store their last activity and ``longest_delay``.
 #: Records of streams have ``founder``, ``reserved`` and ``chosen_term``.
 LEVEL_2: Final = 2
+#: The successor of a leader buffers the traffic of its stream during a handover.
+LEVEL_3: Final = 3
 #: That of this release.
-LEVEL: Final = LEVEL_2
+LEVEL: Final = LEVEL_3

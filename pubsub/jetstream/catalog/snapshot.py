@@ -1,6 +1,6 @@
 """The files of the meta group, in the directory of the store.
 
-``catalog`` is a snapshot: the text ``pubsub catalog 3`` and a newline, then frames (see
+``catalog`` is a snapshot: the text ``pubsub catalog 4`` and a newline, then frames (see
 :mod:`~pubsub.jetstream.store.files.frames`), each with a checksum or encrypted. Their contents are
 lines of JSON: a head with the membership, the position and the number of records, then the records.
 
