@@ -38,7 +38,7 @@ LAYERS = (
     ("credentials", "end_of_turn", "histogram"),
     ("steps",),
     ("router_interfaces", "store_interfaces"),
-    ("config", "wire"),
+    ("config", "wire", "health"),
     ("interfaces",),
     ("part_interfaces",),
     ("plugins", "plugin_objects"),

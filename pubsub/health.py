@@ -1,0 +1,230 @@
+"""The table that defines health: each condition, the checks that it fails, and its remedy.
+
+``/healthz``, the metrics, the dashboard and the manual read it. To report something new, add a row,
+return ``ROW.problem(text)`` from a ``problems()`` method, and run ``python -m docs.refresh``.
+
+Three rules decide what a row fails. A supervisor kills a server that fails liveness or startup, so
+a fault of a disk or of one stream fails neither. Whatever keeps new clients out fails readiness. A
+problem of another server fails nothing here: it is a warning.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import NamedTuple
+
+from pubsub.store_interfaces import StoreProblem
+
+__all__ = ["CONDITIONS", "HealthCheck", "HealthCondition", "HealthProblem", "classified"]
+
+
+class HealthCheck(Enum):
+    """A question about a server, and the parameter of ``/healthz`` that selects it."""
+
+    LIVENESS = "js-enabled-only", "Is the process alive?"
+    READINESS = "js-server-only", "Can this server take clients?"
+    STARTUP = "startup", "Has it caught up, and does it serve clients?"
+    ALERT = "", "Does an operator need to act?"
+
+    def __init__(self, parameter: str, question: str) -> None:
+        self.parameter, self.question = parameter, question
+
+    @property
+    def path(self) -> str:
+        """The path and the query of a probe."""
+        return f"/healthz?{self.parameter}=true" if self.parameter else "/healthz"
+
+
+LIVENESS, READINESS, STARTUP, ALERT = HealthCheck
+
+
+class HealthCondition(NamedTuple):
+    """A row of the table."""
+
+    #: in ``/healthz`` and in the metrics
+    name: str
+    #: the other checks pass, and show it as a warning
+    fails: tuple[HealthCheck, ...]
+    meaning: str
+    remedy: str
+
+    def problem(
+        self, text: str, account: str = "", stream: str = "", unopened: bool = False
+    ) -> HealthProblem:
+        """One occurrence, with the fields of :class:`~pubsub.store_interfaces.StoreProblem`."""
+        problem = HealthProblem(text, account, stream, unopened)
+        problem.condition = self
+        return problem
+
+
+#: all rows, in the order of the manual
+CONDITIONS: list[HealthCondition] = []
+
+
+def _row(name: str, fails: tuple[HealthCheck, ...], meaning: str, remedy: str) -> HealthCondition:
+    CONDITIONS.append(HealthCondition(name, fails, meaning, remedy))
+    return CONDITIONS[-1]
+
+
+# clients
+
+NOT_RUNNING = _row(
+    "not_running",
+    (LIVENESS, READINESS, STARTUP, ALERT),
+    "The server is starting or stopping.",
+    "Wait. If it lasts, read the log and restart the server.",
+)
+NOT_LISTENING = _row(
+    "not_listening",
+    (READINESS, STARTUP, ALERT),
+    "The client port is closed, as in lame duck mode.",
+    "Use other servers, and start this one again when it has stopped.",
+)
+OPERATOR_INVALID = _row(
+    "operator_invalid",
+    (READINESS, STARTUP, ALERT),
+    "No trusted operator has a valid JWT, so no client can log in.",
+    "Renew the JWT and reload, or correct the clock.",
+)
+CONNECTION_LIMIT = _row(
+    "connection_limit",
+    (READINESS, ALERT),
+    "The server has reached max_connections.",
+    "Raise max_connections and reload, or add servers.",
+)
+NOT_ACCEPTING = _row(
+    "not_accepting",
+    (READINESS, ALERT),
+    "New connections wait: file descriptors have run out, logins hang, or a worker is down.",
+    "Read the log. Raise the limit of open files, fix the authenticator, or kill a hung worker.",
+)
+
+# catching up
+
+JETSTREAM_OFF = _row(
+    "jetstream_off",
+    (STARTUP, ALERT),
+    "JetStream could not start, is suspended, or waits to join its cluster.",
+    "Start the servers, or correct the configuration or the store, that the error names.",
+)
+NO_META_LEADER = _row(
+    "no_meta_leader",
+    (STARTUP, ALERT),
+    "The server has no contact with a meta leader.",
+    "Check the routes of this server, and start a majority of the servers.",
+)
+CATCHING_UP = _row(
+    "catching_up",
+    (STARTUP, ALERT),
+    "The catalog or a replica has not caught up since the start, stays behind, or is rebuilt.",
+    "Wait, and stop no other server meanwhile. If it lasts, check the network and the disk.",
+)
+PART_BUSY = _row(
+    "part_busy",
+    (STARTUP, ALERT),
+    "A declared stream is being applied, or another server part is still at work.",
+    "Wait. If it lasts, remove the cause that the error names.",
+)
+
+# faults of this server
+
+DISK_FULL = _row(
+    "disk_full",
+    (ALERT,),
+    "The disk is full.",
+    "Purge or delete streams, or enlarge the volume.",
+)
+DISK_SLOW = _row(
+    "disk_slow",
+    (ALERT,),
+    "The disk hangs, or is far slower than those of the other servers.",
+    "Take other load off the disk, or replace it.",
+)
+WRITE_FAILED = _row(
+    "write_failed",
+    (ALERT,),
+    "A replica, the catalog or the Raft log cannot be written.",
+    "Free space, or repair the disk. Restart the server if the error stays.",
+)
+STORAGE_LIMIT = _row(
+    "storage_limit",
+    (ALERT,),
+    "Replicas have grown far beyond the storage limit of the server.",
+    "Raise the limit, or move streams to other servers.",
+)
+STORE_FAULT = _row(
+    "store_fault",
+    (ALERT,),
+    "A store or a stream reports a fault, such as corrupt data or an unreachable database.",
+    "Remove the cause that the error names. For corrupt data, run pubsub-admin repair.",
+)
+STREAM_UNOPENED = _row(
+    "stream_unopened",
+    (ALERT,),
+    "A stream cannot be opened.",
+    "Remove the cause that the error names and restart the server, or restore a backup.",
+)
+REPLICA_FAILED = _row(
+    "replica_failed",
+    (ALERT,),
+    "A replica has stopped, has lost messages, or has no leader although its servers are up.",
+    "Remove the cause that the error names and restart the server, or peer-remove the replica.",
+)
+COPY_SET_ASIDE = _row(
+    "copy_set_aside",
+    (ALERT,),
+    "The cluster does not use a copy of a stream that this server had.",
+    "Recover what you need from lost+found, and remove the notice that the error names.",
+)
+ACCOUNT_UNKNOWN = _row(
+    "account_unknown",
+    (ALERT,),
+    "An account has streams, but is not configured, or its JWT cannot be fetched.",
+    "Add the account and reload, or fix the resolver.",
+)
+PART_FAILED = _row(
+    "part_failed",
+    (ALERT,),
+    "A declared stream cannot be created, or MQTT or another server part reports a fault.",
+    "Correct the configuration or the limit that the error names, and reload.",
+)
+
+# warnings
+
+STREAM_UNAVAILABLE = _row(
+    "stream_unavailable",
+    (),
+    "A replica, a declared stream or MQTT sessions wait for other servers.",
+    "Start or repair those servers, or peer-remove the ones that are gone for good.",
+)
+CHANGE_REJECTED = _row(
+    "change_rejected",
+    (),
+    "A declared stream or consumer was not changed to match its entry.",
+    "Correct the entry, or make the change with the JetStream API. Then reload.",
+)
+HUB_DISCONNECTED = _row(
+    "hub_disconnected",
+    (),
+    "A hub of this leaf node is not connected.",
+    "Check the hub, the network, and the URL and credentials of the remote.",
+)
+CERTIFICATE_EXPIRED = _row(
+    "certificate_expired",
+    (),
+    "The TLS certificate of the client port has expired.",
+    "Renew the certificate and reload.",
+)
+
+
+class HealthProblem(StoreProblem):
+    """A problem with its row. That is no field, since plugins may unpack the tuple."""
+
+    condition = STORE_FAULT
+
+
+def classified(problem: StoreProblem, default: HealthCondition = STORE_FAULT) -> HealthProblem:
+    """Give a problem a row, unless it has one. Those of stores and plugins need not."""
+    if isinstance(problem, HealthProblem):
+        return problem
+    return (STREAM_UNOPENED if problem.unopened else default).problem(*problem)
