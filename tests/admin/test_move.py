@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import json
-from contextlib import ExitStack
+import shutil
+from contextlib import ExitStack, closing
 
 import pytest
 
 from pubsub.admin.main import main
-from pubsub.admin.move import side
+from pubsub.admin.move import command, own_messages, side
+from pubsub.admin.move.streams import CopyMark
+from tests.cluster.processes import command_of
 from tests.consensus.kit import needs_engine
-from tests.jetstream.processes.clients import Site, account_jwt, code
+from tests.interop.conftest import version_of
+from tests.jetstream.processes.clients import NO_RESPONDERS, Site, account_jwt, code
+from tests.mqtt.device import Device
 from tests.patience import wait_for
 from tests.ports import free_port
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
@@ -164,18 +169,20 @@ def test_whatever_goes_wrong_meanwhile_is_found_and_mended_by_the_next_run(site,
     for name in "ABC":
         source.create(name)
         source.request(name, "1")
+    for number in "234":
+        source.request("B", number)
     target.create("C")
     restore = side.Side.restore
 
     async def disturbed(self, config, state, chunks):
+        await restore(self, config, state, chunks)
         if config["name"] == "A":
-            await restore(self, config, state, chunks)
             source.request("A", "2")
             source.create("D")
         else:
-            # the same numbers, but another message
-            target.create("B", metadata=config["metadata"])
-            target.request("B", "0")
+            # the same numbers, but other messages
+            source.api("STREAM.MSG.DELETE.B", {"seq": 2})
+            target.api("STREAM.MSG.DELETE.B", {"seq": 3})
 
     with monkeypatch.context() as patch:
         patch.setattr(side.Side, "restore", disturbed)
@@ -202,7 +209,7 @@ def test_whatever_goes_wrong_meanwhile_is_found_and_mended_by_the_next_run(site,
         ["A"],
         ["B", "D"],
     )
-    assert [*map(target.stored, "ABCD")] == [2, 1, 0, 0]
+    assert [*map(target.stored, "ABCD")] == [2, 3, 0, 0]
 
     assert move("old", "old", "--yes")[0] == move("new", "new", "--yes")[0] == 1
     assert move("old", "new", "E") == (2, "pubsub-admin: the source has no stream E\n")
@@ -210,6 +217,172 @@ def test_whatever_goes_wrong_meanwhile_is_found_and_mended_by_the_next_run(site,
     assert (status, "Authorization Violation" in output, "secret" in output) == (1, True, False)
     assert "no JetStream" in move("old", "new", "--to-domain", "other")[1]
     assert "TLS" in move("old", "new", "--from-ca", __file__)[1]
+
+
+both_directions = pytest.mark.parametrize(
+    "kinds",
+    [
+        pytest.param(("newer", "native"), marks=pytest.mark.interop),
+        pytest.param(("native", "newer"), marks=pytest.mark.interop),
+        ("native", "native"),
+    ],
+    ids="-".join,
+)
+
+
+@both_directions
+def test_archives_are_replaced_only_if_the_source_has_all_their_messages(
+    site, move, kinds, monkeypatch
+):
+    source, target = start(site, old=kinds[0], new=kinds[1])
+    archives = ["ALL", "CHAIN", "MIRROR"]
+    assert not source.create("S")
+    assert not source.create("MIRROR", mirror={"name": "S"})
+    assert not source.create("ALL", sources=[{"name": "S"}])
+    assert not source.create("CHAIN", sources=[{"name": "MIRROR"}])
+
+    def publish(client, count, payload="1"):
+        client.request("S", payload)
+        wait_for(lambda: {*map(client.stored, archives)} == {count}, "the archives")
+
+    def check_kept(count, *patterns):
+        status, output = move("old", "new", "--yes", *patterns)
+        assert (status, sorted({*lines_with(output, "leave out")} - {"S"})) == (1, archives), output
+        assert {*map(target.stored, archives)} == {count}
+
+    # archives that are copied before their origin catch up at the target, without any client
+    publish(source, 1)
+    assert move("old", "new", "--yes", *archives)[0] == 0
+    publish(source, 2)
+    assert move("old", "new", "--yes", "S")[0] == 0
+    wait_for(lambda: {*map(target.stored, archives)} == {2}, "the copies")
+    publish(source, 3)
+    with monkeypatch.context() as patch:
+        patch.setattr(own_messages, "_MOST", 1)
+        check_kept(2, *archives)
+    status, output = move("old", "new", "--yes")
+    assert (status, len(lines_with(output, "copy again"))) == (0, 4), output
+
+    publish(target, 4)
+    check_kept(4)
+    check_kept(4, *archives)
+    # equal contents, but another message
+    publish(source, 4)
+    check_kept(4)
+    publish(target, 5, "5")
+    publish(source, 5)
+    target.api("STREAM.DELETE.S")
+    check_kept(5, *archives)
+
+
+@both_directions
+def test_messages_are_kept_however_they_came_to_the_target(site, move, kinds):
+    source, target = start(site, old=kinds[0], new=kinds[1])
+    transform = {"subjects": ["RENAMES"], "subject_transform": {"src": "RENAMES", "dest": "b"}}
+    assert not source.create("RENAMES", sources=[{"name": "IDLE"}], **transform)
+    for name in ("IDLE", "ANEW", "PURGED", "WIDER", "JOBS"):
+        assert not source.create(name)
+    for name in ("ANEW", "PURGED", "JOBS") * 2:
+        source.request(name, "1")
+    assert move("old", "new", "--yes")[0] == 0
+
+    for name in ("ANEW", "PURGED"):
+        config = target.api(f"STREAM.INFO.{name}")["config"]
+        target.api(f"STREAM.DELETE.{name}")
+        assert not target.create(**config)
+    assert not target.create("LOCAL")
+    config = target.api("STREAM.INFO.WIDER")["config"]
+    target.insist("STREAM.UPDATE.WIDER", config | {"sources": [{"name": "LOCAL"}]})
+    for name in ("ANEW", "PURGED", "RENAMES", "LOCAL"):
+        target.request(name, "1")
+    wait_for(lambda: target.stored("WIDER"), "the new source")
+    for name in ("PURGED", "JOBS"):
+        source.api(f"STREAM.PURGE.{name}")
+    status, output = move("old", "new", "--yes")
+    used = ["ANEW", "PURGED", "RENAMES", "WIDER"]
+    assert (status, sorted(lines_with(output, "leave out"))) == (1, used)
+    assert [*map(target.stored, [*used, "JOBS"])] == [1, 1, 1, 1, 0]
+
+
+def test_a_copy_is_kept_if_the_source_has_lost_messages(site, move, tmp_path):
+    source, target = start(site, old="native", new="native")
+    store, server = tmp_path / "old-store", site.servers["old"]
+    assert not source.create()
+    shutil.copytree(store, tmp_path / "snapshot")
+    source.request("S", "1")
+    assert move("old", "new", "--yes")[0] == 0
+    kept = target.api("STREAM.MSG.GET.S", {"seq": 1})
+    server.stop()
+    shutil.rmtree(store)
+    (tmp_path / "snapshot").rename(store)
+    server.start()
+    for _ in range(3):
+        assert "that the source has lost" in move("old", "new", "--yes")[1]
+        assert target.api("STREAM.MSG.GET.S", {"seq": 1}) == kept
+        site.client("a", "old").request("S", "2")
+
+
+def test_mqtt_sessions_are_replaced_until_devices_use_the_target(site, move):
+    ports = {name: free_port() for name in ("old", "new")}
+    for name, port in ports.items():
+        mqtt = f"mqtt {{ listen: 127.0.0.1:{port}, js_api_timeout: 30s }}"
+        site.start(name, "native", site.jetstream(name) + _USERS + mqtt)
+
+    def device(name, client_id=""):
+        login = {"user": "a", "password": "p", "clean": not client_id}
+        return closing(Device(ports[name]).connect(client_id, **login))
+
+    with device("old", "d") as subscriber:
+        for topic in "tu":
+            subscriber.subscribe(topic)
+            assert "$MQTT_state: copied" in move("old", "new", "--yes")[1]
+        subscriber.subscribe("v")
+    with device("new") as publisher:
+        publisher.publish("u", b"only here")
+    assert lines_with(move("old", "new", "--yes")[1], "leave out") == ["$MQTT_state"]
+    with device("new", "d") as subscriber:
+        assert subscriber.payloads(1) == [b"only here"]
+
+
+@both_directions
+def test_a_client_that_comes_after_the_plan_loses_nothing(site, move, kinds, monkeypatch):
+    source, target = start(site, old=kinds[0], new=kinds[1])
+    for name in "ABCD":
+        assert not source.create(name)
+    assert move("old", "new", "--yes")[0] == 0
+    for name in "ABCD":
+        source.request(name, "1")
+    api, answers = side.Side.api, {}
+
+    async def overtaken(self, verb, **fields):
+        if verb in {"STREAM.UPDATE.C", "STREAM.DELETE.D"} - answers.keys():
+            answers[verb] = code(target.request(verb[-1], "2"))
+        return await api(self, verb, **fields)
+
+    def confirm():
+        return target.request("A", "2") and not target.consumer("c", "B")
+
+    monkeypatch.setattr(command, "_is_confirmed", confirm)
+    monkeypatch.setattr(side.Side, "api", overtaken)
+    status, output = move("old", "new")
+    assert (status, lines_with(output, "copy again")) == (1, [*"ABCD"])
+    assert sorted(output.splitlines()[-5:-2]) == [
+        "A: its copy has got messages of its own",
+        "B: its copy has a consumer c of its own",
+        "C: its copy has got messages of its own",
+    ]
+    assert answers == {"STREAM.UPDATE.C": 0, "STREAM.DELETE.D": NO_RESPONDERS}
+    assert [target.request(name, "3")["seq"] for name in "ABCD"] == [2, 1, 2, 2]
+
+
+def test_a_copy_is_not_replaced_by_itself(site, move):
+    """Old versions of nats-server give a copy the creation time of its original."""
+    (client,) = start(site, only="native")
+    created = client.insist("STREAM.CREATE.S", {"name": "S"})["created"]
+    client.request("S", "1")
+    client.insist("STREAM.UPDATE.S", CopyMark(created, 1, "", "").added_to({"name": "S"}))
+    assert "may be the same system" in move("only", "only", "--yes")[1]
+    assert client.stored() == 1
 
 
 @pytest.mark.interop
@@ -223,8 +396,10 @@ def test_the_files_of_an_old_nats_server_are_compared_too(site, move):
     assert take(source, "S") == 0
     source.api("STREAM.MSG.DELETE.S", {"seq": 4, "no_erase": True})
     status, output = move("old", "new", "--yes")
-    assert (status, lines_with(output, "leave out"), target.stored()) == (1, ["M"], 8)
-    assert "the same on both sides: 1." in output
+    left_out = ["M"] * (version_of(command_of("debian")[0][0]) < (2, 15))
+    assert (status, lines_with(output, "leave out")) == (len(left_out), left_out)
+    assert f"the same on both sides: {2 - len(left_out)}." in output
+    assert target.stored() == 8
     assert take(target, "S") == 1
 
 

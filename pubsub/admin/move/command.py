@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import sys
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 from pubsub.admin.bar import ProgressBar
@@ -130,10 +131,42 @@ class _Move:
         if stream is None:
             raise MoveFailed("it was deleted at the source", errors.STREAM_NOT_FOUND.number)
         if copy is not None:
-            if use := await use_of_copy(self._target, stream, copy):
-                raise MoveFailed(use, errors.STREAM_NAME_EXIST.number)
-            await self._target.api(f"STREAM.DELETE.{name}")
+            await self._check_unused(stream, copy)
+            async with self._without_publishers(copy):
+                if (latest := await describe(self._target, name)) is None:
+                    return stream
+                if latest.state["last_seq"] != copy.state["last_seq"]:
+                    await self._check_unused(stream, latest)
+                await self._target.api(f"STREAM.DELETE.{name}")
         return stream
+
+    async def _check_unused(self, stream: DescribedStream, copy: DescribedStream) -> None:
+        use = await use_of_copy(self._source, self._target, stream, copy)
+        if not use and (stream.info["created"], stream.mark) == (copy.info["created"], copy.mark):
+            use = "the source and the target may be the same system"
+        if use:
+            raise MoveFailed(use, errors.STREAM_NAME_EXIST.number)
+
+    @asynccontextmanager
+    async def _without_publishers(self, copy: DescribedStream) -> AsyncIterator[None]:
+        """Take its subjects from a copy, and give them back unless it gets deleted. No deletion is
+        conditional, so a message could otherwise be acknowledged after the last check."""
+        update, is_changed = f"STREAM.UPDATE.{copy.name}", bool(copy.config.get("subjects"))
+        deaf = {"subjects": [f"_MOVE.{os.urandom(8).hex()}"], "subject_transform": None}
+        try:
+            try:
+                if is_changed:
+                    await self._target.api(update, **copy.config | deaf)
+            except MoveFailed as error:
+                if self._may_pass(error):
+                    raise
+                # the subjects of some streams are fixed, such as those of MQTT
+                is_changed = False
+            yield
+        except BaseException:
+            if is_changed:
+                await self._target.api(update, **copy.config)
+            raise
 
     async def _copy(self, name: str, label: str) -> None:
         stream = await self._remove_copy(name)

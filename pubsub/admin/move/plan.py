@@ -9,6 +9,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING
 
 from pubsub.admin.move.consumers import unsaved_consumers
+from pubsub.admin.move.own_messages import own_messages
 from pubsub.admin.move.side import MoveFailed
 from pubsub.admin.move.streams import DescribedStream
 from pubsub.errors import UsageError
@@ -67,32 +68,40 @@ async def chosen_names(side: Side, patterns: Sequence[str]) -> list[str]:
     return sorted(n for n in names if not patterns or any(fnmatchcase(n, p) for p in patterns))
 
 
-async def use_of_copy(target: Side, stream: DescribedStream, copy: DescribedStream) -> str:
+def _is_copy(stream: DescribedStream, copy: DescribedStream) -> bool:
+    return copy.mark is not None and copy.mark.created == stream.info["created"]
+
+
+async def use_of_copy(
+    source: Side, target: Side, stream: DescribedStream, copy: DescribedStream
+) -> str:
     """Why a stream of the target must not be replaced; ``""`` if it may."""
-    mark = copy.mark
-    if mark is None or mark.created != stream.info["created"]:
+    if copy.mark is None or not _is_copy(stream, copy):
         return "the target has a stream of this name that is no copy of it"
-    has_messages = copy.state["last_seq"] > mark.last_seq
-    if has_messages and copy.origins:
-        subjects = copy.config.get("subjects") or ()
-        has_messages = any([await _has_published(target, copy, each) for each in subjects])
-    if has_messages and stream.name != STATE_STREAM:
-        return "its copy has got messages of its own"
-    use = stream.progress_beyond(copy, mark)
+    use = (
+        await own_messages(source, target, stream, copy)
+        or await _use_of_origins(source, target, copy, {copy.name})
+        or stream.progress_beyond(copy, copy.mark)
+    )
     return use and f"its copy {use}"
 
 
-async def _has_published(target: Side, copy: DescribedStream, subject: str) -> bool:
-    """Whether a copy with sources has a later message on one of its own subjects."""
+async def _use_of_origins(source: Side, target: Side, copy: DescribedStream, seen: set[str]) -> str:
+    """Contents cannot tell two messages apart if publishers have sent the same to both sides."""
     assert copy.mark is not None
-    try:
-        verb = f"STREAM.MSG.GET.{copy.name}"
-        await target.api(verb, seq=copy.mark.last_seq + 1, next_by_subj=subject)
-    except MoveFailed as error:
-        if error.code == errors.NO_MESSAGE_FOUND.number:
-            return False
-        raise
-    return True
+    for each in copy.origins if copy.state["last_seq"] > copy.mark.last_seq else ():
+        if each.get("external") or (name := each["name"]) in seen:
+            continue
+        seen.add(name)
+        stream, origin = await describe(source, name), await describe(target, name)
+        if origin is not None and (
+            stream is None
+            or not _is_copy(stream, origin)
+            or await own_messages(source, target, stream, origin)
+            or await _use_of_origins(source, target, origin, seen)
+        ):
+            return f"has got messages from {name}, which is in use at the target"
+    return ""
 
 
 def _notes(stream: DescribedStream, present: set[str], changes: Fields) -> Iterator[str]:
@@ -138,8 +147,9 @@ async def _step(source: Side, target: Side, name: str, changes: Fields) -> MoveS
             return MoveStep(name, REFUSE, reason="it was deleted just now")
         if copy is None:
             return MoveStep(name, COPY, stream)
-        if use := await use_of_copy(target, stream, copy):
-            return MoveStep(name, REFUSE, stream, use)
+        if use := await use_of_copy(source, target, stream, copy):
+            note = "to move it anyway, back up the target's stream and delete it there"
+            return MoveStep(name, REFUSE, stream, use, [note])
     except MoveFailed as error:
         return MoveStep(name, REFUSE, reason=str(error))
     reason = difference(stream, copy, changes)
