@@ -17,7 +17,7 @@ the authenticator can use it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -31,6 +31,7 @@ from zope.interface import implementer
 from pubsub.auth.discovery import make_authenticators
 from pubsub.auth.proxies import TrustedProxies, require_proxy
 from pubsub.auth.slowwork import DeferToThread, SlowWork
+from pubsub.auth.users import UsersAuthenticator
 from pubsub.config.options import Options
 from pubsub.credentials.allowed import AllowedAlgorithms
 from pubsub.errors import AuthenticationFailed, BackendUnavailable, ConfigError
@@ -45,6 +46,7 @@ from pubsub.interfaces import (
     IThreadedAuthenticator,
     IUsers,
 )
+from pubsub.values.connection_type import ConnectionType
 
 __all__ = ["AuthenticatorChain", "create_chain"]
 
@@ -297,6 +299,7 @@ def create_chain(
     defer_to_thread: DeferToThread,
     plugins: Iterable[IAuthenticatorPlugin] | None = None,
     server: IServerAccess | None = None,
+    mapped: Callable[[], frozenset[ConnectionType]] = frozenset,
 ) -> AuthenticatorChain:
     """Create and start the authenticators that ``options`` require.
 
@@ -306,6 +309,7 @@ def create_chain(
         :class:`pubsub.auth.slowwork.SlowWork` that uses it.
     :param plugins: replace the installed ones.
     :param server: passed to those that provide :class:`pubsub.interfaces.IServerAuthenticator`.
+    :param mapped: returns the types of connections with ``verify_and_map`` on any port.
     :raises pubsub.errors.BackendUnavailable: a named plugin is not installed, or fails.
     :raises pubsub.errors.ConfigError: an authenticator cannot use its options.
     """
@@ -321,6 +325,8 @@ def create_chain(
     )
     try:
         for name, authenticator, built_in in made:
+            if isinstance(authenticator, UsersAuthenticator):
+                authenticator.mapped_types = mapped
             if IThreadedAuthenticator.providedBy(authenticator):
                 authenticator.use_threads(slow_work if built_in else defer_to_thread)
             if server is not None and IServerAuthenticator.providedBy(authenticator):

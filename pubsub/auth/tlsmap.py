@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.auth.dn import DN, parse_dn
+from pubsub.auth.mapped_ports import mapped_kinds
 from pubsub.auth.users import Outcome, UsersAuthenticator
 from pubsub.config.options import Options
 from pubsub.connection.rate_limited_log import RateLimitedLog
@@ -46,6 +47,7 @@ class TlsMapAuthenticator:
 
     def __init__(self, options: Options) -> None:
         self._users = UsersAuthenticator(options)
+        self._kinds = mapped_kinds(options)
         self._ignored: RateLimitedLog | None = None
 
     @property
@@ -66,12 +68,13 @@ class TlsMapAuthenticator:
         """Do nothing: there is nothing to stop."""
 
     def authenticate(self, attempt: ConnectionAttempt) -> Outcome:
-        """Return the user that the certificate names; ``None`` if there are no users at all.
+        """Return the user that the certificate names; ``None`` if there are no users at all,
+        or its port does not map certificates.
 
         :raises pubsub.errors.AuthenticationFailed: the certificate is missing or names no
             user that may connect in this way, or the password in CONNECT is wrong.
         """
-        if not self._users.required:
+        if not self._users.required or attempt.kind not in self._kinds:
             return None
         if not attempt.tls_certificate:
             raise AuthenticationFailed("a certificate is required")
@@ -128,7 +131,7 @@ def _may_connect(user: UserOptions, attempt: ConnectionAttempt) -> bool:
 
 @implementer(IAuthenticatorPlugin)
 class TlsMapPlugin:
-    """Used if ``tls`` has ``verify_and_map``."""
+    """Used if ``tls`` or ``leafnodes { tls }`` has ``verify_and_map``."""
 
     name = "tlsmap"
     order = 25
@@ -139,6 +142,6 @@ class TlsMapPlugin:
         :raises pubsub.errors.NotConfigured: users are not taken from certificates.
         :raises pubsub.errors.InvalidOption: a password hash is invalid.
         """
-        if options.tls is None or not options.tls.verify_and_map:
+        if not mapped_kinds(options):
             raise NotConfigured("tls.verify_and_map is off")
         return TlsMapAuthenticator(options)

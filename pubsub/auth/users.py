@@ -8,7 +8,7 @@ this authenticator requires no credentials and accepts no client.
 from __future__ import annotations
 
 import weakref
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.accounts.users import UserListener, Users
+from pubsub.auth.mapped_ports import is_certificate_user, mapped_kinds, maps
 from pubsub.auth.proxies import require_proxy
 from pubsub.auth.slowwork import DeferToThread, SlowWork, host_of
 from pubsub.config.options import Options
@@ -32,15 +33,26 @@ from pubsub.interfaces import (
     Permissions,
 )
 from pubsub.values.accounts import AccountOptions, UserOptions
+from pubsub.values.connection_type import ConnectionType
 from pubsub.values.places import Path, concerning
 
 if TYPE_CHECKING:
     from pubsub.auth.passwords import Secret
 
-__all__ = ["UserList", "UsersAuthenticator", "UsersPlugin"]
+__all__ = ["UserList", "UsersAuthenticator", "UsersPlugin", "has_credentials"]
 
 #: the answer of an authenticator
 Outcome = Identity | Deferred[Identity | None] | None
+
+#: CONNECT fields that contain credentials. A client that sends any of them does not become the
+#: ``no_auth_user``. As in nats-server, JWTs do not count: they are used only in operator mode,
+#: which has no such user.
+_CREDENTIALS = ("user", "pass", "auth_token", "nkey")
+
+
+def has_credentials(connect: Mapping[str, Any]) -> bool:
+    """Whether a client sent credentials."""
+    return any(connect.get(name) for name in _CREDENTIALS)
 
 
 def _listen_weakly(users: IUsers, changed: UserListener) -> None:
@@ -221,6 +233,10 @@ class UsersAuthenticator:
         # With auth callout, most users are not in the list, and the service decides about them. In
         # that case, the service is responsible for not revealing which users exist.
         self._hide_names = options.authorization.auth_callout is None
+        self._no_auth_user = options.no_auth_user
+        self._mapped_kinds = mapped_kinds(options)
+        #: returns the types of connections with ``verify_and_map`` on any port of the server
+        self.mapped_types: Callable[[], frozenset[ConnectionType]] = frozenset
 
     @property
     def required(self) -> bool:
@@ -254,6 +270,8 @@ class UsersAuthenticator:
 
         :raises pubsub.errors.AuthenticationFailed: it may not.
         """
+        if attempt.kind in self._mapped_kinds:
+            return None
         return self.list.admitted(self.list.users.by_name(key), attempt)
 
     def authenticate(self, attempt: ConnectionAttempt) -> Outcome:
@@ -263,9 +281,13 @@ class UsersAuthenticator:
             the user may not connect in this way.
         """
         name = attempt.connect.get("user", "")
-        if not name or not self.list.has_names:
+        if not name or not self.list.has_names or attempt.kind in self._mapped_kinds:
             return None
-        return self.check(self.list.users.by_name(name), attempt)
+        user = self.list.users.by_name(name)
+        if user and name != self._no_auth_user and is_certificate_user(user, self.mapped_types()):
+            # as for an unknown user, so that the refusal does not reveal the name
+            user = None
+        return self.check(user, attempt)
 
     def check(self, user: UserOptions | None, attempt: ConnectionAttempt) -> Outcome:
         """Return the identity of ``user`` if CONNECT contains its password; ``None`` is an unknown
@@ -313,7 +335,8 @@ def _never(right: bool) -> None:
 @implementer(IAuthenticatorPlugin)
 class UsersPlugin:
     """Always used, since a program may add users to a server that started without any. The
-    exception is ``verify_and_map``, where certificates determine the users.
+    exception is ``verify_and_map``, where certificates determine the users, unless leaf nodes
+    may need it.
     """
 
     name = "users"
@@ -325,6 +348,6 @@ class UsersPlugin:
         :raises pubsub.errors.NotConfigured: certificates determine the users.
         :raises pubsub.errors.InvalidOption: a password is an invalid hash.
         """
-        if options.tls is not None and options.tls.verify_and_map:
+        if maps(options.tls) and not options.leafnodes.port:
             raise NotConfigured("tls.verify_and_map is on")
         return UsersAuthenticator(options)

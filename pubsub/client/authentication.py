@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from pubsub.auth.users import has_credentials
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation, ClientFault
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.transport.admission import free_place, take_place
@@ -21,11 +22,6 @@ __all__ = ["Decided", "authenticate", "call_authenticators"]
 
 #: ``decided(identity, fault)``: the identity, or ``None`` and the error for the peer
 Decided = Callable[["Identity | None", "ClientFault | None"], None]
-
-#: CONNECT fields that contain credentials. A client that sends any of them does not become the
-#: ``no_auth_user``. As in nats-server, JWTs do not count: they are used only in operator mode,
-#: which has no such user.
-_CREDENTIALS = ("user", "pass", "auth_token", "nkey")
 
 _log = Logger()
 
@@ -83,11 +79,6 @@ def _await_answer(
         connection.pause_input(connection.AUTHENTICATING)
 
 
-def has_credentials(connect: Mapping[str, Any]) -> bool:
-    """Whether a client sent credentials."""
-    return any(connect.get(name) for name in _CREDENTIALS)
-
-
 def call_authenticators(context: ClientContext, attempt: ConnectionAttempt) -> Any:
     """Return the answer of the authenticators, or the identity of the ``no_auth_user``."""
     authenticator, options = context.authenticator, context.options
@@ -96,7 +87,7 @@ def call_authenticators(context: ClientContext, attempt: ConnectionAttempt) -> A
         options.no_auth_user
         and admit is not None
         and not has_credentials(attempt.connect)
-        # the service of an auth callout decides about every client
+        # an auth callout applies the option itself, since its service may have to decide
         and options.authorization.auth_callout is None
     ):
         identity = admit(options.no_auth_user, attempt)

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from pubsub.auth.mapped_ports import mapped_kinds, mapped_types
 from pubsub.client.authentication import authenticate
 from pubsub.errors import (
     AuthorizationViolation,
@@ -85,13 +86,9 @@ def apply_reload(context: ClientContext, old: Options) -> None:
 
 def identities_may_change(old: Options, new: Options) -> bool:
     """Whether the results of the authenticators can have changed."""
-    if _maps_certificates(old) != _maps_certificates(new):
+    if (mapped_kinds(old), mapped_types(old)) != (mapped_kinds(new), mapped_types(new)):
         return True
     return any(getattr(new, name) != getattr(old, name) for name in _IDENTITY_OPTIONS)
-
-
-def _maps_certificates(options: Options) -> bool:
-    return options.tls is not None and options.tls.verify_and_map
 
 
 def user_changed(context: ClientContext, key: str, user: UserOptions | None) -> None:

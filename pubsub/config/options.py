@@ -45,6 +45,7 @@ from pubsub.values.accounts import (
     UserOptions,
     WeightedDestination,
 )
+from pubsub.values.connection_type import ConnectionType
 from pubsub.values.places import Places
 
 #: From this ``max_control_line``, CONNECT has a limit of its own by default. Operators who chose a
@@ -255,6 +256,10 @@ class Options:
     #: the subjects whose messages get headers with their sender
     stamp_sender: tuple[str, ...] = ()
     http_gateway: HttpGatewayOptions = HttpGatewayOptions()
+    #: the types of connections with ``verify_and_map``, for a worker that lacks some of the ports
+    mapped_by_first_worker: frozenset[ConnectionType] = field(
+        default=frozenset(), repr=False, compare=False
+    )
 
     @property
     def mqtt_replicas(self) -> int:

@@ -11,11 +11,12 @@ from twisted.internet.protocol import Factory
 from twisted.logger import Logger, LogLevel
 from zope.interface import implementer
 
+from pubsub.auth.mapped_ports import is_certificate_user, mapped_types, maps
 from pubsub.client.listeners import ListenerContext
 from pubsub.client.protocol import ClientProtocol
 from pubsub.connection.handshake_settings import HandshakeRate
 from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.errors import AuthorizationViolation
+from pubsub.errors import AuthorizationViolation, InvalidOption
 from pubsub.part_interfaces import IClientPort
 from pubsub.parts.part import ServerPart
 from pubsub.parts.websocket import Prepared, prepare_listener
@@ -24,6 +25,7 @@ from pubsub.transport.admission import time_lost
 from pubsub.transport.inprocess import connect_in_process
 from pubsub.transport.listen import Listeners
 from pubsub.values.addresses import host_port
+from pubsub.values.connection_type import ConnectionType
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -31,8 +33,6 @@ if TYPE_CHECKING:
 
     from pubsub.client.context import ClientContext
     from pubsub.config.options import Options
-    from pubsub.errors import ClientFault
-    from pubsub.interfaces import Identity
     from pubsub.part_interfaces import PortSettings, Reload
     from pubsub.parts.security import Security
     from pubsub.transport.tls import ServerTls
@@ -66,6 +66,7 @@ class ClientPort(ServerPart):
         self._current: WeakSet[Any] = WeakSet()
         self._prepared = self.prepare(clients.options)
         self._context.own_authenticator = self._prepared.authenticators
+        security.port_maps[name] = maps(settings(clients.options).tls)
         self._rate: HandshakeRate | None = None
         if (tls := self.tls) is not None:
             self._context.chain_refusal = tls.chain_refusal
@@ -109,7 +110,7 @@ class ClientPort(ServerPart):
 
     def connect(self, transport: Any, client: IProtocol) -> ITransport:
         """Connect a protocol in the name of the peer."""
-        guest, peer = _Guest(self._context, self._clients), transport.getPeer()
+        guest, peer = _Guest(self._context), transport.getPeer()
         guest.host, guest.port = peer.host, peer.port
         if self.tls is not None:
             guest.tls = self.tls.details(transport)
@@ -166,10 +167,24 @@ class ClientPort(ServerPart):
     def prepare(self, options: Options) -> Prepared:
         """Load the certificates, and create the authenticators if necessary."""
         own = self._adapted(options)
+        if maps(own.tls) and options.workers != 1:
+            self._check_workers(options)
         return prepare_listener(self.name, options, own, self._clients.clock, self._security)
+
+    def _check_workers(self, options: Options) -> None:
+        """Only the first worker has the parts of plugins, so the others do not know this port."""
+        here, known = frozenset({ConnectionType.STANDARD}), mapped_types(options)
+        for user in options.users:
+            is_exposed = is_certificate_user(user, here) and not is_certificate_user(user, known)
+            if is_exposed and user.user != options.no_auth_user:
+                raise InvalidOption(
+                    f"{self.name}: with verify_and_map and workers, user {user.user!r} needs a"
+                    " password, or its name would be a login at the client port"
+                )
 
     def apply(self, reload: Reload, prepared: Prepared) -> None:
         """Use new certificates for new connections, and new authenticators."""
+        self._security.port_maps[self.name] = maps(self._settings(reload.new).tls)
         old = self._prepared
         if old.tls is not None and prepared.tls is not None:
             old.tls.adopt(prepared.tls)
@@ -226,11 +241,10 @@ class _Transfers:
 class _Guest(ClientProtocol):
     """The client that stands for a peer. Its type is STANDARD, since JWTs know no other for it."""
 
-    __slots__ = ("_shared", "is_verified")
+    __slots__ = ("is_verified",)
 
-    def __init__(self, context: ListenerContext, shared: ClientContext) -> None:
+    def __init__(self, context: ListenerContext) -> None:
         super().__init__(cast("ClientContext", context))
-        self._shared = shared
         #: OpenSSL has checked the chain, of which a resumed session has only a part
         self.is_verified = True
 
@@ -251,24 +265,3 @@ class _Guest(ClientProtocol):
         else:
             self.send(AuthorizationViolation().to_bytes())
             self.check_tls()
-
-    def apply_identity(self, identity: Identity) -> ClientFault | None:
-        """Register the client, if it has proved this identity."""
-        if self._needs_certificate(identity):
-            return AuthorizationViolation()
-        return super().apply_identity(identity)
-
-    def reapply_identity(self, identity: Identity) -> None:
-        """The same after a reload."""
-        if self._needs_certificate(identity):
-            self.fault(AuthorizationViolation())
-        else:
-            super().reapply_identity(identity)
-
-    def _needs_certificate(self, identity: Identity) -> bool:
-        """The users of ``verify_and_map`` have no password: here, their name would be enough."""
-        options, own = self._shared.options, self.context.options.tls
-        if options.tls is None or not options.tls.verify_and_map or (own and own.verify_and_map):
-            return False
-        user = self.context.users.by_name(identity.user)
-        return user is not None and not user.password and user.user != options.no_auth_user

@@ -10,9 +10,11 @@ from pubsub.accounts.live import LiveAccounts
 from pubsub.accounts.registry import Accounts
 from pubsub.accounts.users import Users
 from pubsub.auth.chain import AuthenticatorChain, create_chain
+from pubsub.auth.mapped_ports import mapped_types
 from pubsub.parts.access import ServerAccess
 from pubsub.parts.part import ServerPart
 from pubsub.values.accounts import AccountOptions
+from pubsub.values.connection_type import ConnectionType
 from pubsub.values.identity import GLOBAL_ACCOUNT
 
 if TYPE_CHECKING:
@@ -69,6 +71,9 @@ class Security(ServerPart):
     ) -> None:
         self.system_account = system_account_of(options)
         self._reactor = reactor
+        self._mapped = mapped_types(options)
+        #: for each port of a plugin, whether it has ``verify_and_map``
+        self.port_maps: dict[str, bool] = {}
         router.system_account = self.system_account
         self.accounts = Accounts(
             router,
@@ -100,7 +105,15 @@ class Security(ServerPart):
 
         :raises pubsub.errors.PubSubError: an authenticator cannot be created.
         """
-        return create_chain(options, self._reactor, self.access.defer_to_thread, server=self.access)
+        access = self.access
+        return create_chain(
+            options, self._reactor, access.defer_to_thread, server=access, mapped=self._mapped_types
+        )
+
+    def _mapped_types(self) -> frozenset[ConnectionType]:
+        if any(self.port_maps.values()):
+            return self._mapped | {ConnectionType.STANDARD}
+        return self._mapped
 
     def prepare(self, options: Options) -> None:
         """Check the accounts, including imports between them.
@@ -112,6 +125,7 @@ class Security(ServerPart):
     def apply(self, reload: Reload, prepared: None) -> None:
         """Replace the accounts and users of the configuration; those from programs and JWTs are
         kept."""
+        self._mapped = mapped_types(reload.new)
         self.accounts.use_domain(_domain(reload.new))
         self.accounts.global_jetstream = _has_only_global_account(reload.new)
         self.accounts.replace_all(self.live.with_accounts(accounts_of(reload.new)))

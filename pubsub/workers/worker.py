@@ -13,6 +13,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.auth.mapped_ports import mapped_types
 from pubsub.config.options import (
     ClusterOptions,
     GatewayOptions,
@@ -112,6 +113,7 @@ class Worker:
             leafnodes=LeafNodeOptions(),
             cluster=ClusterOptions(name=options.cluster.name),
             gateway=GatewayOptions(name=options.gateway.name),
+            mapped_by_first_worker=mapped_types(options),
             parts=(),
             pid_file="",
             ports_file_dir="",

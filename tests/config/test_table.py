@@ -156,6 +156,7 @@ def test_every_attribute_has_a_row_and_every_supported_row_an_attribute() -> Non
     attributes -= {"tls", "authorization", "dont_listen", "config_file", "config_digest", "places"}
     # from systemd
     attributes.remove("inherited")
+    attributes.remove("mapped_by_first_worker")
     attributes |= {f"tls.{field.name}" for field in fields(TlsOptions)}
     # set by a third value of verify
     attributes.remove("tls.verify_optional")

@@ -26,7 +26,7 @@ def _asks_service(options):
 
 
 def _maps_certificates(options):
-    return options.tls is not None and options.tls.verify_and_map
+    return any(tls and tls.verify_and_map for tls in (options.tls, options.leafnodes.tls))
 
 
 # nats-server's order
