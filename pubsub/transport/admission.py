@@ -9,7 +9,8 @@ A connection takes a *place* only while it waits for the server, so a silent pee
 * for the processor, as TLS handshakes do. A few of these fill the port.
 * for an answer, of an authenticator or a session store. The port has as many such places as were
   freed within a *window*, so that is about how long an answer takes. The window is twice the time
-  of an answer without a crowd: more would only let clients give up halfway.
+  of an answer without a crowd: more would only let clients give up halfway. A login that
+  later ones have left far behind is hung, not queued, and loses its place.
 
 If the queue stands, the newest connection begins first: the peer of the oldest is about to give up.
 """
@@ -19,7 +20,7 @@ from __future__ import annotations
 import os
 import select
 import socket
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
@@ -56,10 +57,11 @@ HANDSHAKES, ANSWERS = 16, 128
 SESSION_PLACES = 4
 #: The least and the most seconds of the window.
 _SHORTEST, _LONGEST = 0.1, 0.5
-#: Seconds without any client let in, after which answers take no places: an authenticator that is
+#: Seconds without a successful login, after which logins take no places: an authenticator that is
 #: dead, not slow, must not keep out those who do not need it. A session store keeps its places:
 #: clients need none while it is gone, and a crowd is what has made it so slow.
-DEAD = 3.0
+#: Clients wait two seconds for INFO.
+DEAD = 1.0
 #: Seconds of waiting after which the queue stands, and after which a connection is closed.
 STANDING, LONGEST_WAIT = 1.0, 30.0
 #: Seconds between two looks at a port that stays full, and between two log lines.
@@ -111,11 +113,15 @@ class Admission:
         self._handshakes: dict[Any, float] = {}
         #: for each connection that waits for an answer: its places; since when, unless in a crowd
         self._answers: dict[Any, tuple[int, float | None]] = {}
+        #: those that wait for an authenticator, the oldest first, and since when
+        self._logins: OrderedDict[Any, float] = OrderedDict()
         self._taken = self._of_sessions = 0
         self._window = _LONGEST
-        #: when places for answers were freed, within the window; when a client was last let in
+        #: when places for answers were freed, within the window; when a login last succeeded
         self._freed: deque[float] = deque()
         self._progress = self._logged = self._handshake_at = self._full_at = -inf
+        #: when a login last failed after it had hung
+        self._failed_at = -inf
         self._latest = -1
         self._shed = 0
         self._call: IDelayedCall | None = None
@@ -200,9 +206,12 @@ class Admission:
         if is_handshake:
             self._handshakes[connection] = self._handshake_at = now
             return
-        if not self._answers:
+        # logins that time out together and are retried are no new beginning
+        if not self._logins and now - self._failed_at > DEAD:
             self._progress = now
         if connection not in self._answers:
+            if places == 1:
+                self._logins[connection] = now
             self._taken += places
             self._of_sessions += places * (places > 1)
             self._answers[connection] = places, now if self._taken <= ANSWERS else None
@@ -223,10 +232,22 @@ class Admission:
             if is_let_in or places == 1:
                 self._freed += [now] * places
             self._count_freed(now)
-            if is_let_in:
-                self._progress = now
+            if places == 1:
+                self._end_login(self._logins.pop(connection), now, is_let_in)
         if self._waiting:
             self._plan(0.0)
+
+    def _end_login(self, began: float, now: float, is_let_in: bool) -> None:
+        """A success shows how long a login takes; those that are twice as old lose their places."""
+        if not is_let_in:
+            if now - began > DEAD:
+                self._failed_at = now
+            return
+        self._progress, logins = now, self._logins
+        hung = began - min(max(now - began, _SHORTEST), DEAD)
+        while logins and next(iter(logins.values())) < hung:
+            del self._answers[logins.popitem(last=False)[0]]
+            self._taken -= 1
 
     def pop_time_lost(self, connection: Any) -> float:
         """See :func:`time_lost`."""

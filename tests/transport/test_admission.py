@@ -185,6 +185,28 @@ def test_a_slow_authenticator_sets_the_pace_but_a_dead_one_keeps_nobody_out(site
     assert len(logins) == ANSWERS + 10
 
 
+@pytest.mark.parametrize("other", ["login", "session", "timeouts"])
+def test_hung_logins_keep_nobody_out_whatever_happens_to_others(site: Site, other: str) -> None:
+    site.connect(ANSWERS + 1)
+    site.clock.advance(0)
+    healthy, *hung = (each.transport for each in site.begun)
+    for transport in hung:
+        take_place(transport)
+    site.connect()
+    assert site.totals.waiting == 1
+    for _ in range(3):
+        site.clock.advance(DEAD + TICK)
+        if other == "timeouts":
+            for step in (free_place, take_place):
+                for transport in hung:
+                    step(transport)
+        else:
+            take_place(healthy, places=SESSION_PLACES if other == "session" else 1)
+            free_place(healthy, is_let_in=True)
+        site.connect()
+        assert site.totals.waiting == 0
+
+
 def test_a_session_store_that_has_stalled_gets_no_more_requests(site: Site) -> None:
     site.on_begin = lambda transport: take_place(transport, places=SESSION_PLACES)
     site.connect(ANSWERS)
