@@ -112,6 +112,8 @@ class AccountBook:
         self._wall = wall
         self._known: dict[str, _Known] = {}
         self._fetching: dict[str, list[Deferred[AccountOptions]]] = {}
+        #: accounts in use before their first JWT, and whether the resolver has failed to find it
+        self._awaited: dict[str, bool] = {}
 
     def adopt(self) -> None:
         """Take over the accounts whose JWTs were applied before a reload, if they are still
@@ -131,13 +133,22 @@ class AccountBook:
         allowed = self.trust.allowed.allows_jwt(written_algorithm(claims.token))
         return allowed and self.trust.trusts(claims.issuer, expired=True)
 
+    def await_jwt(self, name: str) -> None:
+        """Apply the first JWT of an account as soon as it is pushed, as for a known account."""
+        if name not in self._known:
+            self._awaited[name] = False
+
+    def lacks_jwt(self, name: str) -> bool:
+        """Whether the resolver had no JWT for an awaited account, and has never shown one."""
+        return self._awaited.get(name, False)
+
     def is_known(self, name: str) -> bool:
-        """Whether the account has been applied, and not been deleted since."""
-        return name in self._known
+        """Whether the account is awaited, or has been applied and not been deleted since."""
+        return name in self._known or name in self._awaited
 
     def names(self) -> list[str]:
-        """Return the names of the known accounts."""
-        return list(self._known)
+        """Return the names of the known and the awaited accounts."""
+        return [*self._known, *self._awaited]
 
     def known(self, name: str) -> AccountOptions | None:
         """Return the account if it is known and has not expired."""
@@ -218,9 +229,21 @@ class AccountBook:
             fetched = self._resolver.fetch(name)
         except Exception:  # noqa: BLE001 - a third party's resolver
             fetched = fail(Failure())
+        if name in self._awaited:
+            fetched.addCallbacks(self._has_jwt, self._has_no_jwt, (name,), errbackArgs=(name,))
         installed: Deferred[AccountOptions] = fetched.addCallback(then, name)
         installed.addCallback(self._settle).addBoth(self._answer, name)
         return waiter
+
+    def _has_jwt(self, token: str, name: str) -> str:
+        # even if it is invalid: an expired account must not count as one without restrictions
+        self._awaited.pop(name, None)
+        return token
+
+    def _has_no_jwt(self, failure: Failure, name: str) -> Failure:
+        if name in self._awaited:
+            self._awaited[name] = failure.check(AccountEnded) is None
+        return failure
 
     def _settle(self, options: AccountOptions) -> Deferred[AccountOptions]:
         settled: Deferred[None] = self._accounts.settled(options.name)
@@ -235,7 +258,7 @@ class AccountBook:
             self._join(exporter, self._alone)
             for exporter in dict.fromkeys(import_.account for import_ in claims.imports)
             if is_key_id(exporter, KeyKind.ACCOUNT)
-            and not self.is_known(exporter)
+            and exporter not in self._known
             and exporter not in self._fetching
             and len(self._fetching) < _MAX_FETCHES
         ]
@@ -301,6 +324,7 @@ class AccountBook:
         except ConfigError as error:
             raise CredentialsError(f"account cannot be used: {error}") from error
         self._known[name] = _Known(token, self._wall())
+        self._awaited.pop(name, None)
         return options
 
     def _is_over(self, options: AccountOptions) -> bool:

@@ -3,6 +3,9 @@
 The order of the checks is nats-server's (``processClientOrLeafAuthentication``): the user's token
 (or the default sentinel in its place), its validity, the pinned accounts, the account from the
 resolver, and finally the checks of :mod:`pubsub.auth.jwt.users`.
+
+A resolver gets its first JWTs from a user of the system account. So until that account has a JWT,
+the users that its own key has signed are accepted. They are checked again when the JWT arrives.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -19,6 +22,7 @@ from pubsub.auth.jwt.account import check_activation
 from pubsub.auth.jwt.lookup import AccountBook
 from pubsub.auth.jwt.operators import TrustedOperators, system_account_of
 from pubsub.auth.jwt.resolvers.choose import create_resolver
+from pubsub.auth.jwt.resolvers.memory import MemoryResolver
 from pubsub.auth.jwt.users import admit, verified
 from pubsub.auth.jwt.validation import user_problems
 from pubsub.auth.proxies import require_proxy
@@ -27,6 +31,7 @@ from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.allowed import AllowedAlgorithms
 from pubsub.credentials.claims import UserClaims, time_problem
 from pubsub.credentials.jwt import read_user
+from pubsub.credentials.nkeys import KeyKind, is_public_key
 from pubsub.errors import (
     AuthenticationFailed,
     CredentialsError,
@@ -97,9 +102,23 @@ class OperatorAuthenticator:
         self._book.adopt()
         server.accounts.check_activation = self._check_activation
         server.accounts.missing = self._book.miss
+        if self._may_bootstrap():
+            self._book.await_jwt(self.system_account)
         self.resolver.start(server, self._book)
         if self.system_account:
             self._book.find(self.system_account).addErrback(self._no_system_account)
+
+    def _may_bootstrap(self) -> bool:
+        """Whether the system account's name is a key that all operators would let sign users."""
+        return (
+            not isinstance(self.resolver, MemoryResolver)
+            and is_public_key(self.system_account, KeyKind.ACCOUNT)
+            and all(
+                # the subject of a post-quantum operator is only the ID of its key
+                is_public_key(each.subject) and not each.strict_signing_keys
+                for each in self.trust.operators
+            )
+        )
 
     def stop(self) -> None:
         """Stop the resolver and all pending fetches."""
@@ -129,7 +148,18 @@ class OperatorAuthenticator:
         if account is not None:
             return self._admit(account, user, token, attempt)
         found = self.accounts.find(user.account)
-        return found.addCallbacks(self._admit, self._not_found, callbackArgs=(user, token, attempt))
+        if self.accounts.lacks_jwt(user.account) and user.issuer == user.account:
+            # the fetch goes on, but can take as long as the client would wait
+            found.addErrback(lambda failure: failure.trap(CredentialsError, CancelledError))
+            return self._admit(self._stand_in(), user, token, attempt)
+        found.addErrback(self._not_found, user.account)
+        return found.addCallback(self._admit, user, token, attempt)
+
+    def _stand_in(self) -> AccountOptions:
+        """The system account without a JWT: it has no signing keys and no revocations."""
+        name = self.system_account
+        operator = max(self.trust.operators, key=lambda each: each.system_account == name)
+        return AccountOptions(name, claims=AccountClaims(issuer=operator.subject, subject=name))
 
     def _user(self, attempt: ConnectionAttempt) -> tuple[str, UserClaims]:
         """Return the user's token and its claims, or those of the sentinel."""
@@ -164,11 +194,14 @@ class OperatorAuthenticator:
         except AuthenticationFailed as error:
             raise AuthenticationFailed(str(error), error.fault, account.name) from None
 
-    def _not_found(self, failure: Failure) -> Failure:
+    def _not_found(self, failure: Failure, name: str) -> AccountOptions:
         failure.trap(CredentialsError)
-        return Failure(
-            AuthenticationFailed(f"account JWT lookup error: {failure.getErrorMessage()}")
-        )
+        # the JWT may have been pushed during the fetch
+        if (pushed := self.accounts.known(name)) is not None:
+            return pushed
+        if self.accounts.lacks_jwt(name):
+            return self._stand_in()
+        raise AuthenticationFailed(f"account JWT lookup error: {failure.getErrorMessage()}")
 
     def _check_activation(
         self,
@@ -180,8 +213,10 @@ class OperatorAuthenticator:
         return check_activation(importer, import_, export, exporter, self._wall, self.trust.allowed)
 
     def _no_system_account(self, failure: Failure) -> None:
+        remedy = "; push its JWT as a user that the account's own key has signed"
         self._log.error(
-            "System account {account} could not be fetched: {error}",
+            "System account {account} could not be fetched: {error}{remedy}",
+            remedy=remedy if self.accounts.lacks_jwt(self.system_account) else "",
             account=self.system_account,
             error=failure.getErrorMessage(),
         )

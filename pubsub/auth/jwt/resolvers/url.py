@@ -7,11 +7,13 @@ hangs or sends endlessly affects only the waiting client.
 from __future__ import annotations
 
 import base64
-import re
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote, urlsplit, urlunsplit
 
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import TimeoutError as TimedOut
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
@@ -19,7 +21,6 @@ from pubsub.auth.jwt.requests import UpdateRequests
 from pubsub.credentials.jwt import MAX_TOKEN_SIZE
 from pubsub.errors import CredentialsError, InvalidOption
 from pubsub.interfaces import IAccountBook, IAccountResolver, IServerAccess
-from pubsub.text_files import read_file
 from pubsub.transport.http_body import read_body
 
 if TYPE_CHECKING:
@@ -32,6 +33,8 @@ __all__ = ["UrlResolver"]
 
 #: maximum number of consecutive redirects
 _REDIRECTS = 10
+#: Seconds between two log lines about failed requests, since each login can cause one.
+_LOG_INTERVAL = 1.0
 
 
 @implementer(IAccountResolver)
@@ -40,10 +43,12 @@ class UrlResolver:
 
     :param url: with or without a final slash; user and password are sent, and never logged.
     :param timeout: seconds for the whole answer.
-    :param tls: client certificate and trusted authorities for ``https``.
+    :param tls: the options for ``https``.
     :param agent: replaces the HTTP client.
     :raises pubsub.errors.InvalidOption: the URL is invalid.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -57,6 +62,7 @@ class UrlResolver:
         self._timeout = timeout
         self._tls = tls
         self._agent = agent
+        self._last_logged = -_LOG_INTERVAL
         self._clock: Any = None
         self._pool: HTTPConnectionPool | None = None
         self._requests: UpdateRequests | None = None
@@ -80,6 +86,8 @@ class UrlResolver:
     def start(self, server: IServerAccess, book: IAccountBook) -> None:
         """Receive updates of accounts in use."""
         self._clock = server.clock
+        if self._tls is not None and self._tls.insecure:
+            self._log.warn("resolver_tls is insecure: the web server's certificate is not verified")
         if self._agent is None:
             self._pool, self._agent = _agent(server.clock, self._timeout, self._tls)
         self._requests = UpdateRequests(server, book)
@@ -96,7 +104,19 @@ class UrlResolver:
         body = response.addCallback(read_body, MAX_TOKEN_SIZE, CredentialsError)
         token: Deferred[str] = body.addCallback(_decode)
         token.addTimeout(self._timeout, self._clock)
-        return token.addErrback(_explain, url)
+        return token.addErrback(self._explain, url)
+
+    def _explain(self, failure: Failure, url: str) -> Failure:
+        """Convert all errors to one type, and log those that the operator has to mend."""
+        if failure.check(CancelledError) is not None:
+            return failure
+        cause, now = _cause(failure), self._clock.seconds()
+        error = CredentialsError(f"could not fetch <{url}>: {cause}")
+        # any client can name an account that does not exist
+        if cause != "status 404" and now - self._last_logged >= _LOG_INTERVAL:
+            self._last_logged = now
+            self._log.warn("Account resolver: {error}", error=str(error))
+        return Failure(error)
 
     def stop(self) -> None:
         """Stop receiving updates, and close idle connections."""
@@ -121,42 +141,33 @@ def _agent(
 
 
 def _policy(tls: TlsOptions) -> Any:
-    """Return the TLS settings: trust ``ca_file``, and present ``cert_file``."""
-    from twisted.internet import ssl
+    """Return the TLS settings, which are those of any outgoing connection."""
     from twisted.web.iweb import IPolicyForHTTPS
 
-    trust = None
-    if tls.ca_file:
-        pem = read_file(tls.ca_file)
-        authorities = [ssl.Certificate.loadPEM(each) for each in _CERTIFICATE.findall(pem)]
-        trust = ssl.trustRootFromCertificates(authorities)
-    own = None
-    if tls.cert_file:
-        key = read_file(tls.key_file or tls.cert_file)
-        own = ssl.PrivateCertificate.loadPEM(read_file(tls.cert_file) + b"\n" + key)
+    from pubsub.transport.pinned_tls import PinnedClientTls
+
+    # Loading the authorities is slow. Redirects can lead to several hosts.
+    creator = lru_cache(_REDIRECTS)(partial(PinnedClientTls, tls))
 
     @implementer(IPolicyForHTTPS)
     class Policy:
         def creatorForNetloc(self, hostname: bytes, port: int) -> Any:
-            return ssl.optionsForClientTLS(
-                hostname.decode("ascii"), trustRoot=trust, clientCertificate=own
-            )
+            return creator(hostname.decode("ascii"))
 
     return Policy()
-
-
-_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 
 
 def _decode(body: bytes) -> str:
     return body.decode("utf-8", "replace").strip()
 
 
-def _explain(failure: Failure, url: str) -> Failure:
-    """Convert all errors to one type."""
-    if failure.check(CancelledError) is not None:
-        return failure
-    why = failure.getErrorMessage() if failure.check(CredentialsError) else ""
-    if not why:
-        why = getattr(failure.type, "__name__", "error")
-    return Failure(CredentialsError(f"could not fetch <{url}>: {why}"))
+def _cause(failure: Failure) -> str:
+    """Describe an error; Twisted's HTTP client wraps those of TLS in its own."""
+    while reasons := getattr(failure.value, "reasons", None):
+        failure = reasons[0]
+    text = failure.getErrorMessage()
+    if failure.check(CredentialsError) is not None:
+        return text
+    if failure.check(CancelledError, TimedOut) is not None:
+        return "TimeoutError"
+    return f"{type(failure.value).__name__}: {text}"

@@ -5,10 +5,12 @@ from __future__ import annotations
 import base64
 
 import pytest
+from OpenSSL import SSL
 from pytest_twisted import blockon, ensureDeferred
 from twisted.internet import reactor, ssl
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Factory, Protocol
+from twisted.logger import capturedLogs
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Site
 from zope.interface.verify import verifyObject
@@ -19,6 +21,7 @@ from pubsub.errors import CredentialsError, InvalidOption
 from pubsub.interfaces import IAccountResolver
 from tests.auth.jwt.world import FakeServer, World
 from tests.certs import Authority
+from tests.patience import PATIENCE
 
 
 class Accounts(Resource):
@@ -254,3 +257,31 @@ async def test_untrusted_https_certificate_is_an_error(https, authority, resolve
     tls = TlsOptions(ca_file=str(authority.cert_file)) if ca else None
     with pytest.raises(CredentialsError, match="could not fetch"):
         await resolver(f"https://localhost:{https}/", tls=tls).fetch("X")
+
+
+@pytest.mark.parametrize(
+    ("given", "error"),
+    [
+        ({}, "certificate"),
+        ({"insecure": True}, ""),
+        ({"insecure": True, "pinned_certs": "own"}, ""),
+        ({"insecure": True, "pinned_certs": "other"}, "pinned_certs"),
+        ({"ca_file": "own"}, "certificate is not for 127.0.0.1"),
+        ({"insecure": True, "min_version": "1.3"}, "version"),
+    ],
+)
+@ensureDeferred
+async def test_options_of_tls_apply_and_the_log_has_the_cause(authority, resolver, given, error):
+    issued = authority.wrong_host()
+    server = ssl.DefaultOpenSSLContextFactory(issued.key_file, issued.cert_file)
+    server.getContext().set_max_proto_version(SSL.TLS1_2_VERSION)
+    site = Site(Accounts(lambda request: b"token"), reactor=reactor)
+    port = reactor.listenSSL(0, site, server, interface="127.0.0.1")
+    own = {"ca_file": authority.cert_file, "pinned_certs": {issued.spki_sha256}}
+    values = {k: {"own": own.get(k), "other": {"0" * 64}}.get(v, v) for k, v in given.items()}
+    one = resolver(f"https://127.0.0.1:{port.getHost().port}/", PATIENCE, TlsOptions(**values))
+    with capturedLogs() as events:
+        found = await one.fetch("X").addErrback(lambda failure: failure.getErrorMessage())
+    await port.stopListening()
+    assert (error or "token") in found
+    assert [each["error"] for each in events if "error" in each] == [found] * bool(error)
