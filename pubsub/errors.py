@@ -497,6 +497,8 @@ class AuthorizationViolation(ClientFault):
     wire = "Authorization Violation"
     closed_state = ClosedState.AUTHENTICATION_VIOLATION
     account = ""
+    #: why an auth callout has refused the client, for the event in ``account`` alone
+    explanation = ""
     #: the arguments of a :class:`Challenge`
     challenge: tuple[bytes, object] | None = None
 

@@ -12,7 +12,8 @@ Theory of operation. This authenticator is the first in the chain and calls the 
 
 In operator mode, the JWT of the client's account names the service; otherwise the configuration
 does. Clients in the account of the service must not publish such requests, whatever their
-permissions. (nats-server: ``processClientOrLeafAuthentication``, ``auth_callout.go``.)
+permissions, and those that the service has admitted must not read requests or answers.
+(nats-server: ``processClientOrLeafAuthentication``, ``auth_callout.go``.)
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ import secrets
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
@@ -34,6 +35,7 @@ from pubsub.auth.callout_keys import CalloutKeys
 from pubsub.auth.callout_request import raw_user, request_claims
 from pubsub.auth.jwt.users import verified
 from pubsub.auth.proxies import require_proxy
+from pubsub.auth.users import UserList, has_credentials
 from pubsub.config.options import Options
 from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.allowed import AllowedAlgorithms
@@ -42,8 +44,10 @@ from pubsub.credentials.jwt import encode
 from pubsub.credentials.nkeys import KEY_BYTES, KeyKind, encode_public_key, key_id
 from pubsub.errors import (
     AuthenticationFailed,
+    AuthorizationViolation,
     CredentialsError,
     NotConfigured,
+    ProxyRequired,
     RequestTimeout,
 )
 from pubsub.interfaces import (
@@ -58,8 +62,11 @@ from pubsub.interfaces import (
     PeerKind,
     Permissions,
 )
-from pubsub.values.accounts import AccountOptions
+from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.wire.headers import build_headers
+
+if TYPE_CHECKING:
+    from pubsub.router.internal import InternalClient
 
 __all__ = ["AUTH_SUBJECT", "CalloutAuthenticator", "CalloutPlugin"]
 
@@ -68,6 +75,11 @@ AUTH_SUBJECT = "$SYS.REQ.USER.AUTH"
 #: the header that names the curve key of the server that sealed a request
 XKEY_HEADER = b"Nats-Server-Xkey"
 
+#: The prefix of reply subjects, which sets them apart for deny lists. The permissions of services
+#: may allow no more than ``_INBOX.>``.
+_INBOX = "_INBOX._AUTH"
+#: the requests and the answers, also those for a nats-server in the cluster
+_CONFIDENTIAL = (AUTH_SUBJECT, f"{_INBOX}.>", "$SYS._INBOX.>")
 #: the start of every JWT, which distinguishes it from an encrypted answer
 _JWT = b"eyJ"
 #: Seconds between two log lines about refusals, since many clients can be refused at once.
@@ -94,10 +106,8 @@ class CalloutAuthenticator:
         self._configured = _configured(options)
         self._allowed = AllowedAlgorithms(options.allowed_algorithms)
         self._timeout: float = options.authorization.timeout
-        tls = options.tls
-        self._verified = tls is not None and (
-            tls.verify or tls.verify_and_map or tls.verify_optional
-        )
+        self._no_auth_user = options.no_auth_user
+        self._users = UserList(options)
         self._wall = wall
         self._clients: dict[str, IInternalClient] = {}
         self._waiting = 0
@@ -114,6 +124,8 @@ class CalloutAuthenticator:
     def use_server(self, server: IServerAccess) -> None:
         """Start, with the keys of this server."""
         self._server = server
+        if self._no_auth_user:
+            self._users.use_server(server)
         self._keys = CalloutKeys(server.identity, self._allowed)
 
     def stop(self) -> None:
@@ -134,6 +146,11 @@ class CalloutAuthenticator:
         """
         try:
             outcome = self._rest(attempt)
+            if outcome is None and (guest := self._guest(attempt)) is not None:
+                # as in nats-server, the service sees the credentials of that user
+                shown = {"user": guest.user, "pass": guest.password, "nkey": guest.nkey}
+                attempt = replace(attempt, connect={**attempt.connect, **shown})
+                outcome = self._users.admitted(guest, attempt)
         except AuthenticationFailed as error:
             return self._use_result(error, attempt)
         if not isinstance(outcome, Deferred):
@@ -141,6 +158,12 @@ class CalloutAuthenticator:
         return outcome.addCallbacks(
             self._use_result, self._refused, callbackArgs=(attempt,), errbackArgs=(attempt,)
         )
+
+    def _guest(self, attempt: ConnectionAttempt) -> UserOptions | None:
+        """Return the ``no_auth_user`` if the client has sent no credentials."""
+        if not self._no_auth_user or has_credentials(attempt.connect):
+            return None
+        return self._users.users.find(self._no_auth_user)
 
     def _refused(
         self, failure: Failure, attempt: ConnectionAttempt
@@ -153,7 +176,9 @@ class CalloutAuthenticator:
         self, result: Identity | AuthenticationFailed | None, attempt: ConnectionAttempt
     ) -> Identity | Deferred[_Answer]:
         """Return the result of the other authenticators, or send a request to the service."""
-        if self._configured is None and isinstance(result, AuthenticationFailed):
+        if isinstance(result, AuthenticationFailed) and (
+            self._configured is None or isinstance(result.fault, ProxyRequired)
+        ):
             raise result
         callout = self._callout(result, attempt)
         if callout is not None and _user_id(result, attempt, callout) not in callout.auth_users:
@@ -185,18 +210,27 @@ class CalloutAuthenticator:
         its = claims.authorization
         return Callout(name, name, its.auth_users, its.allowed_accounts, its.xkey, claims)
 
-    def _protected(self, identity: Identity, account: str) -> Identity:
-        """Return the identity, without the permission to publish requests to the service."""
-        if identity.account != account:
+    def _protected(
+        self, identity: Identity, account: str, hidden: tuple[str, ...] = ()
+    ) -> Identity:
+        """Return the identity, without the permission to publish requests to a service.
+
+        :param hidden: subjects that it may neither publish nor read in the account of a service.
+        """
+        if identity.account != account and self._callout_of_account(identity.account) is None:
             return identity
+        account = identity.account
         own = identity.permissions
         if own is None:
             options = self._server.accounts.find(account)
             own = options.default_permissions if options is not None else None
         own = own or Permissions()
-        return replace(
-            identity, permissions=replace(own, publish_deny=(*own.publish_deny, AUTH_SUBJECT))
+        own = replace(
+            own,
+            publish_deny=own.publish_deny + (hidden or (AUTH_SUBJECT,)),
+            subscribe_deny=own.subscribe_deny + hidden,
         )
+        return replace(identity, permissions=own)
 
     # requests
 
@@ -208,10 +242,11 @@ class CalloutAuthenticator:
     ) -> Deferred[_Answer]:
         if self._stopped:
             raise AuthenticationFailed("auth callout: the server is stopping or was reloaded")
-        known = _known_user(result) if callout.claims is not None else ""
+        holder = result if callout.claims is not None and isinstance(result, Identity) else None
+        known = _known_user(holder)
         user_nkey = encode_public_key(KeyKind.USER, secrets.token_bytes(KEY_BYTES))
         self._waiting += 1
-        answer = maybeDeferred(self._request, callout, attempt, user_nkey, known)
+        answer = maybeDeferred(self._request, callout, attempt, user_nkey, holder)
 
         def decide(message: InternalMessage) -> Deferred[_Answer]:
             return self._decide(message, callout, attempt, user_nkey, known)
@@ -225,7 +260,7 @@ class CalloutAuthenticator:
         return answer
 
     def _request(
-        self, callout: Callout, attempt: ConnectionAttempt, user_nkey: str, known: str
+        self, callout: Callout, attempt: ConnectionAttempt, user_nkey: str, holder: Identity | None
     ) -> Deferred[InternalMessage]:
         """Send the request; the Deferred fires with the first answer."""
         signer, xkey = self._keys.signer(callout), self._keys.xkey(callout)
@@ -235,9 +270,11 @@ class CalloutAuthenticator:
             subject=key_id(callout.issuer),
             user_nkey=user_nkey,
             expires=self._wall() + self._timeout,
-            known=known,
+            known=_known_user(holder),
+            holder=holder,
             xkey=xkey,
-            verified=self._verified,
+            # a port requests certificates only if it verifies them
+            verified=True,
         )
         payload = encode(claims, signer.server_id, signer.sign, self._wall()).encode("ascii")
         headers = b""
@@ -249,7 +286,8 @@ class CalloutAuthenticator:
 
     def _client(self, account: str) -> IInternalClient:
         if account not in self._clients:
-            self._clients[account] = self._server.internal_client(account)
+            client = self._clients[account] = self._server.internal_client(account)
+            cast("InternalClient", client).inbox_prefix = _INBOX.encode("ascii")
         return self._clients[account]
 
     def _decide(
@@ -279,7 +317,7 @@ class CalloutAuthenticator:
             identity = callout_answer.identity(
                 checked, account, callout, attempt, user_name, self._wall()
             )
-            return self._protected(identity, callout.account)
+            return self._protected(identity, callout.account, _CONFIDENTIAL)
 
         return self._account(name, callout).addCallback(found)
 
@@ -319,7 +357,10 @@ class CalloutAuthenticator:
         if self._last_logged is None or now - self._last_logged >= _LOG_INTERVAL:
             self._last_logged = now
             self._log.warn("{reason}", reason=reason)
-        fault = getattr(failure.value, "fault", None)
+        fault = getattr(failure.value, "fault", None) or AuthorizationViolation()
+        if isinstance(fault, AuthorizationViolation) and not fault.explanation:
+            text = failure.getErrorMessage()
+            fault.explanation = text[:1].upper() + text[1:]
         return Failure(AuthenticationFailed(reason, fault, account))
 
 

@@ -26,7 +26,7 @@ from pubsub.credentials.claims import (
 )
 from pubsub.credentials.jwt import decode, decode_user, read_user
 from pubsub.credentials.nkeys import KeyKind, is_key_id, is_public_key, key_id
-from pubsub.errors import AuthenticationFailed, CredentialsError
+from pubsub.errors import AuthenticationFailed, AuthorizationViolation, CredentialsError
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.values.accounts import AccountOptions
 
@@ -90,8 +90,10 @@ def user_of(
         raise CredentialsError("auth callout response is not for server")
     _check_signer(answer, callout)
     if answer.error:
+        fault = AuthorizationViolation()
+        fault.explanation = f"Auth callout service returned an error: {answer.error}"
         raise AuthenticationFailed(
-            f"auth callout service returned an error: {answer.error[:_MAX_WORDS]!r}"
+            f"auth callout service returned an error: {answer.error[:_MAX_WORDS]!r}", fault
         )
     if callout.claims is None:
         user = decode_user(answer.jwt, callout.key_of, allowed)

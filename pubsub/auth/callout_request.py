@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from pubsub.gojson import omit_empty
-from pubsub.interfaces import ConnectionAttempt, PeerKind
+from pubsub.interfaces import ConnectionAttempt, Identity, PeerKind
 from pubsub.values.connection_type import ConnectionType
 
 __all__ = ["AUDIENCE", "raw_user", "request_claims"]
@@ -52,6 +52,7 @@ def request_claims(
     known: str = "",
     xkey: str = "",
     verified: bool = False,
+    holder: Identity | None = None,
 ) -> dict[str, Any]:
     """Return the claims of a request, which the server signs.
 
@@ -62,7 +63,10 @@ def request_claims(
     :param known: the public key of the client's JWT, ``""`` without one.
     :param xkey: the server's public curve key, ``""`` without encryption.
     :param verified: the certificates of clients are verified.
+    :param holder: the user of the client's JWT, or of the ``default_sentinel`` in its place.
     """
+    holder = holder or Identity()
+    connect = {**attempt.connect, "jwt": holder.jwt} if holder.jwt else attempt.connect
     nats: dict[str, Any] = {
         "server_id": {
             "name": server["name"],
@@ -77,8 +81,8 @@ def request_claims(
             ),
         },
         "user_nkey": user_nkey,
-        "client_info": _client_info(attempt, known),
-        "connect_opts": _connect_options(attempt.connect),
+        "client_info": _client_info(attempt, known, holder),
+        "connect_opts": _connect_options(connect),
     }
     if attempt.tls_version:
         nats["client_tls"] = _client_tls(attempt, verified)
@@ -86,13 +90,15 @@ def request_claims(
     return {"aud": AUDIENCE, "exp": int(expires), "sub": subject, "nats": nats}
 
 
-def _client_info(attempt: ConnectionAttempt, known: str) -> dict[str, Any]:
+def _client_info(attempt: ConnectionAttempt, known: str, holder: Identity) -> dict[str, Any]:
     connect = attempt.connect
     return omit_empty(
         host=attempt.host,
         id=attempt.cid,
         user=raw_user(connect, known),
         name=connect.get("name"),
+        tags=list(holder.tags),
+        name_tag=holder.name_tag,
         kind=_KINDS.get(attempt.kind, "Client"),
         type=_TYPES.get(attempt.connection_type, "nats"),
         mqtt_id=connect.get("client_id"),

@@ -121,11 +121,12 @@ class SystemEvents:
             return
         reason = fault.closed_state.value
         account = client.link.account if client.link is not None else GLOBAL_ACCOUNT
-        if account == GLOBAL_ACCOUNT:
+        if account == GLOBAL_ACCOUNT or fault.explanation:
             account = fault.account or self._refused_account() or account
         own = "$SYS.ACCOUNT.CLIENT.AUTH.ERR"
         if self._bus.has_interest(own, account):
-            self._bus.publish(own, self._ended(client, account, reason), account)
+            event = self._ended(client, account, fault.explanation or reason)
+            self._bus.publish(own, event, account)
         subject = f"$SYS.SERVER.{self._server_id}.CLIENT.AUTH.ERR"
         if self._bus.has_interest(subject):
             self._bus.publish(subject, self._ended(client, GLOBAL_ACCOUNT, reason))

@@ -15,11 +15,15 @@ from pubsub.credentials.claims import AuthorizationRequestClaims
 from pubsub.credentials.jwt import decode
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import AuthenticationFailed
-from pubsub.interfaces import ConnectionAttempt, Identity, InternalMessage
+from pubsub.interfaces import ConnectionAttempt, Identity, InternalMessage, Permissions
 from pubsub.process.identity import ServerIdentity
 from pubsub.wire.headers import get_header
 from tests.credentials.tokens import encode
 from tests.system.fakes import NOW, FakeServer
+
+_SECRET = ("$SYS.REQ.USER.AUTH", "_INBOX._AUTH.>", "$SYS._INBOX.>")
+#: those of a user that the service admits to its own account
+EXCLUDED = Permissions(publish_deny=_SECRET, subscribe_deny=_SECRET)
 
 #: returns the payload of the answer to a request, ``None`` for no answer
 Decision = Callable[["Request"], "bytes | None"]

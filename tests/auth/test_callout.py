@@ -24,7 +24,7 @@ from pubsub.interfaces import (
     Permissions,
 )
 from pubsub.wire.headers import get_header
-from tests.auth.callout_service import Case, attempt_of
+from tests.auth.callout_service import EXCLUDED, Case, attempt_of
 from tests.conftest import LoggedFailures
 from tests.system.fakes import NOW
 
@@ -160,7 +160,7 @@ def test_service_may_only_assign_allowed_accounts() -> None:
 
 def test_user_in_the_account_of_the_service_may_not_publish_requests(case: Case) -> None:
     case.service.decide = case.service.allowing(aud="AUTH")
-    assert case.authenticate().permissions == DENIED
+    assert case.authenticate().permissions == EXCLUDED
 
 
 def test_assigned_account_must_exist(case: Case) -> None:

@@ -97,7 +97,10 @@ def test_refusals_are_published_in_the_account_of_the_service(server: ChildServe
             await connect(server, user="ann", password="guess")
         event = json.loads((await events.next_msg(timeout=PATIENCE)).data)
         assert event["client"]["user"] == "ann"
-        assert event["reason"] == "Authentication Failure"
+        assert (
+            event["reason"]
+            == "Auth callout service returned an error: no such user or wrong password"
+        )
         await client.close()
 
     asyncio.run(exchange())

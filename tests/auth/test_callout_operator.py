@@ -23,7 +23,7 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import Identity, Permissions
 from pubsub.process.identity import ServerIdentity
-from tests.auth.callout_service import Case, Others, Request, Service
+from tests.auth.callout_service import EXCLUDED, Case, Others, Request, Service
 from tests.credentials.tokens import encode
 from tests.system.fakes import NOW
 
@@ -98,7 +98,7 @@ def test_service_decides_about_users_of_its_account(encrypted: bool) -> None:
     identity = mode.authenticate()
     assert identity == Identity(
         user="sentinel", account=mode.name, issuer_key=mode.name,
-        permissions=Permissions(publish_deny=("$SYS.REQ.USER.AUTH",)),
+        permissions=EXCLUDED,
     )  # fmt: skip
     (request,) = mode.service.requests
     assert request.claims.subject == mode.name
