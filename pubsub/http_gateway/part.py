@@ -33,6 +33,8 @@ def _settings(options: Options) -> PortSettings:
 
 class _ChannelFactory(Factory):
     noisy = False
+    #: see :class:`pubsub.transport.tls_protocol.TlsProtocol`
+    speaks_http = True
 
     def __init__(self, gateway: HttpGateway) -> None:
         self._gateway = gateway

@@ -267,6 +267,8 @@ class _Connections(WrappingFactory):
     connections cannot block other clients.
     """
 
+    #: see :class:`pubsub.transport.tls_protocol.TlsProtocol`
+    speaks_http = True
     noisy = False
     protocol = _Connection
 

@@ -229,9 +229,11 @@ class NativeConnection(tcp.Connection):
             self.socket.shutdown(socket.SHUT_RD)
 
     def readConnectionLost(self, reason: Any) -> None:
-        """Handle the end of input. TLS has no half-close."""
+        """Handle the end of input."""
         if not self.TLS:
             super().readConnectionLost(reason)
+        elif self.records is not None and self._has_output() and self._layer.can_half_close:
+            self._layer.readConnectionLost()
         elif self.records is None or self.records.ended is None:
             self.connectionLost(reason)
         else:
@@ -239,6 +241,12 @@ class NativeConnection(tcp.Connection):
             if self._link is not None:
                 self._link.flush()
             self._layer.loseConnection()
+
+    def _has_output(self) -> bool:
+        link = self._link
+        return bool(
+            self._tempDataLen or self.dataBuffer or (link is not None and link.pending_bytes)
+        )
 
     def doWrite(self) -> Any:
         """Write to the socket; called by the reactor."""
@@ -474,9 +482,7 @@ class AcceptedConnection(NativeConnection, tcp.Server):
 
     def _close_if_written(self) -> None:
         """Close the connection, now if no output is waiting."""
-        link = self._link
-        pending = self._tempDataLen or self.dataBuffer or (link is not None and link.pending_bytes)
-        if pending or self.producer is not None:
+        if self._has_output() or self.producer is not None:
             self.disconnecting = 0
             abstract.FileDescriptor.loseConnection(self)
         else:

@@ -7,6 +7,7 @@ It differs from the layer of ``startTLS`` in these points:
 * The protocol receives all records of one read together, so that it routes and flushes once.
 * A :class:`~pubsub.transport.handshake_pace.HandshakePace` decides when a handshake proceeds.
 * Closing waits for nobody, and a peer may close without ``close_notify``, as with nats-server.
+* A port for HTTP answers a request without TLS with 400, as the servers of Go do.
 * After the handshake, a router may read the socket itself: see :mod:`pubsub.transport.tcp`.
 """
 
@@ -18,11 +19,11 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet import tcp
 from twisted.internet.abstract import FileDescriptor
-from twisted.internet.interfaces import ITransport
+from twisted.internet.interfaces import IHalfCloseableProtocol, ITransport
 from twisted.internet.protocol import connectionDone
 from twisted.protocols.tls import TLSMemoryBIOFactory, TLSMemoryBIOProtocol
 from twisted.python.failure import Failure
-from zope.interface import implementer
+from zope.interface import alsoProvides, implementer
 
 from pubsub.transport.tcp import NativeConnection
 from pubsub.transport.tls_records import PIECE, TlsRecords
@@ -34,6 +35,10 @@ if TYPE_CHECKING:
 
 __all__ = ["TlsFactory", "TlsProtocol"]
 
+#: The first byte of the methods of HTTP. No record of TLS begins with a letter.
+_METHODS = (b"D", b"G", b"H", b"O", b"P")
+_NEEDS_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+
 
 class TlsProtocol(TLSMemoryBIOProtocol):
     """One side of a TLS connection."""
@@ -42,6 +47,11 @@ class TlsProtocol(TLSMemoryBIOProtocol):
     transport: Any
 
     _input_closed = _has_begun = False
+
+    def __init__(self, factory: TlsFactory, wrapped: Any, connects: bool = True) -> None:
+        super().__init__(factory, wrapped, connects)  # type: ignore[no-untyped-call]
+        #: a protocol, or the factory of a listener, declares it with an attribute of this name
+        self.speaks_http: bool = getattr(factory.wrappedFactory or wrapped, "speaks_http", False)
 
     @cached_property
     def records(self) -> TlsRecords:
@@ -63,6 +73,10 @@ class TlsProtocol(TLSMemoryBIOProtocol):
 
     def receive(self, data: bytes) -> None:
         """Process a message of the handshake, and what follows it, at once."""
+        if not self._has_begun and data.startswith(_METHODS) and self.speaks_http:
+            self.transport.write(_NEEDS_TLS)
+            self.loseConnection()
+            return
         self._has_begun = True
         self.records.count(data)
         super().dataReceived(data)  # type: ignore[no-untyped-call]
@@ -141,6 +155,22 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         self.disconnecting, self.records.is_open = True, False
         self.transport.loseConnection()
 
+    @property
+    def can_half_close(self) -> bool:
+        """Whether the protocol sends its pending output after the end of input, and closes."""
+        is_open = self._handshakeDone and self.records.is_open
+        return bool(is_open and IHalfCloseableProtocol.providedBy(self.wrappedProtocol))
+
+    def readConnectionLost(self) -> None:
+        """Pass on the end of input (IHalfCloseableProtocol)."""
+        if self.can_half_close:
+            self.wrappedProtocol.readConnectionLost()
+        else:
+            self.transport.connectionLost(connectionDone)
+
+    def writeConnectionLost(self) -> None:
+        """Do nothing: the server never closes only its own side (IHalfCloseableProtocol)."""
+
     def abortConnection(self) -> None:
         """Close at once, for example because the peer's certificate is for another name."""
         self.records.is_open = False
@@ -190,7 +220,7 @@ class TlsFactory(TLSMemoryBIOFactory):
         rest = transport.release_link() if isinstance(transport, NativeConnection) else b""
         is_tcp = isinstance(transport, tcp.Connection)
         above = transport.protocol if is_tcp else protocol
-        layer = TlsProtocol(self, above, False)  # type: ignore[no-untyped-call]
+        layer = TlsProtocol(self, above, False)
         transport.protocol = layer
         if is_tcp:
             # As after startTLS, which cannot be given another class: the protocol keeps its
@@ -202,6 +232,8 @@ class TlsFactory(TLSMemoryBIOFactory):
         layer.makeConnection(below)  # type: ignore[no-untyped-call]
         if isinstance(transport, NativeConnection):
             transport.records = layer.records
+        elif is_tcp:
+            alsoProvides(layer, IHalfCloseableProtocol)
         return layer, rest
 
 

@@ -109,6 +109,8 @@ class UpgradeProtocol(Protocol):
     """One connection: first TLS and the request, then frames, which the transport receives."""
 
     transport: Any
+    #: see :class:`pubsub.transport.tls_protocol.TlsProtocol`
+    speaks_http = True
 
     def __init__(self, factory: UpgradeFactory, address: Any) -> None:
         self._factory = factory

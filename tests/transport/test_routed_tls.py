@@ -348,6 +348,24 @@ async def test_input_before_the_end_is_processed(site: Site, version: str, notif
 
 
 @pytest_twisted.ensureDeferred
+@pytest.mark.parametrize("notifies", [False, True])
+@pytest.mark.parametrize("reads", [False, True])
+async def test_pending_output_follows_the_end_of_input(
+    site: Site, notifies: bool, reads: bool
+) -> None:
+    """A client that never reads it is closed all the same."""
+    await site.start("" if reads else "write_deadline: 1s")
+    client = await site.join()
+    await client.send(client.records(pub(LARGE) * 3, last=notifies))
+    client.socket.shutdown(socket.SHUT_WR)
+    await until(lambda: client.connection.closed_state)
+    if reads:
+        assert await client.read(None) == msg(LARGE) * 3
+        assert client.connection.closed_state is ClosedState.CLIENT_CLOSED
+    await until(lambda: not client.connection.connected)
+
+
+@pytest_twisted.ensureDeferred
 async def test_changed_record_closes_after_the_earlier_ones(site: Site) -> None:
     client, other = await site.join(), await site.join()
     data = client.records(pub(b"good"), pub(b"changed"))
