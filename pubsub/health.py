@@ -95,8 +95,8 @@ CONNECTION_LIMIT = _row(
 NOT_ACCEPTING = _row(
     "not_accepting",
     (READINESS, ALERT),
-    "New connections wait: file descriptors have run out, logins hang, or a worker is down.",
-    "Read the log. Raise the limit of open files, fix the authenticator, or kill a hung worker.",
+    "New connections wait: file descriptors have run out, or a worker is down.",
+    "Raise the limit of open files and restart, or kill a worker that hangs. The log has details.",
 )
 
 # catching up

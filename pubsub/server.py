@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.config.reload import Change
     from pubsub.errors import ClosedState
+    from pubsub.health import HealthProblem
     from pubsub.jetstream.service import JetStream
     from pubsub.logs.server_log import ServerLog
     from pubsub.part_interfaces import PortSettings
@@ -302,8 +303,22 @@ class PubSubServer:
 
     def jetstream_problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
-        of_parts = (problem for part in self.reporting_parts() for problem in part.problems())
-        return [*self._streams.problems(assigned), *of_parts]
+        from pubsub.health import PART_BUSY, PART_FAILED, classified
+
+        problems = [*self._streams.problems(assigned)]
+        for part in self.reporting_parts():
+            default = PART_BUSY if getattr(part, "is_busy", False) else PART_FAILED
+            problems += [classified(each, default) for each in part.problems()]
+        return problems
+
+    def client_problems(self) -> Sequence[HealthProblem]:
+        """Return why the running server does not take new clients."""
+        return [*self._clients.problems(), *(self._worker.problems() if self._worker else ())]
+
+    @property
+    def lacks_descriptors(self) -> bool:
+        """Whether the client port of this process has paused."""
+        return self._clients.listeners is not None and self._clients.listeners.is_paused
 
     def reporting_parts(self) -> list[IReportingPart]:
         """Return the parts whose work goes on after their start."""

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pubsub.cluster.interfaces import IGatewayLinks, ILeafLinks, IRouteLinks
     from pubsub.config.options import Options
     from pubsub.errors import ClosedState
+    from pubsub.health import HealthProblem
     from pubsub.interfaces import IAccounts, IRouter, IServerIdentity
     from pubsub.jetstream.service import JetStream
     from pubsub.part_interfaces import IServerPart
@@ -128,6 +129,9 @@ class IServerState(Interface):
         :param assigned: false to leave out what takes time for each stream of a cluster.
         """
 
+    def client_problems() -> Sequence[HealthProblem]:
+        """Why the running server does not take new clients."""
+
     def not_ready() -> str:
         """Return ``""`` if clients can connect, otherwise the name of the unavailable part:
         ``"server"``."""
@@ -209,6 +213,9 @@ class IWorker(Interface):
 
     def create_gate() -> IServerPart:
         """Create the part that starts before the clients: it waits until all workers are ready."""
+
+    def problems() -> Sequence[HealthProblem]:
+        """The other workers that do not accept connections."""
 
     def create_end() -> IServerPart:
         """Create the last part, whose start ends when all workers serve clients."""

@@ -111,11 +111,12 @@ spec:
               containerPort: 6222
             - name: monitoring
               containerPort: 8222
-          # An update goes on when this server has caught up, which may take an hour. The other
-          # probes leave out the streams: one damaged stream must not stop the others.
+          # An update goes on when this server has caught up, which may take an hour.
+          # No probe fails for a corrupt stream or a full disk, which a restart does not repair.
+          # Use /healthz itself for alerts.
           startupProbe:
             httpGet:
-              path: /healthz
+              path: /healthz?startup=true
               port: monitoring
             periodSeconds: 5
             timeoutSeconds: 5
@@ -126,7 +127,7 @@ spec:
               port: monitoring
           livenessProbe:
             httpGet:
-              path: /healthz?js-server-only=true
+              path: /healthz?js-enabled-only=true
               port: monitoring
             periodSeconds: 10
             timeoutSeconds: 5

@@ -64,11 +64,11 @@ spec:
             - name: monitoring
               containerPort: 8222
           # The server reads its streams before it answers: up to ten minutes.
-          # The probes leave out the streams: one damaged stream must not stop the others, and a
-          # restart does not repair it. Use /healthz itself for alerts.
+          # No probe fails for a corrupt stream or a full disk, which a restart does not repair.
+          # Use /healthz itself for alerts.
           startupProbe:
             httpGet:
-              path: /healthz?js-server-only=true
+              path: /healthz?startup=true
               port: monitoring
             periodSeconds: 5
             failureThreshold: 120
@@ -78,7 +78,7 @@ spec:
               port: monitoring
           livenessProbe:
             httpGet:
-              path: /healthz?js-server-only=true
+              path: /healthz?js-enabled-only=true
               port: monitoring
             periodSeconds: 10
             timeoutSeconds: 5

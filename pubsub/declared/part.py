@@ -17,6 +17,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub import health
 from pubsub.declared.changes import (
     applied_entries,
     consumer_loss,
@@ -48,6 +49,15 @@ _PASSING = {
     errors.STREAM_NAME_EXIST.number,
     errors.CONSUMER_ALREADY_EXISTS.number,
 }
+#: The servers of a stream are down.
+_OFFLINE = {errors.STREAM_OFFLINE.number, errors.CONSUMER_OFFLINE.number}
+#: A stream has no leader, or cannot be opened, which its own server reports.
+_UNSERVED = {
+    0,
+    errors.CLUSTER_NOT_AVAIL.number,
+    errors.STREAM_OFFLINE_REASON.number,
+    errors.CONSUMER_OFFLINE_REASON.number,
+}
 
 
 class _Refused(Exception):
@@ -56,6 +66,9 @@ class _Refused(Exception):
     def __init__(self, text: str, code: int = 0) -> None:
         super().__init__(text)
         self.code = code
+        self.condition = health.PART_BUSY if code in _PASSING else health.PART_FAILED
+        if code in _OFFLINE or (code == errors.CLUSTER_NO_PEERS.number and "peer offline" in text):
+            self.condition = health.STREAM_UNAVAILABLE
 
 
 @implementer(IReportingPart)
@@ -73,6 +86,12 @@ class DeclaredStreams(ServerPart):
         self._former: list[DeclaredStream] | None = None
         #: by account and name, why a stream is not done yet
         self._open: dict[tuple[str, str], _Refused] = {}
+        #: by account and name, the changes of a stream and its consumers that were not made
+        self._rejected: dict[tuple[str, str], list[str]] = {}
+        #: the same for the attempt that is under way
+        self._rejections: list[str] = []
+        #: whether the cluster has formed, so that silence is about single streams
+        self._has_catalog = False
         #: further attempts repeat no warning
         self._warned: set[tuple[str, str]] = set()
         self._clients: dict[str, IInternalClient] = {}
@@ -85,18 +104,26 @@ class DeclaredStreams(ServerPart):
         return any(each.code in coming for each in self._open.values())
 
     def problems(self) -> list[StoreProblem]:
-        """The entries that are not done."""
-        return [
-            StoreProblem(f"it is not as configured yet: {reason}", *key)
+        """The entries that are not done, and the changes that were rejected."""
+        problems: list[StoreProblem] = [
+            reason.condition.problem(f"it is not as configured yet: {reason}", *key)
             for key, reason in self._open.items()
         ]
+        for key, texts in self._rejected.items():
+            problems += [health.CHANGE_REJECTED.problem(text, *key) for text in texts]
+        return problems
 
     def start(self) -> None:
         """Begin the work. The start must not wait for it, since a cluster may have to form."""
         self._warned.clear()
         first = _Refused("the server is checking it")
-        self._open = {(each.account, each.config["name"]): first for each in self._streams}
-        self._work = ensureDeferred(self._run())
+        streams, former = _by_key(self._streams), _by_key(self._former or [])
+        # an entry that is the same is checked again, but keeps its verdict meanwhile
+        same = {key for key, each in streams.items() if each == former.get(key)}
+        self._rejected = {key: texts for key, texts in self._rejected.items() if key in same}
+        self._open = {key: reason for key, reason in self._open.items() if key in same}
+        self._open |= {key: first for key in streams if key not in same}
+        self._work = ensureDeferred(self._run(streams))
         self._work.addErrback(self._failed)
 
     def prepare(self, options: Options) -> list[DeclaredStream]:
@@ -119,24 +146,32 @@ class DeclaredStreams(ServerPart):
     def _failed(self, failure: Any) -> None:
         if not failure.check(CancelledError):
             self._log.failure("The streams of the configuration are not applied", failure)
-            self._open = dict.fromkeys(self._open, _Refused("an internal error", -1))
+            self._open = dict.fromkeys(
+                self._open or _by_key(self._streams), _Refused("an internal error", -1)
+            )
 
-    async def _run(self) -> None:
+    async def _run(self, streams: dict[tuple[str, str], DeclaredStream]) -> None:
         pause = 0.0
-        while self._open:
+        while streams:
             await deferLater(self._server.clock, pause)
             pause = min(2 * pause or _FIRST_PAUSE, _LONGEST_PAUSE)
-            for stream in self._streams:
-                if (key := (stream.account, stream.config["name"])) not in self._open:
-                    continue
+            for key, stream in [*streams.items()]:
+                self._rejections = []
                 try:
+                    if self._is_shared and not self._has_catalog:
+                        await self._request(stream.account, "STREAM.NAMES")
+                        self._has_catalog = True
                     await self._settle_stream(stream)
                 except _Refused as error:
                     if error.code not in _PASSING:
                         self._warn(" > ".join(key), f"cannot be created: {error}")
+                    if self._has_catalog and error.code in _UNSERVED:
+                        error.condition = health.STREAM_UNAVAILABLE
                     self._open[key] = error
                 else:
-                    del self._open[key]
+                    del streams[key]
+                    self._open.pop(key, None)
+                self._rejected[key] = self._rejections
 
     async def _request(self, account: str, verb: str, body: ApiFields | None = None) -> ApiFields:
         accounts = self._server.accounts
@@ -207,33 +242,41 @@ class DeclaredStreams(ServerPart):
         if digest in applied[-1:]:
             return None
         if digest in applied and self._is_shared and not is_edited:
-            self._warn(label, "keeps a later entry than that of this server")
+            self._reject(label, "keeps a later entry than that of this server")
             return None
         config = with_entry(info["config"], entry)
         if name := loss(config):
-            self._warn(label, f"is not changed, since its new {name} may remove messages")
+            self._reject(label, f"is not changed, since its new {name} may remove messages")
             return None
         return config
 
     async def _send(
         self, label: str, account: str, verb: str, body: ApiFields, info: ApiFields | None
     ) -> ApiFields | None:
-        """Create something, or update it if it has an info. An impossible update is only logged."""
+        """Create something, or update it if it has an info. An impossible update is a warning."""
         try:
             answer = await self._request(account, verb, body)
         except _Refused as error:
-            if info is None or error.code in _PASSING:
+            if info is None or error.condition is not health.PART_FAILED:
                 raise
-            self._warn(label, f"is not changed: {error}")
+            self._reject(label, f"is not changed: {error}")
             return None
         done = "updated" if info else "created"
         self._log.info("Configuration: {label} is {done}", label=label, done=done)
         return answer
 
+    def _reject(self, label: str, text: str) -> None:
+        self._rejections.append(f"{label} {text}")
+        self._warn(label, text)
+
     def _warn(self, label: str, text: str) -> None:
         if (label, text) not in self._warned:
             self._warned.add((label, text))
             self._log.warn("Configuration: {label} {text}", label=label, text=text)
+
+
+def _by_key(streams: list[DeclaredStream]) -> dict[tuple[str, str], DeclaredStream]:
+    return {(each.account, each.config["name"]): each for each in streams}
 
 
 @implementer(IServerPartPlugin)

@@ -36,6 +36,7 @@ from pubsub.embedding.log import EmbeddedLog
 from pubsub.embedding.objects import ApplicationObjects
 from pubsub.embedding.options import load_options
 from pubsub.errors import PubSubError
+from pubsub.health import classified
 from pubsub.logs.server_log import LogSettings
 from pubsub.process.files import ServerPorts
 from pubsub.process.outcome import StartInterrupted
@@ -173,7 +174,7 @@ class ServerRun:
             if waited > _PARTS or (waited > _ROUTES and server.cluster.members.unreached()):
                 break
             await deferLater(self._reactor, _GLANCE)
-        problems = [problem for part in parts for problem in part.problems()]
+        problems = [p for part in parts for p in part.problems() if classified(p).condition.fails]
         if problems and not server.options.has_links:
             await server.close()
             raise PubSubError("; ".join(f"{each.stream}: {each.text}" for each in problems))

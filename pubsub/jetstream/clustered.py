@@ -23,6 +23,7 @@ from pubsub.jetstream.api.routing import RequestRouter, has_entered
 from pubsub.jetstream.catalog.members import CatalogMembers
 from pubsub.jetstream.catalog.replicated import ReplicatedCatalog
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.lag_watch import LagWatch
 from pubsub.jetstream.replicas.assignments import Assignments
 from pubsub.jetstream.replicas.replica import NO_QUORUM, ReplicaSite
 from pubsub.jetstream.replicas.room import Room
@@ -99,6 +100,7 @@ class ClusteredJetStream:
         )
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
         self.room = Room(self.homes, service.usage)
+        self.lag = LagWatch(self.homes)
         self.router = RequestRouter(
             server,
             self._prefix,

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from twisted.logger import Logger
 
+from pubsub.health import DISK_SLOW
 from pubsub.jetstream.streams.config import FILE
 from pubsub.store_interfaces import StoreProblem
 
@@ -88,8 +89,9 @@ class DiskWatch:
         """What is wrong with the disk."""
         if self.age >= _HANGING:
             what = "the Raft log" if self._raft.age >= self._streams.age else "streams"
-            return [StoreProblem(f"the disk hangs: a sync of {what} has taken {self.age} s so far")]
-        return [StoreProblem(f"the disk is slow: {self._comparison}")] if self.is_slow else []
+            text = f"the disk hangs: a sync of {what} has taken {self.age} s so far"
+            return [DISK_SLOW.problem(text)]
+        return [DISK_SLOW.problem(f"the disk is slow: {self._comparison}")] if self.is_slow else []
 
     def tick(self, meta: MetaGroup | None) -> None:
         """Look at the syncs; called every second.

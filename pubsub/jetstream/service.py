@@ -12,6 +12,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.connection.rate_limited_log import RateLimitedLog
+from pubsub.health import ACCOUNT_UNKNOWN, PART_FAILED, STORE_FAULT
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
 from pubsub.jetstream.account import JetStreamAccount
@@ -242,14 +243,15 @@ class JetStream:
         for account in self.accounts.values():
             for hosted in filter(None, map(account.streams.get, account.serviced | account.failed)):
                 text = hosted.service.problem if hosted.service is not None else ""
+                condition = STORE_FAULT if hosted.stream.problem and not text else PART_FAILED
                 if text := text or hosted.stream.problem or stored_conflict(hosted.stream.config):
-                    problems.append(StoreProblem(text, account.name, hosted.stream.name))
+                    problems.append(condition.problem(text, account.name, hosted.stream.name))
         problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():
             if name not in self._owners.ended and self._server.accounts.find(name) is None:
                 reason = self._owners.errors.get(name, "the server does not know it")
                 text = f"JetStream account '{name}' could not be resolved: {reason}"
-                problems.append(StoreProblem(text, name))
+                problems.append(ACCOUNT_UNKNOWN.problem(text, name))
         return problems
 
     @property

@@ -15,7 +15,7 @@ from pubsub.monitor.combined import combined
 from pubsub.monitor.connz import DEFAULT_LIMIT, ConnzOptions, connz
 from pubsub.monitor.expvarz import expvarz
 from pubsub.monitor.gatewayz import GatewayzOptions, gatewayz
-from pubsub.monitor.healthz import WITHOUT_STREAMS, HealthzOptions, healthz
+from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.monitor.jsz import JszOptions, jsz, jsz_account
 from pubsub.monitor.leafz import LeafzOptions, leafz
 from pubsub.monitor.mqtt import delete_session, mqttz
@@ -87,15 +87,8 @@ def _gatewayz_options(request: Mapping[str, Any]) -> GatewayzOptions:
 
 
 def _healthz(state: IServerState, request: Mapping[str, Any]) -> Steps[dict[str, Any]]:
-    options = HealthzOptions(
-        account=request.get("account", ""),
-        stream=request.get("stream", ""),
-        consumer=request.get("consumer", ""),
-        leaf_remotes_connected=request.get("leaf-remotes-connected", False),
-        operators_valid=request.get("operators-valid", False),
-        details=request.get("details", False),
-        without_streams=any(request.get(name, False) for name in WITHOUT_STREAMS),
-        meta_only=request.get("js-meta-only", False),
+    options = HealthzOptions.read(
+        lambda key: bool(request.get(key)), lambda key: request.get(key, "")
     )
     health = yield from healthz(state, options)
     page = dict(health.page)

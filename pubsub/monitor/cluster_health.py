@@ -1,8 +1,8 @@
 """What ``/healthz`` checks on a member of a cluster: the catalog, and the streams assigned to it.
 
-A server is healthy only when it could take over each of its streams. So a rolling restart that
-waits for ``/healthz`` never takes a second replica away while the first one is behind. The texts
-begin as those of nats-server 2.15 do (``server/monitor.go``, ``healthz``).
+A server has caught up when it could take over each of its streams; brief exceptions are left to
+:mod:`pubsub.jetstream.lag_watch`. The texts begin as those of nats-server 2.15 do
+(``server/monitor.go``, ``healthz``).
 """
 
 from __future__ import annotations
@@ -10,31 +10,40 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from pubsub import health
+from pubsub.health import HealthProblem, classified
+from pubsub.jetstream.replicas.health import NO_QUORUM
 from pubsub.steps import for_each
-from pubsub.store_interfaces import StoreProblem
 
 if TYPE_CHECKING:
     from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.steps import Steps
 
-__all__ = ["meta_error", "replica_error", "stream_problems"]
+__all__ = ["meta_problem", "replica_error", "stream_problems"]
+
+#: Seconds without a leader after which waiting is no remedy. Replicas whose account is unknown
+#: begin their election only after ``NO_QUORUM``.
+_STUCK = 3 * NO_QUORUM
 
 
-def meta_error(cluster: ClusteredJetStream) -> str:
-    """Why this server is no current member of the meta group; ``""`` if it is one."""
-    meta = cluster.meta
+def meta_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
+    """Why this server is no current member of the meta group."""
+    meta, is_late = cluster.meta, cluster.lag.is_meta_late()
     if meta.is_stopped:
-        return "JetStream meta layer apply error"
+        return health.JETSTREAM_OFF.problem("JetStream meta layer apply error")
     if meta.problem or (meta.log is not None and meta.log.problem):
-        return "JetStream meta layer write error"
+        return health.WRITE_FAILED.problem("JetStream meta layer write error")
+    if not is_late:
+        return None
     if meta.group is None and meta.membership is not None:
-        return "JetStream meta layer is not running"
+        return health.JETSTREAM_OFF.problem("JetStream meta layer is not running")
     if meta.group is None or not meta.leader:
-        return "JetStream has not established contact with a meta leader"
+        text = "JetStream has not established contact with a meta leader"
+        return health.NO_META_LEADER.problem(text)
     if not (meta.is_current and meta.group.is_current):
-        return "JetStream is not current with the meta leader"
-    return "" if cluster.homes.is_open else "JetStream is still recovering meta layer"
+        return health.CATCHING_UP.problem("JetStream is not current with the meta leader")
+    return health.CATCHING_UP.problem("JetStream is still recovering meta layer")
 
 
 def replica_error(replica: Replica) -> str:
@@ -55,7 +64,7 @@ def replica_error(replica: Replica) -> str:
 
 def stream_problems(
     cluster: ClusteredJetStream, account: str, stream: str
-) -> Steps[Sequence[StoreProblem]]:
+) -> Steps[Sequence[HealthProblem]]:
     """Check the streams of this server: all, those of an account, or one."""
     homes, catalog = cluster.homes, cluster.meta.catalog
     keys = dict.fromkeys([(account, stream)] if stream else [])
@@ -65,7 +74,7 @@ def stream_problems(
             keys.update({(owner, name): None for name in catalog.account(owner).records})
             yield
         keys.update({(each.account, each.name): None for each in homes})
-    problems: list[StoreProblem] = []
+    problems: list[HealthProblem] = []
 
     def check(key: tuple[str, str]) -> None:
         if account in ("", key[0]) and (problem := _problem(cluster, *key)) is not None:
@@ -75,24 +84,43 @@ def stream_problems(
     return problems
 
 
-def _problem(cluster: ClusteredJetStream, account: str, name: str) -> StoreProblem | None:
-    home, record = cluster.homes.find(account, name), cluster.meta.catalog.find(account, name)
+def _problem(cluster: ClusteredJetStream, account: str, name: str) -> HealthProblem | None:
+    home, is_late = cluster.homes.find(account, name), cluster.lag.is_late(account, name)
     known = cluster.homes.problem(home) if home is not None else None
     replica = home.replica if home is not None else None
     if known is not None and (replica is None or known.text != replica.problem):
-        return known
-    me, text = cluster.meta.server, ""
-    if record is None or record.founding or me not in record.wanted:
-        return known
-    if replica is not None:
-        text = replica_error(replica) or _losses(replica)
-    elif record.group or home is None or (me in record.present and not home.is_released):
-        text = "stream not found"
-    return StoreProblem(text, account, name) if text else None
+        known = classified(known, health.REPLICA_FAILED)
+        return known if is_late or known.condition is not health.CATCHING_UP else None
+    if replica is None:
+        return health.CATCHING_UP.problem("stream not found", account, name) if is_late else None
+    if home is not None and home.record is not None and home.record.founding:
+        return None
+    missing = cluster.lag.missing_servers(replica) if replica.leaderless >= NO_QUORUM else []
+    is_stuck = min(replica.leaderless, cluster.lag.in_contact) >= _STUCK
+    if condition := _condition(replica, is_late, is_stuck):
+        return condition.problem(replica_error(replica), account, name)
+    if text := _losses(replica):
+        return health.REPLICA_FAILED.problem(text, account, name)
+    if missing:
+        text = f"group node unhealthy: its group has no leader, and waits for {', '.join(missing)}"
+        return health.STREAM_UNAVAILABLE.problem(text, account, name)
+    return None
+
+
+def _condition(replica: Replica, is_late: bool, is_stuck: bool) -> health.HealthCondition | None:
+    """What is wrong with a replica, as far as that is up to this server."""
+    faults = replica.health
+    if replica.store is not None and replica.store.write_error:
+        return health.WRITE_FAILED
+    if faults.violation or faults.unstartable or faults.ended:
+        return health.REPLICA_FAILED
+    if is_late or faults.diverged or replica.recovery.is_rebuilding:
+        return health.REPLICA_FAILED if is_stuck else health.CATCHING_UP
+    return None
 
 
 def _losses(replica: Replica) -> str:
-    """Not after a restart: a startup probe would fail on all servers, and for ever."""
+    """Not after a restart: ``/healthz`` would fail on all servers, and for ever."""
     lost = replica.store.lost if replica.store is not None and replica.recovery.has_lost else ()
     if not lost:
         return ""

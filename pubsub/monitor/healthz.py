@@ -1,30 +1,33 @@
-"""``/healthz``: whether clients can connect and all streams are available.
+"""``/healthz``: finds the conditions of a server, and answers as :mod:`pubsub.health` prescribes.
 
-A request can also check whether the hubs are connected. Texts and codes are those of nats-server
-2.15 (``server/monitor.go``, ``healthz``).
+Texts and codes are those of nats-server 2.15 (``server/monitor.go``, ``healthz``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pubsub import health
 from pubsub.config.options import LeafRemoteOptions
 from pubsub.errors import go_quote
 from pubsub.gojson import omit_empty
+from pubsub.health import HealthCheck, HealthCondition, HealthProblem, classified
 from pubsub.monitor.copies import find_copy
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:
+    from pubsub.credentials.claims import OperatorClaims
     from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreProblem
 
-__all__ = ["Health", "HealthzOptions", "healthz"]
+__all__ = ["Health", "HealthFinding", "HealthzOptions", "findings", "healthz"]
 
 OK = 200
 BAD_REQUEST = 400
@@ -32,9 +35,16 @@ NOT_FOUND = 404
 INTERNAL_SERVER_ERROR = 500
 SERVICE_UNAVAILABLE = 503
 
-
-#: parameters that exclude streams from the checks
-WITHOUT_STREAMS = ("js-enabled", "js-enabled-only", "js-server-only")
+#: the boolean parameters, over HTTP and in the system account
+_FLAGS = (
+    "js-enabled", "js-enabled-only", "js-server-only", "js-meta-only", "leaf-remotes-connected",
+    "operators-valid", "details", "startup",
+)  # fmt: skip
+#: The warnings in an answer without ``details``: one dead server may cause thousands.
+_WARNINGS = 10
+#: nats-server answers these with status 500
+_CLOSED = (health.NOT_RUNNING, health.NOT_LISTENING)
+_UNWRITABLE = (health.DISK_FULL, health.WRITE_FAILED)
 
 
 @dataclass(frozen=True)
@@ -50,8 +60,7 @@ class HealthzOptions:
     operators_valid: bool = False
     #: a list of errors with types, rather than one text
     details: bool = False
-    #: do not check streams
-    without_streams: bool = False
+    check: HealthCheck = health.ALERT
     #: in a cluster, check the catalog, but no streams
     meta_only: bool = False
 
@@ -61,15 +70,33 @@ class HealthzOptions:
 
         :raises BadMonitorQuery: a parameter is invalid.
         """
-        given = [query.boolean(name) for name in WITHOUT_STREAMS]
-        meta_only = query.boolean("js-meta-only")
-        leaf_remotes = query.boolean("leaf-remotes-connected")
-        operators = query.boolean("operators-valid")
-        details = query.boolean("details")
+        return cls.read(query.boolean, query.text)
+
+    @classmethod
+    def read(cls, boolean: Callable[[str], bool], text: Callable[[str], str]) -> HealthzOptions:
+        """From functions that return a parameter. Of several checks, the strictest one counts."""
+        given = {name: boolean(name) for name in _FLAGS}
+        given[health.LIVENESS.parameter] |= given["js-enabled"]
+        checks = [each for each in HealthCheck if given.get(each.parameter)]
         return cls(
-            query.text("account"), query.text("stream"), query.text("consumer"), leaf_remotes,
-            operators, details, any(given), meta_only,
+            text("account"), text("stream"), text("consumer"), given["leaf-remotes-connected"],
+            given["operators-valid"], given["details"], checks[-1] if checks else health.ALERT,
+            given["js-meta-only"],
         )  # fmt: skip
+
+    @property
+    def without_streams(self) -> bool:
+        """Whether no condition of a stream can fail the check."""
+        return self.check in (health.LIVENESS, health.READINESS)
+
+    def is_failed_by(self, condition: HealthCondition) -> bool:
+        """Whether the table says so, or the request is about just this condition."""
+        return (
+            self.check in condition.fails
+            or (condition is health.HUB_DISCONNECTED and self.leaf_remotes_connected)
+            or (condition is health.OPERATOR_INVALID and self.operators_valid)
+            or (condition is health.STREAM_UNAVAILABLE and bool(self.stream))
+        )
 
 
 @dataclass(frozen=True)
@@ -80,61 +107,109 @@ class Health:
     page: dict[str, Any]
 
 
+class HealthFinding(NamedTuple):
+    """An error or a warning, depending on the check."""
+
+    condition: HealthCondition
+    text: str
+    #: nats-server's type of the error
+    kind: str = "CONNECTION"
+    account: str = ""
+    stream: str = ""
+
+    def fields(self, key: str) -> dict[str, str]:
+        """The entry of a list, with the text under ``key``."""
+        about = omit_empty(account=self.account, stream=self.stream)
+        advice = {"condition": self.condition.name, "remedy": self.condition.remedy}
+        return {"type": self.kind, **about, key: self.text, **advice}
+
+
 def healthz(state: IServerState, options: HealthzOptions) -> Steps[Health]:
     """The health of the server, for ``/healthz``."""
     if options.stream and not options.account:
-        return _unwell(options, BAD_REQUEST, "BAD_REQUEST", _missing("account", "stream"))
+        return _bad_request(options, _missing("account", "stream"))
     if options.consumer and not options.stream:
-        return _unwell(options, BAD_REQUEST, "BAD_REQUEST", _missing("stream", "consumer"))
-    unreachable = state.not_ready()
-    if unreachable:
-        text = f"failed to be ready for connections after 1ms: {unreachable}"
-        return _unwell(options, INTERNAL_SERVER_ERROR, "CONNECTION", text)
-    if options.leaf_remotes_connected:
-        texts = [_not_connected(remote) for remote in state.leafs.disconnected_remotes()]
-        if texts:
-            return _unavailable(options, sorted(texts))
-    if options.operators_valid and state.options.operator:
-        text = _no_valid_operator(state)
-        if text:
-            return _unavailable(options, [text])
+        return _bad_request(options, _missing("stream", "consumer"))
+    found = yield from findings(state, options)
+    errors = [each for each in found if options.is_failed_by(each.condition)]
+    warnings = [each for each in found if not options.is_failed_by(each.condition)]
+    service, answer = state.jetstream, Health(OK, {"status": "ok"})
+    if errors:
+        code = INTERNAL_SERVER_ERROR if errors[0].condition in _CLOSED else SERVICE_UNAVAILABLE
+        shown = errors if options.details else errors[:1]
+        answer = _faults(options, code, [each.fields("error") for each in shown])
+    elif service and not options.without_streams and not (service.cluster and options.meta_only):
+        answer = _assets(service, options)
+    if warnings:
+        shown = warnings if options.details else warnings[:_WARNINGS]
+        answer.page["warnings"] = [each.fields("warning") for each in shown]
+    return answer
+
+
+def findings(state: IServerState, options: HealthzOptions) -> Steps[list[HealthFinding]]:
+    """The present conditions of the server, and of the streams that a request is about."""
+    if part := state.not_ready():
+        return [_about_clients(health.NOT_RUNNING.problem(part))]
+    found = [*map(_about_clients, _client_problems(state))]
     if options.without_streams:
-        return Health(OK, {"status": "ok"})
-    service = state.jetstream
-    cluster = service.cluster if service is not None else None
-    problems = [each for each in state.jetstream_problems(False) if _concerns(each, options)]
+        return found
+    cluster = state.jetstream.cluster if state.jetstream is not None else None
+    problems = [classified(p) for p in state.jetstream_problems(False) if _concerns(p, options)]
     if cluster is None:
-        errors = [_error(each) for each in problems]
+        found += [*map(_about_streams, problems)]
     else:
-        errors = yield from _cluster_errors(cluster, problems, options)
+        found += yield from _of_cluster(cluster, problems, options)
     if state.mqtt is not None and not options.meta_only and not options.stream:
-        errors += [
-            {"type": "ACCOUNT", "account": name, "error": f"MQTT sessions are unavailable: {text}"}
+        # if the sessions are on another server, that one reports its own fault
+        condition = health.STREAM_UNAVAILABLE if state.options.has_links else health.PART_FAILED
+        found += [
+            HealthFinding(condition, f"MQTT sessions are unavailable: {text}", "ACCOUNT", name)
             for name, text in state.mqtt.unavailable().items()
             if options.account in ("", name)
         ]
-    if errors:
-        return _faults(options, SERVICE_UNAVAILABLE, errors)
-    if service is None or (cluster is not None and options.meta_only):
-        return Health(OK, {"status": "ok"})
-    return _assets(service, options)
+    return found
 
 
-def _cluster_errors(
-    cluster: ClusteredJetStream, problems: Sequence[StoreProblem], options: HealthzOptions
-) -> Steps[list[dict[str, str]]]:
-    """The errors of the whole server, and then those of its streams."""
-    from pubsub.monitor.cluster_health import meta_error, stream_problems
+def _client_problems(state: IServerState) -> Iterator[HealthProblem]:
+    yield from state.client_problems()
+    for text in sorted(map(_not_connected, state.leafs.disconnected_remotes())):
+        yield health.HUB_DISCONNECTED.problem(text)
+    if state.options.operator and (text := _no_valid_operator(state)):
+        yield health.OPERATOR_INVALID.problem(text)
+    if 0 < state.tls_not_after < state.now():
+        text = f"the TLS certificate expired at {rfc3339(state.tls_not_after)}"
+        yield health.CERTIFICATE_EXPIRED.problem(text)
 
-    errors = [_error(each) for each in problems if not each.account]
-    if text := meta_error(cluster):
-        reasons = "; ".join(error["error"] for error in errors)
-        errors = [{"type": "JETSTREAM", "error": f"{text}: {reasons}" if reasons else text}]
-    if options.meta_only or (errors and not options.details):
-        return errors
-    assigned = yield from stream_problems(cluster, options.account, options.stream)
-    errors += [_error(each) for each in problems if each.account]
-    return errors + [_error(each, " is not current") for each in assigned]
+
+def _about_clients(problem: HealthProblem) -> HealthFinding:
+    prefix = "failed to be ready for connections after 1ms: " * (problem.condition in _CLOSED)
+    return HealthFinding(problem.condition, prefix + problem.text)
+
+
+def _of_cluster(
+    cluster: ClusteredJetStream, problems: Sequence[HealthProblem], options: HealthzOptions
+) -> Steps[list[HealthFinding]]:
+    """The findings about the whole server, and then those about its streams."""
+    from pubsub.monitor.cluster_health import meta_problem, stream_problems
+
+    found = [_about_streams(each) for each in problems if not each.account]
+    if (meta := meta_problem(cluster)) is not None:
+        reasons = "; ".join(each.text for each in found)
+        text = f"{meta.text}: {reasons}" if reasons else meta.text
+        others = [each for each in found if each.condition is not meta.condition]
+        found = [HealthFinding(meta.condition, text, "JETSTREAM"), *others]
+    disk = [each.condition for each in found if each.condition in _UNWRITABLE]
+    if not options.meta_only:
+        assigned = yield from stream_problems(cluster, options.account, options.stream)
+        found += [_about_streams(each) for each in problems if each.account]
+        found += [_about_streams(each, " is not current") for each in assigned]
+    if disk and cluster.lag.has_had_time:
+        # It cannot catch up before a client has made room, so the disk is the condition.
+        return [
+            each._replace(condition=disk[0]) if health.STARTUP in each.condition.fails else each
+            for each in found
+        ]
+    return found
 
 
 def _concerns(problem: StoreProblem, options: HealthzOptions) -> bool:
@@ -143,14 +218,14 @@ def _concerns(problem: StoreProblem, options: HealthzOptions) -> bool:
     return all(not (affected and wanted) or affected == wanted for affected, wanted in pairs)
 
 
-def _error(problem: StoreProblem, state: str = "") -> dict[str, str]:
+def _about_streams(problem: HealthProblem, state: str = "") -> HealthFinding:
     text, account, stream, unopened = problem
     if not stream:
         kind = "ACCOUNT" if account else "JETSTREAM"
-        return {"type": kind, **omit_empty(account=account), "error": text}
+        return HealthFinding(problem.condition, text, kind, account)
     state = " could not be recovered" if unopened else state
     text = f"JetStream stream '{account} > {stream}'{state}: {text}"
-    return {"type": "STREAM", "account": account, "stream": stream, "error": text}
+    return HealthFinding(problem.condition, text, "STREAM", account, stream)
 
 
 def _assets(service: JetStream, options: HealthzOptions) -> Health:
@@ -189,7 +264,17 @@ def _not_found(service: JetStream, options: HealthzOptions) -> tuple[str, str]:
 def _faults(options: HealthzOptions, code: int, errors: list[dict[str, str]]) -> Health:
     if options.details:
         return Health(code, {"status": "error", "errors": errors})
-    return Health(code, {"status": "unavailable", "error": errors[0]["error"]})
+    status = "error" if code in (BAD_REQUEST, INTERNAL_SERVER_ERROR) else "unavailable"
+    first = {key: errors[0][key] for key in ("error", "condition", "remedy") if key in errors[0]}
+    return Health(code, {"status": status, **first})
+
+
+@lru_cache(maxsize=16)
+def _operator(token: str) -> OperatorClaims:
+    """Cached, or each probe would verify a signature."""
+    from pubsub.credentials.jwt import decode_operator
+
+    return decode_operator(token)
 
 
 def _no_valid_operator(state: IServerState) -> str:
@@ -199,10 +284,9 @@ def _no_valid_operator(state: IServerState) -> str:
     """
     # loaded only in operator mode
     from pubsub.credentials.claims import time_problem
-    from pubsub.credentials.jwt import decode_operator
 
     now = state.now()
-    operators = [decode_operator(token) for token in state.options.operator]
+    operators = [_operator(token) for token in state.options.operator]
     if not all(time_problem(operator, now) for operator in operators):
         return ""
     expired = [operator for operator in operators if 0 < operator.expires <= now]
@@ -220,21 +304,9 @@ def _not_connected(remote: LeafRemoteOptions) -> str:
     return f"leafnode remote for account {account} (urls=[{urls}]) is not connected"
 
 
-def _unavailable(options: HealthzOptions, texts: list[str]) -> Health:
-    if not options.details:
-        return Health(SERVICE_UNAVAILABLE, {"status": "unavailable", "error": texts[0]})
-    errors = [{"type": "CONNECTION", "error": text} for text in texts]
-    return Health(SERVICE_UNAVAILABLE, {"status": "error", "errors": errors})
-
-
 def _missing(name: str, kind: str) -> str:
     return f'"{name}" must not be empty when checking {kind} health'
 
 
-def _unwell(options: HealthzOptions, code: int, kind: str, text: str) -> Health:
-    page: dict[str, Any] = {"status": "error"}
-    if options.details:
-        page["errors"] = [{"type": kind, "error": text}]
-    else:
-        page["error"] = text
-    return Health(code, page)
+def _bad_request(options: HealthzOptions, text: str) -> Health:
+    return _faults(options, BAD_REQUEST, [{"type": "BAD_REQUEST", "error": text}])

@@ -22,6 +22,7 @@ from pubsub.errors import InvalidOption
 from pubsub.monitor.pages import Pages
 from pubsub.monitor.server import MonitorSite, monitor_site
 from pubsub.server_interfaces import IServerState
+from pubsub.transport.accepting import RestingPort
 from pubsub.transport.listen import BoundAddress, adopt_tcp, bind_tcp
 
 if TYPE_CHECKING:
@@ -105,6 +106,9 @@ class MonitoringPorts:
             listening, bound = bind_tcp(self._reactor, option, host, port, factory)
         else:
             listening, bound = adopt_tcp(self._reactor, option, host, inherited, factory)
+        if isinstance(listening, RestingPort):
+            # without an answer, a liveness probe would kill a server that has too many clients
+            listening.use_spared_descriptors()
         self._open.append((scheme, listening, bound))
 
     @property

@@ -81,7 +81,7 @@ def _server_pages(state: IServerState, page: Callable[..., PageRequest]) -> dict
             "HEALTHZ",
             "HealthzEventOptions",
             strings(("js-enabled", "js-enabled-only", "js-server-only", "js-meta-only"), "bool")
-            | strings(("leaf-remotes-connected", "operators-valid"), "bool")
+            | strings(("leaf-remotes-connected", "operators-valid", "startup"), "bool")
             | strings(("account", "stream", "consumer"), "string")
             | {"details": "bool"},
         ),

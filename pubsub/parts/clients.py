@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, succeed
@@ -27,6 +27,7 @@ from pubsub.wire.info import InfoRenderer, ServerInfo, new_nonce
 if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.errors import ClosedState
+    from pubsub.health import HealthProblem
     from pubsub.interfaces import IRouter
     from pubsub.part_interfaces import Reload
     from pubsub.parts.links import ServerLinks
@@ -95,6 +96,7 @@ class Clients(ServerPart):
         self._create_info = create_info
         self._shutdown = shutdown
         self._stopped: Deferred[None] | None = None
+        self._is_closed = False
         self._lame_duck = LameDuck(self, reactor)
         self.listeners: Listeners | None = None
         self.factory = ClientFactory(context)
@@ -111,6 +113,18 @@ class Clients(ServerPart):
     def lame_duck(self) -> bool:
         """Whether the server is in lame duck mode."""
         return self._lame_duck.active
+
+    def problems(self) -> Iterator[HealthProblem]:
+        """Why this process does not take new clients."""
+        from pubsub import health
+
+        limit = self._context.options.max_connections
+        if self._is_closed:
+            yield health.NOT_LISTENING.problem("server")
+        if self._context.registry.is_full(limit):
+            yield health.CONNECTION_LIMIT.problem(f"max_connections of {max(limit, 0)} is reached")
+        if self.listeners is not None and self.listeners.is_paused:
+            yield health.NOT_ACCEPTING.problem("no file descriptors are left for new connections")
 
     def in_process_factory(self) -> ClientFactory:
         """Create the factory for clients inside this process.
@@ -192,6 +206,7 @@ class Clients(ServerPart):
 
     def stop_listening(self) -> Deferred[None] | None:
         """Stop accepting clients."""
+        self._is_closed = True
         return self.listeners.close() if self.listeners is not None else None
 
     def connections(self) -> Sequence[Any]:

@@ -240,9 +240,9 @@ class Streams(_JetStreamPart):
         """Return what is lost or unavailable, also while JetStream cannot start."""
         problems = [*self._failure]
         if self._peers is not None and (rivals := self._peers.rivals()):
-            from pubsub.store_interfaces import StoreProblem
+            from pubsub.health import JETSTREAM_OFF
 
-            problems.append(StoreProblem(_RIVALS.format(names=", ".join(rivals))))
+            problems.append(JETSTREAM_OFF.problem(_RIVALS.format(names=", ".join(rivals))))
         for part in (self._shared, self.replication):
             problems += part.problems() if part is not None else ()
         problems += self.service.problems(assigned) if self.service is not None else ()
@@ -384,10 +384,11 @@ class Streams(_JetStreamPart):
             self._limit_space()
 
     def _turn_on(self, service: _Prepared, options: Options) -> None:
+        from pubsub.health import JETSTREAM_OFF
         from pubsub.parts.shared_shards import SharedShards
         from pubsub.parts.shared_streams import SharedStreams
         from pubsub.parts.stores import recover_streams
-        from pubsub.store_interfaces import StoreFailed, StoreProblem
+        from pubsub.store_interfaces import StoreFailed
 
         if isinstance(service, (SharedShards, SharedStreams)):
             self._shared = service
@@ -401,7 +402,7 @@ class Streams(_JetStreamPart):
         except (ConfigError, StoreFailed) as error:
             self.service = None
             self._log.error("JetStream stays off: {error}", error=str(error))
-            self._failure = [StoreProblem(f"JetStream could not start: {error}")]
+            self._failure = [JETSTREAM_OFF.problem(f"JetStream could not start: {error}")]
             self._close(service)
 
     def _close(self, service: _Prepared) -> None:

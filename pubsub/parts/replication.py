@@ -13,6 +13,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub import health
 from pubsub.consensus import library
 from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
@@ -102,6 +103,8 @@ class Replication:
     def tick(self) -> None:
         """Announce this server, and continue what has had to wait."""
         self.founding.tick()
+        if self._service.cluster is not None:
+            self._service.cluster.lag.tick()
         self._upkeep.consider()
 
     @property
@@ -111,18 +114,22 @@ class Replication:
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return why this server is no working member."""
-        texts = [self.founding.problem, self.meta.problem]
-        if self.meta.host is not None:
-            texts.append(self.meta.host.failure)
-        if self.meta.log is not None:
-            is_voter = self.meta.group is not None and self.meta.group.is_current
-            texts += [self.meta.log.problem, "" if is_voter else self.meta.log.lost]
-        cluster = self._service.cluster
+        meta, cluster = self.meta, self._service.cluster
+        texts = [
+            (health.JETSTREAM_OFF, self.founding.problem),
+            (health.JETSTREAM_OFF if meta.is_stopped else health.WRITE_FAILED, meta.problem),
+        ]
+        if meta.host is not None:
+            texts.append((health.REPLICA_FAILED, meta.host.failure))
+        if meta.log is not None:
+            texts.append((health.WRITE_FAILED, meta.log.problem))
+            if meta.log.lost and (cluster is None or cluster.lag.is_meta_late()):
+                texts.append((health.CATCHING_UP, meta.log.lost))
         crowded = cluster.room.problems() if cluster is not None else []
         return (
-            [StoreProblem(text) for text in texts if text]
-            + crowded
-            + self.meta.set_aside.problems()
+            [condition.problem(text) for condition, text in texts if text]
+            + [health.classified(each, health.STORAGE_LIMIT) for each in crowded]
+            + [health.classified(each, health.COPY_SET_ASIDE) for each in meta.set_aside.problems()]
         )
 
     # IFoundingServer

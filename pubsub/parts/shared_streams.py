@@ -10,6 +10,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.errors import PubSubError
+from pubsub.health import JETSTREAM_OFF
 from pubsub.store_interfaces import (
     IHurriedStore,
     IIdentifiedStore,
@@ -70,7 +71,7 @@ class SharedStreams:
         """Return why this server could not have the streams. The open store reports its own
         problems."""
         if self._failure is not None:
-            return [StoreProblem(f"JetStream stays off: {self._failure}")]
+            return [JETSTREAM_OFF.problem(f"JetStream stays off: {self._failure}")]
         reporting: IReportingStore | None = IReportingStore(self._store, None)
         return () if reporting is None else reporting.problems()
 

@@ -73,6 +73,15 @@ class RestingPort(tcp.Port):
         self._usable = _usable_descriptors()
         super().startListening()
 
+    def use_spared_descriptors(self) -> None:
+        """Go on accepting when other ports pause, with a quarter of the spared descriptors."""
+        self._usable = _usable_descriptors(0.75)
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether the next connection would have to wait for a descriptor."""
+        return self._resting is not None or (self._scarce and self._is_scarce())
+
     @cached_property
     def admission(self) -> Admission:
         """Decides when accepted connections begin."""
@@ -197,12 +206,13 @@ class RestingPort(tcp.Port):
                 transport.abortConnection()
 
 
-def _usable_descriptors() -> int:
+def _usable_descriptors(share_spared: float = 1.0) -> int:
     """The number of descriptors that accepted connections may use, 0 for no limit."""
     if resource is None:
         return 0
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return 0 if limit == resource.RLIM_INFINITY else limit - min(limit // 8, MOST_SPARED)
+    spared = int(min(limit // 8, MOST_SPARED) * share_spared)
+    return 0 if limit == resource.RLIM_INFINITY else limit - spared
 
 
 def _number(accepted: socket.socket | int) -> int:

@@ -31,6 +31,7 @@ from twisted.internet.interfaces import (
 
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ListenError
+from pubsub.transport.accepting import RestingPort
 from pubsub.transport.admission import AdmissionTotals
 from pubsub.transport.bound import NO_IPV6, WILDCARDS, address_of, bind
 from pubsub.transport.tcp import BACKLOG, AcceptedConnection, ListeningPort, listen_tcp
@@ -244,6 +245,11 @@ class Listeners:
         if self._held is not None:
             return int(self._held.getsockname()[1])
         return self.addresses[0].port if self.addresses else 0
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether a port lacks the resources to accept a connection."""
+        return any(isinstance(port, RestingPort) and port.is_paused for port in self._ports)
 
     def tcp_addresses(self) -> list[tuple[str, int]]:
         """Host, as configured, and port of each TCP listener."""

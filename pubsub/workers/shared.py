@@ -10,7 +10,7 @@ _BYTES = 8
 
 
 class SharedNumbers:
-    """Two numbers of each worker. Only the worker itself writes them.
+    """Three numbers of each worker. Only the worker itself writes them.
 
     Create this before the workers are forked.
 
@@ -18,9 +18,12 @@ class SharedNumbers:
     :ivar clients: the number of open clients, by worker.
     :ivar last_cid: the latest connection id, by worker. It survives the end of a worker, so that
         its successor does not use the same ids.
+    :ivar accepting: when each worker last could accept connections, in seconds of the monotonic
+        clock. A worker that hangs could not answer a request for that.
     """
 
     def __init__(self, workers: int) -> None:
         # the mapping lives as long as the views
-        numbers = memoryview(mmap.mmap(-1, 2 * workers * _BYTES)).cast("q")
-        self.clients, self.last_cid = numbers[:workers], numbers[workers:]
+        numbers = memoryview(mmap.mmap(-1, 3 * workers * _BYTES)).cast("q")
+        self.clients, self.last_cid = numbers[:workers], numbers[workers : 2 * workers]
+        self.accepting = numbers[2 * workers :]

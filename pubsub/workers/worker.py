@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import faulthandler
 import os
+import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +23,7 @@ from pubsub.config.options import (
 )
 from pubsub.configured import make_notifier
 from pubsub.errors import PubSubError
+from pubsub.health import NOT_ACCEPTING, HealthProblem
 from pubsub.parts.part import ServerPart
 from pubsub.process import startup
 from pubsub.process.collector import settle
@@ -48,6 +50,9 @@ if TYPE_CHECKING:
     from pubsub.workers.place import ACCOUNT, WorkerPlace
 
 __all__ = ["Worker"]
+
+#: Seconds without accepting after which a worker is down. One that is replaced is back sooner.
+_DOWN = 5
 
 
 def _exit() -> None:
@@ -166,7 +171,25 @@ class Worker:
 
     def create_end(self) -> ServerPart:
         """Create the last part, whose start ends when all workers serve clients."""
-        return _Part("end", lambda: self._arrive(WorkerStage.SERVING))
+
+        def start() -> Deferred[None]:
+            self._note_accepting()
+            return self._arrive(WorkerStage.SERVING).addCallback(lambda _: self._note_accepting())
+
+        return _Part("end", start, self._note_accepting)
+
+    def _note_accepting(self) -> None:
+        if self._server is not None and not self._server.lacks_descriptors:
+            self._place.numbers.accepting[self.index] = int(time.monotonic())
+
+    def problems(self) -> list[HealthProblem]:
+        """The other workers that do not accept connections, although the kernel gives them some."""
+        now = int(time.monotonic())
+        return [
+            NOT_ACCEPTING.problem(f"worker {index} has been unable to accept for {now - last} s")
+            for index, last in enumerate(self._place.numbers.accepting)
+            if index != self.index and now - last > _DOWN
+        ]
 
     def leave(self, shutdown: Callable[[], None]) -> None:
         """Call ``shutdown`` when lame duck mode has closed the last client of all workers."""
@@ -301,15 +324,21 @@ class Worker:
 
 
 class _Part(ServerPart):
-    """A part that only starts."""
+    """A part that only starts and ticks."""
 
-    def __init__(self, name: str, start: Callable[[], Deferred[Any]]) -> None:
+    def __init__(
+        self, name: str, start: Callable[[], Deferred[Any]], tick: Callable[[], None] = lambda: None
+    ) -> None:
         self.name = name
-        self._start = start
+        self._start, self._tick = start, tick
 
     def start(self) -> Deferred[Any]:
         """Wait for the other workers."""
         return self._start()
+
+    def tick(self) -> None:
+        """Pass the call on."""
+        self._tick()
 
 
 class _Reader:

@@ -35,7 +35,9 @@ def test_connz_is_sorted_and_paged(busy: FakeServer) -> None:
 
 def test_healthz_reports_disconnected_hubs_on_request(server: FakeServer) -> None:
     server.leafs.disconnected.append(LeafRemoteOptions((LeafUrl("b"),)))
-    assert request_page(server, "HEALTHZ") == {"status": "ok", "status_code": 200}
+    page = request_page(server, "HEALTHZ")
+    assert [each["condition"] for each in page.pop("warnings")] == ["hub_disconnected"]
+    assert page == {"status": "ok", "status_code": 200}
     page = request_page(server, "HEALTHZ", **{"leaf-remotes-connected": True})
     assert (page["status"], page["status_code"]) == ("unavailable", 503)
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from pubsub import health as table
 from pubsub.config.options import LeafRemoteOptions, LeafUrl, Options
 from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.healthz import Health, HealthzOptions, healthz
@@ -20,6 +21,10 @@ from tests.monitor.fakes import FakeServer
 
 def health(server: FakeServer, query: bytes = b"") -> Health:
     return finished(healthz(server, HealthzOptions.from_query(Query(query))))
+
+
+def advice(condition: table.HealthCondition) -> dict[str, str]:
+    return {"condition": condition.name, "remedy": condition.remedy}
 
 
 @pytest.mark.parametrize(
@@ -66,7 +71,7 @@ def test_disconnected_hub_is_an_error_on_request(server: FakeServer) -> None:
     query = b"leaf-remotes-connected=1"
     assert health(server, query) == Health(200, {"status": "ok"})
     server.leafs.disconnected.extend(hubs)
-    assert health(server) == Health(200, {"status": "ok"})
+    more = advice(table.HUB_DISCONNECTED)
     texts = [
         f"leafnode remote for account {hub} is not connected"
         for hub in (
@@ -74,19 +79,27 @@ def test_disconnected_hub_is_an_error_on_request(server: FakeServer) -> None:
             '"A" (urls=["tls://a:1"])',
         )
     ]
-    assert health(server, query) == Health(503, {"status": "unavailable", "error": texts[0]})
+    warnings = [{"type": "CONNECTION", "warning": text, **more} for text in texts]
+    assert health(server) == Health(200, {"status": "ok", "warnings": warnings})
+    assert health(server, query) == Health(
+        503, {"status": "unavailable", "error": texts[0], **more}
+    )
     assert health(server, query + b"&details=1") == Health(
         503,
-        {"status": "error", "errors": [{"type": "CONNECTION", "error": text} for text in texts]},
+        {
+            "status": "error",
+            "errors": [{"type": "CONNECTION", "error": text, **more} for text in texts],
+        },
     )
 
 
 def test_unreachable_server_is_unhealthy(server: FakeServer) -> None:
     server.unreachable = "server"
     text = "failed to be ready for connections after 1ms: server"
-    assert health(server) == Health(500, {"status": "error", "error": text})
+    more = advice(table.NOT_RUNNING)
+    assert health(server) == Health(500, {"status": "error", "error": text, **more})
     assert health(server, b"details=1") == Health(
-        500, {"status": "error", "errors": [{"type": "CONNECTION", "error": text}]}
+        500, {"status": "error", "errors": [{"type": "CONNECTION", "error": text, **more}]}
     )
 
 
@@ -94,7 +107,7 @@ def test_unreachable_server_is_unhealthy(server: FakeServer) -> None:
     "name",
     [
         *("js-enabled", "js-enabled-only", "js-server-only", "js-meta-only"),
-        *("leaf-remotes-connected", "operators-valid", "details"),
+        *("leaf-remotes-connected", "operators-valid", "details", "startup"),
     ],
 )
 def test_bad_parameters_are_refused(name: str) -> None:
@@ -137,8 +150,9 @@ def test_a_stream_that_could_not_be_recovered(server: FakeServer) -> None:
     server.jetstream = World().jetstream
     _report(server, StoreProblem("reason", "A", "S", unopened=True))
     text = "JetStream stream 'A > S' could not be recovered: reason"
-    assert health(server) == Health(503, {"status": "unavailable", "error": text})
-    errors = [{"type": "STREAM", "account": "A", "stream": "S", "error": text}]
+    more = advice(table.STREAM_UNOPENED)
+    assert health(server) == Health(503, {"status": "unavailable", "error": text, **more})
+    errors = [{"type": "STREAM", "account": "A", "stream": "S", "error": text, **more}]
     assert health(server, b"details=1") == Health(503, {"status": "error", "errors": errors})
     assert health(server, b"account=A&stream=S").code == 503
     assert health(server, b"account=A&stream=T").code == 404
@@ -149,25 +163,32 @@ def test_problems_are_shown_while_the_server_has_no_streams(server: FakeServer) 
     _report(server, StoreProblem("no database"), StoreProblem("3 messages are lost", "A", "S"))
     lost = "JetStream stream 'A > S': 3 messages are lost"
     assert health(server, b"details=1").page["errors"] == [
-        {"type": "JETSTREAM", "error": "no database"},
-        {"type": "STREAM", "account": "A", "stream": "S", "error": lost},
+        {"type": "JETSTREAM", "error": "no database", **advice(table.STORE_FAULT)},
+        {
+            "type": "STREAM",
+            "account": "A",
+            "stream": "S",
+            "error": lost,
+            **advice(table.STORE_FAULT),
+        },
     ]
     assert health(server, b"account=B").page["error"] == "no database"
     # a restart would not help, so probes for liveness succeed
     assert health(server, b"js-enabled-only=1").code == 200
 
 
-def test_expired_operators_are_reported_on_request(server: FakeServer) -> None:
-    """Not by default: a restart would not help."""
+def test_expired_operators_keep_a_server_from_being_ready(server: FakeServer) -> None:
+    """Liveness fails only on request: a restart would not help."""
     now, world = int(server.now()), Operators()
-    query = b"operators-valid=1"
+    query = b"js-enabled-only=1&operators-valid=1"
     assert health(server, query) == Health(200, {"status": "ok"})
 
     def use(*times: dict[str, int]) -> None:
         server.options = Options(operator=tuple(world.operator_jwt(claims) for claims in times))
 
     use({"exp": now - 10}, {"exp": now - 5}, {"nbf": now + 5})
-    assert health(server) == Health(200, {"status": "ok"})
+    assert health(server).code == health(server, b"js-server-only=1").code == 503
+    assert health(server, b"js-enabled-only=1").code == 200
     found = health(server, query)
     assert (found.code, found.page["status"]) == (503, "unavailable")
     name = world.operator.public_key

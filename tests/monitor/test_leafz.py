@@ -43,6 +43,9 @@ class Linked:
     def linked(self) -> list[Any]:
         return list(self._server.table.linked.values())
 
+    def disconnected_remotes(self) -> list[Any]:
+        return []
+
 
 @pytest.fixture
 def busy(server: FakeServer) -> FakeServer:

@@ -13,6 +13,7 @@ from zope.interface import implementer
 
 from pubsub.consensus.interfaces import ConsensusError
 from pubsub.gojson import go_json
+from pubsub.health import CATCHING_UP
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.quota import Quota, Share
 from pubsub.jetstream.catalog.records import Delete, StreamRecord
@@ -432,6 +433,7 @@ class Assignments:
         waits = not (self._was_current and self.is_open)
         if not text and waits and replica is None and not home.is_released:
             text = "it waits for the catalog of the cluster"
+            return CATCHING_UP.problem(text, home.account, home.name)
         return StoreProblem(text, home.account, home.name, bool(offline)) if text else None
 
     def retire(self) -> Deferred[Any]:

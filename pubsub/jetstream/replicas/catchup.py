@@ -276,6 +276,11 @@ class Recovery:
             raise StoreFailed(f"the rest of its Raft log cannot be applied: {error}") from None
 
     @property
+    def is_rebuilding(self) -> bool:
+        """Whether the store is being replaced because of a fault."""
+        return self.busy and bool(self._fault)
+
+    @property
     def problem(self) -> str:
         """What the replica is doing instead of following; ``''`` if nothing."""
         if not self.busy:

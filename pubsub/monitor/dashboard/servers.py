@@ -8,7 +8,7 @@ from pubsub._release import VERSION
 from pubsub.monitor.combined import combined
 from pubsub.monitor.dashboard.samples import figures
 from pubsub.monitor.dashboard.streams import storage
-from pubsub.monitor.healthz import HealthzOptions, healthz
+from pubsub.monitor.healthz import HealthFinding, HealthzOptions, findings
 from pubsub.monitor.varz import varz
 
 if TYPE_CHECKING:
@@ -24,15 +24,19 @@ _NAMED = 10
 
 def own_server(state: IServerState) -> Steps[dict[str, Any]]:
     """The row of this server in the table of servers."""
-    errors = (yield from healthz(state, HealthzOptions(details=True))).page.get("errors", [])
+    found = yield from findings(state, HealthzOptions())
+    errors = [each for each in found if each.condition.fails]
+    warnings = [each for each in found if not each.condition.fails]
     sums = figures(state) if state.workers is None else (yield from combined(state, varz))
     service = state.jetstream
     cluster = service.cluster if service is not None else None
     return {
         "name": state.info.server_name,
         "version": VERSION,
-        "problems": [each["error"] for each in errors[:_NAMED]],
+        "problems": _with_remedies(errors),
         "total_problems": len(errors),
+        "warnings": _with_remedies(warnings),
+        "total_warnings": len(warnings),
         "is_leaving": state.control.lame_duck,
         **{name: sums[name] for name in ("cpu", "mem", "connections")},
         "storage": storage(state),
@@ -41,6 +45,10 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
         "meta_leader": cluster.meta.name_of(cluster.meta.leader) if cluster is not None else "",
         "others": _others(state),
     }
+
+
+def _with_remedies(found: list[HealthFinding]) -> list[str]:
+    return [f"{each.text}. {each.condition.remedy}" for each in found[:_NAMED]]
 
 
 def _others(state: IServerState) -> dict[str, bool]:

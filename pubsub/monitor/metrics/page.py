@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from twisted.internet.defer import Deferred
 
 from pubsub.monitor.combined import combined
+from pubsub.monitor.healthz import HealthzOptions, findings
 from pubsub.monitor.metrics import links, mqtt, process, replicas, server, streams
 from pubsub.monitor.metrics.late import import_late
 from pubsub.monitor.metrics.pauses import PauseMeter
@@ -29,6 +30,8 @@ __all__ = ["GROUPS", "MetricsPage", "divide"]
 GROUPS: tuple[MetricGroup, ...] = (
     server.GENERAL,
     server.VERSIONS,
+    server.CHECKS,
+    server.HEALTH,
     process.PAUSES,
     process.PROCESS,
     process.GARBAGE,
@@ -92,7 +95,8 @@ class MetricsPage:
         self._pauses.extend()
         most, left_out = yield from _limits(self._state)
         general = yield from combined(self._state, varz)
-        scrape = Scrape(self._state, self._pauses, left_out, general)
+        found = yield from findings(self._state, HealthzOptions())
+        scrape = Scrape(self._state, self._pauses, left_out, general, found)
         body = _Body()
         for group in GROUPS:
             rows = yield from _read(group, scrape, most.get(group.key))

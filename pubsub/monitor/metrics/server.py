@@ -7,11 +7,12 @@ Most have the names and labels of prometheus-nats-exporter, which makes them fro
 from __future__ import annotations
 
 import platform
+from collections import Counter
 from itertools import islice
 from typing import TYPE_CHECKING
 
 from pubsub._release import VERSION
-from pubsub.monitor.healthz import OK, HealthzOptions, healthz
+from pubsub.health import ALERT, CONDITIONS, HealthCheck
 from pubsub.monitor.metrics.table import (
     COUNTER,
     SERVER,
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from pubsub.monitor.metrics.table import Rows, Scrape
     from pubsub.server_interfaces import IServerState
 
-__all__ = ["ACCOUNTS", "GENERAL", "LEFT_OUT", "VERSIONS"]
+__all__ = ["ACCOUNTS", "CHECKS", "GENERAL", "HEALTH", "LEFT_OUT", "VERSIONS"]
 
 #: The number of accounts whose statistics are read at once.
 _ACCOUNTS = 16
@@ -38,14 +39,13 @@ def _varz(path: str, description: str) -> Metric:
 
 def _general(scrape: Scrape) -> Rows:
     state = scrape.state
-    health = yield from healthz(state, HealthzOptions())
     values = {
         **scrape.varz,
         # milliseconds, as the exporter has them
         "start": round(state.start * 1000),
         "config_load_time": round(state.config_time * 1000),
         "uptime": state.now() - state.start,
-        "unhealthy": int(health.code != OK),
+        "unhealthy": _fails(scrape, ALERT),
     }
     yield Labelled((), values)
 
@@ -190,4 +190,41 @@ LEFT_OUT = MetricGroup(
         ),
     ),
     _left_out,
+)
+
+
+def _fails(scrape: Scrape, check: HealthCheck) -> int:
+    return int(any(check in each.condition.fails for each in scrape.findings))
+
+
+def _checks(scrape: Scrape) -> Rows:
+    for check in HealthCheck:
+        yield Labelled((check.name.lower(),), _fails(scrape, check))
+
+
+CHECKS = MetricGroup(
+    "checks",
+    "Health checks",
+    (SERVER, "check"),
+    (Metric("pubsub_health_check_failed", "1 if /healthz fails this check, else 0.", int),),
+    _checks,
+)
+
+
+def _conditions(scrape: Scrape) -> Rows:
+    counts = Counter(each.condition.name for each in scrape.findings)
+    for each in CONDITIONS:
+        yield Labelled((each.name, "error" if each.fails else "warning"), counts[each.name])
+
+
+HEALTH = MetricGroup(
+    "conditions",
+    "Health conditions",
+    (SERVER, "condition", "level"),
+    (
+        Metric(
+            "pubsub_health_conditions", "Errors or warnings of /healthz with this condition.", int
+        ),
+    ),
+    _conditions,
 )

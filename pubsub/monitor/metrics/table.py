@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
     from pubsub.histogram import Histogram
+    from pubsub.monitor.healthz import HealthFinding
     from pubsub.monitor.metrics.pauses import PauseMeter
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Steps
@@ -42,6 +43,8 @@ class Scrape:
     left_out: Mapping[str, int]
     #: the page /varz
     varz: Mapping[str, Any]
+    #: the errors and warnings of /healthz
+    findings: Sequence[HealthFinding] = ()
 
 
 class Labelled(NamedTuple):

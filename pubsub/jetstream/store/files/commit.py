@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.end_of_turn import EndOfTurnCall
+from pubsub.health import DISK_FULL
 from pubsub.histogram import Histogram
 from pubsub.jetstream.store.files.disk import (
     SyncFailed,
@@ -174,7 +175,7 @@ class GroupCommit:
 
     def problems(self) -> list[StoreProblem]:
         """What keeps the store from writing or tidying its files at present."""
-        full = [StoreProblem(self.reserve.problem)] if self.reserve.is_short else []
+        full = [DISK_FULL.problem(self.reserve.problem)] if self.reserve.is_short else []
         return [*full, *self.troubles.values()]
 
     def progress(self) -> object:

@@ -20,12 +20,13 @@ from typing import TYPE_CHECKING, TypeAlias
 from twisted.internet.defer import Deferred, fail
 from twisted.logger import Logger
 
+from pubsub.health import WRITE_FAILED
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
 from pubsub.jetstream.store.files.positions import BLANK, stamp
 from pubsub.jetstream.store.files.reserve import BASE
-from pubsub.store_interfaces import StoreFailed, StoreProblem
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -259,7 +260,7 @@ class HeldWrites:
         stream.write_error = error
         if error:
             self._log.error("{text}", text=error)
-            self._group.troubles[self] = StoreProblem(error, stream.account, stream.name)
+            self._group.troubles[self] = WRITE_FAILED.problem(error, stream.account, stream.name)
         else:
             self._log.info("{path} can be written again", path=stream.log.directory)
             self._group.troubles.pop(self, None)

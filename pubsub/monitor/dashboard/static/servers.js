@@ -32,16 +32,21 @@ export function servers() {
     .map((row) => ({ ...row, leads: row.name === own.meta_leader, alarm: row.isMissing || row.total_problems > 0 }));
 }
 
-// The level is "", "degraded" if only other servers have trouble, or "unwell".
+// The level is "", "degraded" if there are only warnings or other servers have trouble, or "unwell".
 export function verdict() {
   const rows = servers();
   const reasons = rows.toSorted((a, b) => Boolean(b.isOwn) - Boolean(a.isOwn)).flatMap(({ name, isMissing, problems = [], total_problems: total }) => [
     ...isMissing ? [`${name} is missing`] : problems.map((text) => `${name}: ${text}`),
     ...total > problems.length ? [`${name}: and ${several(total - problems.length, "other problem")}`] : [],
   ]);
+  const hasTrouble = reasons.length > 0;
+  reasons.push(...rows.flatMap(({ name, warnings = [], total_warnings: total }) => [
+    ...warnings.map((text) => `${name}, warning: ${text}`),
+    ...total > warnings.length ? [`${name}: and ${several(total - warnings.length, "other warning")}`] : [],
+  ]));
   if (!health.own) return { level: "unwell", title: "This server does not answer", reasons };
   if (health.own.total_problems) return { level: "unwell", title: "This server is not healthy", reasons };
-  if (reasons.length) return { level: "degraded", title: "This server is healthy, but not its cluster", reasons };
+  if (reasons.length) return { level: "degraded", title: `This server is healthy, but ${hasTrouble ? "not its cluster" : "there are warnings"}`, reasons };
   const isComplete = rows.length > 1 && rows.every((row) => row.version);
   return { level: "", title: isComplete ? `All ${rows.length} servers are healthy` : "This server is healthy", reasons };
 }
@@ -49,7 +54,8 @@ export function verdict() {
 function state(row) {
   if (row.isMissing) return "missing";
   if (!row.version) return isSystemUser() ? "no answer" : "online";
-  return row.total_problems ? several(row.total_problems, "problem") : row.is_leaving ? "lame duck" : "healthy";
+  if (row.is_leaving) return "lame duck";
+  return row.total_problems ? several(row.total_problems, "problem") : row.total_warnings ? several(row.total_warnings, "warning") : "healthy";
 }
 
 const known = (title, text, more) => ({ title, text: (row) => (row.version && text(row)) || "–", numeric: true, ...more });
