@@ -34,11 +34,12 @@ class Decision(Enum):
     KEEP_CLOSED = auto()
     #: All that is left is served. This is a problem of the store until it is acknowledged.
     REPORT = auto()
-    #: Nothing that was confirmed is lost by this. The store logs a warning, and goes on.
+    #: Nothing known to be confirmed is lost by this. The store logs a warning, and goes on.
     WARN = auto()
 
 
 _NEWER = "{path} was written by a newer version of pubsub"
+_TORN = "{detail} look like a write that a crash has interrupted"
 
 
 class Fault(Enum):
@@ -61,6 +62,7 @@ class Fault(Enum):
     MANIFEST_NEWER = Decision.REFUSE, _NEWER + " (format of the manifest: {detail})"
     # journals; the log of a stream reports the messages that it lacks afterwards
     JOURNAL_WRITE_DAMAGED = Decision.WARN, "{path} is damaged at {detail}; the rest is replayed"
+    JOURNAL_INCOMPLETE = Decision.WARN, "a part of {path} is not replayed: " + _TORN
     JOURNAL_DAMAGED = (
         Decision.REPORT,
         "a journal was damaged or missing, so any stream may lack its last messages; see {path}",
@@ -82,6 +84,7 @@ class Fault(Enum):
         Decision.WARN,
         "the end of {path} is damaged, but was not confirmed; see {detail}",
     )
+    SEGMENT_INCOMPLETE = Decision.WARN, "{path} is truncated: " + _TORN
     SEGMENT_DAMAGED = Decision.REPORT, "{path} is damaged at {detail}; the messages there are lost"
     SEGMENT_CUT = Decision.REPORT, "{path} is too short; the messages at its end are lost"
     SEGMENT_MISSING = Decision.REPORT, "{path} is missing; the messages in it are lost"

@@ -301,6 +301,8 @@ class _Replay:
             if at < confirmed or (not may_be_unconfirmed and (has_length or not is_last)):
                 self.findings.add(Fault.JOURNAL_WRITE_DAMAGED, path, at)
                 is_whole &= has_length and self._write_damaged(data[at:end])
+            else:
+                self.findings.add(Fault.JOURNAL_INCOMPLETE, path, f"{end - at} bytes at {at}")
         return is_whole
 
     def _parts(self, path: str, data: bytes) -> Iterator[tuple[int, int, Write | None]]:

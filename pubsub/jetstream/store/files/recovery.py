@@ -494,8 +494,12 @@ class _Reader:
             disk.sync(copy)
             disk.close(copy)
             self.findings.add(Fault.SEGMENT_TORN, segment.path, path)
+        elif size := len(data[at:].rstrip(b"\0")):
+            # corruption can look the same, see ``torn``
+            text = f"{size} bytes at {at}, after sequence {self.contents.index.last_seq},"
+            self.findings.add(Fault.SEGMENT_INCOMPLETE, segment.path, text)
         for other in reversed(later):
-            self._rename(other)
+            self.findings.add(Fault.SEGMENT_TORN, segment.path, self._rename(other))
         if keep or later:
             # a later segment must not reappear after new entries were written before it
             disk.sync_directory(self.directory)

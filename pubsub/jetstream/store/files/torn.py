@@ -3,6 +3,9 @@
 A disk writes each sector completely or not at all, and logs and journals are only written where
 there were zeros or nothing. So a torn write has zeros in all of its part of some sector. Wrong
 bytes without such a part were written completely, and were changed afterwards.
+
+The reverse does not hold: a corrupt record may have such zeros of its own, or end in one. Until
+something records its sync, it passes for a torn write. So recovery logs all that it cuts off.
 """
 
 from __future__ import annotations

@@ -263,6 +263,14 @@ def journal_missing(store: Directory) -> range:
     return range(45, 51)
 
 
+@case(Fault.JOURNAL_INCOMPLETE, end="power")
+def journal_with_a_torn_last_write(store: Directory) -> None:
+    data, at = bytearray(journal(store).read_bytes()), write_of(store, -1)
+    end = len(data.rstrip(b"\0")) + 512
+    data[end : end + 60] = data[at : at + 60]
+    journal(store).write_bytes(data)
+
+
 @case(Fault.JOURNAL_NEWER, end="power")
 def journal_newer(store: Directory) -> None:
     replace(journal(store), b"journal 1", b"journal 9")
@@ -318,12 +326,42 @@ def active_segment_bit(store: Directory) -> range:
     return LAST_SEGMENT
 
 
+def end_last_record_with(store: Directory, byte: int) -> None:
+    """An encrypted record ends in a random byte, and a zero there looks like a torn write."""
+    path = store.segments()[-1]
+    data = bytearray(path.read_bytes())
+    end = len(data.rstrip(b"\0"))
+    if store.encrypted:
+        start = data.rindex(frames.MAGIC)
+        end = (
+            start + frames.parse_head(bytes(data), start, crc32(file_id(str(path)).encode())).length
+        )
+    data[end - 1] = byte
+    path.write_bytes(data)
+
+
+@case(Fault.SEGMENT_INCOMPLETE, end="kill")
+def bit_in_a_last_message_that_ends_in_zero(store: Directory) -> range:
+    bit_in_the_last_message(store)
+    end_last_record_with(store, 0)
+    return range(50, 51)
+
+
+@case(Fault.SEGMENT_INCOMPLETE, end="kill")
+def last_message_torn(store: Directory) -> range:
+    path = store.segments()[-1]
+    cut(path, len(path.read_bytes().rstrip(b"\0")) - 30)
+    return range(50, 51)
+
+
 @case(Fault.SEGMENT_DAMAGED)
 @case(Fault.SEGMENT_DAMAGED, end="kill")
 def bit_in_the_last_message(store: Directory) -> range:
     path = store.segments()[-1]
     mark = 40 + frames.HEAD + 16 if store.encrypted else 40
     is_marked = b"closed" in (store.path / "pubsub-store").read_bytes()
+    if not is_marked:
+        end_last_record_with(store, ord("x"))
     flip(path, len(path.read_bytes().rstrip(b"\0")) - 30 - mark * is_marked)
     return range(50, 55)
 
@@ -566,12 +604,15 @@ def test_fault(
     elif decision is Decision.REPORT:
         assert hit is not None
         check_reported(store, hit, is_known=chosen.fault is not Fault.JOURNAL_DAMAGED)
+    elif hit is not None:
+        assert any(f"after sequence {hit[0] - 1}," in line for line in store.logged)
+        check_whole(store, hit[0] - 1)
     else:
         check_whole(store)
 
 
-def check_whole(store: Directory) -> None:
-    for last in (50, 51):
+def check_whole(store: Directory, count: int = 50) -> None:
+    for last in (count, count + 1):
         assert (store.read(), store.problems()) == ([*range(1, last + 1)], [])
         assert [*store.streams["S"].consumers()] == ["C"]
         store.publish(1, "S")
