@@ -1,13 +1,17 @@
 """The file ``pubsub-store``: the format of a store, its state, and a lock against a second server.
 
-Its lines are ``pubsub store 5``, ``open`` or ``closed``, possibly ``frames`` and ``encrypted``, and
+Its lines are ``pubsub store 6``, ``open`` or ``closed``, possibly ``frames`` and ``encrypted``, and
 the CRC-32 of these lines. Earlier versions of the server refuse later formats:
 
 1. has plain files only;
 2. may have files that consist of frames;
 3. has a ``manifest``, the line ``frames`` and the checksum;
 4. may have replicas of streams;
-5. may have the marks of keys among pending messages, see ``consumers/key_progress.py``.
+5. may have the marks of keys among pending messages, see ``consumers/key_progress.py``;
+6. may have times that go back, with a record of where they do, see ``streams/timeline.py``.
+
+Version 0.2.0 wrote such records in format 5. A member of a cluster still does, so that it can be
+downgraded: from level 2 on, the catalog keeps out the releases that ignore them.
 """
 
 from __future__ import annotations
@@ -24,7 +28,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Marker"]
 
-VERSION = 5
+VERSION = 6
+#: what a store gets until :meth:`Marker.upgrade`
+_LEAST_WRITTEN = 5
 _OPEN, _CLOSED = b"open  \n", b"closed\n"
 _FRAMES, _ENCRYPTED = b"frames\n", b"encrypted\n"
 _FORMAT = re.compile(rb"pubsub store ([0-9]+)\n")
@@ -60,6 +66,7 @@ class Marker:
         except (OSError, StoreFailed):
             self.release()
             raise
+        self._written = max(self.version, _LEAST_WRITTEN)
 
     def _read(self, path: str, names: list[str], findings: FileFindings) -> None:
         found = self._disk.read(self._file, _SIZE, 0)
@@ -90,12 +97,18 @@ class Marker:
     def write(self, *, closed: bool = False) -> None:
         """Write the format and the state. Except for ``closed``, return when they are on disk:
         recovery relies on it that a closed store has no interrupted writes."""
-        text = self._encode(VERSION, closed=closed)
+        text = self._encode(self._written, closed=closed)
         self._disk.write(self._file, text, 0)
         if self._disk.size(self._file) > len(text):
             self._disk.truncate(self._file, len(text))
         if not closed:
             self._disk.sync(self._file)
+
+    def upgrade(self) -> None:
+        """Give the store the newest format, and return when that is on disk."""
+        if self._written < VERSION:
+            self._written = VERSION
+            self.write()
 
     def use_frames(self) -> None:
         """Record that files may consist of frames, and return when that is on disk."""

@@ -203,6 +203,16 @@ class FileStore:
 
     # the start
 
+    def upgrade(self) -> None:
+        """Keep out the earlier releases, which would misread what this one writes.
+
+        :raises StoreFailed: the marker cannot be written.
+        """
+        try:
+            self._marker.upgrade()
+        except OSError as error:
+            raise store_failed(f"upgrade the store in {self._directory}", error) from error
+
     def recover(self) -> list[tuple[str, FileStream]]:
         """Recover the existing streams; :meth:`problems` names those that cannot be opened."""
         directories = self._directories

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoredMessage
+from pubsub.testing.child import ChildServer
 from tests.jetstream.store.files.damaged import Directory, cut
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.replicas import FIRST, GROUP
@@ -111,3 +112,17 @@ def test_cut_is_noticed_from_the_first_start_on(tmp_path: Path) -> None:
     store.start()
     assert 40 in store.streams["A"].lost
     store.stop()
+
+
+def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(tmp_path: Path) -> None:
+    """Neither the tools nor a later start in a cluster lower the format again."""
+    store = unpack("file-3", tmp_path)
+    config = f'server_name: s, jetstream {{ store_dir: "{tmp_path}" }}\n'
+    cluster = "cluster { name: c, listen: 127.0.0.1:-1 }"
+    for more, version in ((cluster, 5), ("", 6), (cluster, 6)):
+        with ChildServer(tmp_path, config + more):
+            pass
+        store.start()
+        assert store.streams["A"].messages == 37
+        store.stop()
+        assert (store.path / "pubsub-store").read_text().startswith(f"pubsub store {version}\n")
