@@ -138,7 +138,8 @@ class IMqttLink(Interface):
     held_bytes = Attribute("int: the size of the messages that wait for the window")
     copies = Attribute(
         "dict | None: assign {} to get subject, payload, flags and token of each message until its "
-        "PUBACK or PUBREC, by packet id. Not if a window of such messages exceeds max_pending."
+        "PUBACK or PUBREC, by packet id. Not if a window of such messages exceeds max_pending. "
+        "An entry without a subject stands for a PUBREL, until its PUBCOMP."
     )
     wants_room = Attribute(
         "bool: set it for one call of IMqttHandler.acknowledged when acknowledgements leave room"

@@ -7,7 +7,7 @@ import struct
 import pytest
 
 from tests.mqtt.conftest import Site, Start
-from tests.mqtt.device import PUBACK, PUBCOMP, PUBREC, PUBREL, LastWill, expiry
+from tests.mqtt.device import PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, LastWill, expiry
 from tests.patience import wait_for
 
 
@@ -151,6 +151,29 @@ def test_ack_wait_repeats_a_message_only_in_version_3(
         old.receive(acknowledge=False)
     site.device().publish("t", b"next")
     assert {old.receive(acknowledge=False).payload for _ in range(3)} == {b"next"}
+
+
+@pytest.mark.parametrize("router", ["auto", "python"])
+def test_ack_wait_repeats_pubrel_until_pubcomp(start: Start, router: str) -> None:
+    site = start(f"router: {router}", mqtt="ack_wait: 20ms")
+    for name in ("clean", "shared", "persistent", "resumed"):
+        device = site.device(name, clean=name in ("clean", "shared"))
+        device.subscribe("$share/g/" * (name == "shared") + name, options=2)
+        site.device().publish(name, qos=2)
+        packet_id = device.receive(acknowledge=False).packet_id
+        device.answer(PUBREC, packet_id)
+        first = device.expect(PUBREL)
+        if name == "resumed":
+            device = site.session(name)
+        assert [device.expect(PUBREL) for _ in range(3)] == [first] * 3
+        device.answer(PUBCOMP, packet_id)
+        site.device().publish(name)
+        device.send(0xC0)
+        while device.read()[0] >> 4 != PINGRESP:
+            pass
+        # the repeats of the next message show that time passes
+        assert PUBREL not in {device.read()[0] >> 4 for _ in range(4)}
+        device.close()
 
 
 def test_many_filters_and_many_sessions_get_one_copy_each(site: Site) -> None:

@@ -78,7 +78,7 @@ class Deliveries:
                 continue
             if not subject or (flags & DUP and flags & _QOS_2):
                 # the client may hold this id, even if it must not get the message again
-                mqtt.release(mqtt.reserve(token), token)
+                self._release({token: mqtt.reserve(token)})
             else:
                 done.append(token)
         self._waiting = waiting or None
@@ -114,6 +114,8 @@ class Deliveries:
     def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
         """Process the acknowledgements of one read."""
         session = self._session
+        for _, packet_id, _ in events if self._unanswered else ():
+            self._unanswered.pop(packet_id, None)
         done = [token for kind, _, token in events if kind != PUBREC]
         if done:
             session.send("acknowledged", pack_ids(done))
@@ -121,14 +123,15 @@ class Deliveries:
             received = {token: packet_id for kind, packet_id, token in events if kind == PUBREC}
             session.send("received", pack_ids(received))
             session.sync(partial(self._release, received))
-        for _, packet_id, _ in events if self._unanswered else ():
-            self._unanswered.pop(packet_id, None)
         if self._waiting:
             self.add(())
 
     def _release(self, received: dict[int, int]) -> None:
         for token, packet_id in received.items():
             self._session.mqtt.release(packet_id, token)
+            if self._ack_wait and not self._session.is_closed:
+                # as in a run of the store, a delivery without a subject is a PUBREL
+                self._await_answer((packet_id, 0, 0, b"", b"", b""))
 
     # ``ack_wait``
 
@@ -148,7 +151,9 @@ class Deliveries:
             if due <= now and not session.is_closed:
                 packet_id, flags, _, subject, headers, payload = delivery
                 unanswered[packet_id] = now + self._ack_wait, delivery
-                if (
+                if is_reading and not subject:
+                    session.mqtt.release(packet_id, packet_id)
+                elif (
                     is_reading
                     and session.mqtt.send(
                         subject, headers, payload, flags | DUP, (), packet_id, packet_id

@@ -16,7 +16,7 @@ _LOOKS = 4
 
 
 class Repeats:
-    """Sends the unacknowledged messages of a link again."""
+    """Sends the unacknowledged messages and PUBRELs of a link again."""
 
     __slots__ = ("_client", "_pause", "_seen")
 
@@ -44,7 +44,10 @@ class Repeats:
             looks = looks if known is copy else 0
             if looks >= _LOOKS and is_reading:
                 subject, payload, flags, token = mqtt.copies.pop(packet_id)
-                mqtt.send(subject, b"", payload, flags | DUP, (), token, packet_id)
+                if subject:
+                    mqtt.send(subject, b"", payload, flags | DUP, (), token, packet_id)
+                else:
+                    mqtt.release(packet_id, token)
                 looks = 0
             self._seen[packet_id] = mqtt.copies.get(packet_id), looks + 1
         link.flush()

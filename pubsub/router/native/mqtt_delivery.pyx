@@ -580,6 +580,10 @@ cdef int send_held(MqttOutput client) except -1:
 
 cdef int send_release(MqttOutput client, int packet_id, int64_t token) except -1:
     client.window[packet_id] = token << 3 | PUBCOMP
+    if client.copies is not None:
+        if not client.copies:
+            client.handler.copy_kept()
+        client.copies[packet_id] = (b"", b"", 0, token)
     return acknowledge(client, PUBREL, packet_id, 0)
 
 

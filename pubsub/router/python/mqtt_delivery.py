@@ -281,6 +281,10 @@ class MqttOutput:
     def release(self, packet_id: int, token: int) -> None:
         """Write PUBREL."""
         self._window[packet_id] = (PUBCOMP, token)
+        if self.copies is not None:
+            if not self.copies:
+                self.handler.copy_kept()
+            self.copies[packet_id] = b"", b"", 0, token
         self._acknowledge(PUBREL, packet_id)
 
     def _acknowledge(self, kind: int, packet_id: int, reason: int = 0) -> None:
