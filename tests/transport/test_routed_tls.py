@@ -167,11 +167,17 @@ class Site:
         return client
 
 
-@pytest_twisted.async_yield_fixture(params=["native", "python"])
-async def site(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Site]:
+@pytest.fixture(params=["native", "python"])
+def router(request: pytest.FixtureRequest) -> str:
+    """Separate from ``site``, since pytest-twisted turns a skip in a fixture into an error."""
     if request.param == "native":
         native_backend()
-    made = Site(tmp_path, request.param)
+    return request.param
+
+
+@pytest_twisted.async_yield_fixture()
+async def site(router: str, tmp_path: Path) -> AsyncIterator[Site]:
+    made = Site(tmp_path, router)
     yield made
     for client in made.clients:
         client.socket.close()
