@@ -1,7 +1,9 @@
-# make run      a server with JetStream on port 4222, with its streams in ./data; FLAGS='-m 8222'
-# make test     all tests but the slow ones; TESTS=tests/wire
-# make install  only what both begin with: the environment .venv, and all that is compiled
-# make dist     a wheel in dist/ that installs without Go or a compiler
+# make run           a server with JetStream on port 4222 and streams in ./data; FLAGS='-m 8222'
+# make test          the quick tests, in minutes; TESTS=tests/mqtt runs others, PYTEST_FLAGS=-x
+# make test-all      every test once, the slow ones included, except benchmarks and packaging
+# make test-release  also those, each Python, sanitizers, fuzzing and many seeds; hours
+# make install       only what they begin with: the environment .venv, and all that is compiled
+# make dist          a wheel in dist/ that installs without Go or a compiler
 #
 # EXTRAS=dev adds extras, PYTHON=python3.13 selects the Python of a new environment, and
 # PUBSUB_EXTENSIONS=no skips compiling; PUBSUB_RAFT=no only the Raft library, which needs Go.
@@ -11,20 +13,34 @@ PYTHON = python3
 EXTRAS =
 FLAGS =
 TESTS =
+PYTEST_FLAGS =
 
 PIP = .venv/bin/python -m pip --disable-pip-version-check
+PYTEST = .venv/bin/python -m pytest -n auto $(PYTEST_FLAGS)
 # Each file .venv/with-EXTRA records an installation. The extra "compile" is what setup.py needs.
 INSTALLED = $(addprefix .venv/with-,$(EXTRAS) compile)
 
-.PHONY: run test install compile dist
+.PHONY: run test test-all test-release install compile dist
 # Two runs of pip must not share an environment.
 .NOTPARALLEL:
 
 run: compile
 	exec .venv/bin/pubsub-server --jetstream --store_dir data $(FLAGS)
 
+# tests/tiers.py defines the tiers.
 test: install
-	.venv/bin/python -m pytest -n auto $(TESTS)
+	$(PYTEST) $(or $(TESTS),--tier=quick)
+
+test-all: install
+	$(PYTEST) --slow $(or $(TESTS),--tier=quick --tier=rest)
+
+test-release: .venv/with-dev .venv/with-bench test-all
+	$(PYTEST) --tier=release
+	.venv/bin/tox run --skip-missing-interpreters=false
+	.venv/bin/tox run -e lowest,hostile,fuzz,sanitize,crash,commands
+	.venv/bin/python -m tests.simulation --minutes 20
+	.venv/bin/python -m tests.simulation --minutes 10 --mqtt
+	.venv/bin/python -m tests.crash.cluster --minutes 20
 
 install: .venv/with-test compile
 

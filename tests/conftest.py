@@ -7,7 +7,6 @@ import gc
 import os
 import platform
 import sys
-from collections import Counter
 from collections.abc import Callable, Generator, Iterator
 from functools import cache
 from importlib import metadata
@@ -26,6 +25,12 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # Needed to import `tests.…` and `bench.…`. Appended, so that an installed pubsub takes precedence
 # over this checkout.
 sys.path.append(str(Path(__file__).parent.parent))
+
+
+def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
+    """Load the plugins that have options."""
+    pluginmanager.import_plugin("tests.tiers")
+    pluginmanager.import_plugin("tests.failures")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -76,24 +81,6 @@ def pytest_collection() -> Generator[None, object, object]:
             # Each test ends with a collection. Those in between would take a twelfth of the time.
             gc.set_threshold(50_000, 10, 100)
         gc.enable()
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Skip the slow tests in the usual run (see tests/thorough.py)."""
-    if config.getoption("-m") or os.environ.get("PUBSUB_THOROUGH"):
-        return
-    cases: Counter[str] = Counter()
-    for item in items:
-        if item.get_closest_marker("sampled") and not item.get_closest_marker("slow"):
-            test = item.nodeid.partition("[")[0]
-            # an odd step, so that both routers get their turns
-            if cases[test] % 3:
-                item.add_marker("slow")
-            cases[test] += 1
-    slow = [item for item in items if item.get_closest_marker("slow")]
-    if slow:
-        config.hook.pytest_deselected(items=slow)
-        items[:] = [item for item in items if not item.get_closest_marker("slow")]
 
 
 #: Maximum length of a parameter in a test's name; a longer one is a key, a hash or a token.

@@ -15,13 +15,15 @@ from twisted.internet import reactor as installed
 from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.internet.task import deferLater
 
-__all__ = ["PATIENCE", "make_nats_py_patient", "until", "wait_for"]
+from tests.failures import MOST_RERUNS
+
+__all__ = ["PATIENCE", "WaitTimedOut", "make_nats_py_patient", "until", "wait_for"]
 
 reactor: Any = installed
 
 #: maximum seconds; less than the limit of a test (tests.timelimit), whose error is less specific
 PATIENCE = 60.0
-#: maximum seconds after a first timeout: the run has failed, but should end soon
+#: maximum seconds after more timeouts than are rerun: the run has failed, and should end soon
 _IMPATIENCE = 5.0
 #: events that timed out in this run
 _disappointments: list[str] = []
@@ -31,14 +33,18 @@ _TIMEOUTS = frozenset(["timeout", "connect_timeout", "drain_timeout"])
 _PAUSE = 0.005
 
 
+class WaitTimedOut(AssertionError):
+    """An event in another process or thread did not happen in time."""
+
+
 def _deadline() -> float:
-    return time.monotonic() + (_IMPATIENCE if _disappointments else PATIENCE)
+    return time.monotonic() + (_IMPATIENCE if len(_disappointments) > MOST_RERUNS else PATIENCE)
 
 
-def _check(deadline: float, what: str) -> None:
+def _check(deadline: float, what: str, error: type[AssertionError] = AssertionError) -> None:
     if time.monotonic() >= deadline:
         _disappointments.append(what)
-        raise AssertionError(f"{what} never happened")
+        raise error(f"{what} never happened")
 
 
 def until(condition: Callable[[], Any], what: str = "it") -> Deferred[None]:
@@ -57,7 +63,7 @@ def wait_for(condition: Callable[[], Any], what: str = "it") -> None:
     """Block until the condition is true, for events in other processes and threads."""
     deadline = _deadline()
     while not condition():
-        _check(deadline, what)
+        _check(deadline, what, WaitTimedOut)
         time.sleep(_PAUSE)
 
 

@@ -430,7 +430,7 @@ def test_twistd_finds_the_server_in_any_directory(tmp_path: Path) -> None:
 
 def test_ci_runs_the_test_command_of_the_readme() -> None:
     for name in ("README.md", ".ci/run"):
-        assert re.search(r"^make test\b", (ROOT / name).read_text(), re.M), name
+        assert re.search(r"^ *make test\b", (ROOT / name).read_text(), re.M), name
 
 
 @pytest.mark.parametrize("name", ["tox.ini", ".pre-commit-config.yaml"])

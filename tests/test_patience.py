@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import time
 
 import pytest
 import pytest_twisted
@@ -10,6 +11,7 @@ from nats.aio.client import Client
 from nats.aio.subscription import Subscription
 
 from tests import patience
+from tests.failures import MOST_RERUNS
 from tests.patience import PATIENCE, until, wait_for
 
 
@@ -42,11 +44,12 @@ async def test_until_names_what_did_not_happen(impatient: None) -> None:
         await until(lambda: False, "rain")
 
 
-def test_after_one_failure_the_time_limit_is_shorter(impatient: None) -> None:
-    with pytest.raises(AssertionError):
-        wait_for(lambda: False)
-    assert patience._deadline() > 0
-    assert patience._disappointments == ["it"]
+def test_the_time_limit_changes_only_when_the_run_has_failed(impatient: None) -> None:
+    for _ in range(MOST_RERUNS + 1):
+        assert patience._deadline() <= time.monotonic()
+        with pytest.raises(AssertionError):
+            wait_for(lambda: False)
+    assert time.monotonic() + patience._IMPATIENCE <= patience._deadline()
 
 
 @pytest.mark.parametrize(

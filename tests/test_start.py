@@ -151,7 +151,6 @@ MOMENTS = ("pubsub.config.table", "twisted.internet.defer", "pubsub.server", "pu
 
 @pytest.mark.parametrize("module", MOMENTS)
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
-@pytest.mark.sampled
 def test_signal_during_the_imports_ends_the_process_with_one_log_line(
     start: Start, module: str, name: str
 ) -> None:

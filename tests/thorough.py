@@ -1,7 +1,6 @@
-"""The amount of testing: less in the usual run, more with ``PUBSUB_THOROUGH``.
+"""The number of seeds and rounds of randomized tests: ``PUBSUB_THOROUGH`` raises it.
 
-The usual run is for each change during development. It skips the tests marked ``slow``, and those
-marked ``thorough`` use only a part of their cases. ``tox -e py313-native`` sets the variable.
+The release tier sets the variable. The slow tests do not need it: see ``tests/tiers.py``.
 """
 
 from __future__ import annotations

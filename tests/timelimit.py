@@ -26,6 +26,8 @@ import pytest_twisted
 #: seconds for each of a test's three phases; even on a busy machine, the slowest takes a tenth of
 #: this
 LIMIT = float(os.environ.get("PUBSUB_TEST_LIMIT", "120"))
+#: the factor for tests that are marked slow, which share the processors with others in CI
+SLOW = 3
 #: number of late tests after which the limit of the others is a quarter, so that the run ends soon
 MANY = 3
 #: seconds between two attempts to end a test
@@ -105,7 +107,8 @@ def _stacks(frame: FrameType | None) -> str:
 @contextmanager
 def _limited(item: pytest.Item, phase: str) -> Iterator[None]:
     marker = item.get_closest_marker("time_limit")
-    seconds = marker.args[0] if marker else LIMIT
+    usual = LIMIT * SLOW if item.get_closest_marker("slow") else LIMIT
+    seconds = marker.args[0] if marker else usual
     if len(_late) >= MANY:
         seconds /= 4
     alarm = _Alarm(f"{phase} of {item.nodeid}")

@@ -128,7 +128,6 @@ def leafs(cluster: Cluster, name: str) -> int:
 
 
 @each_pair
-@pytest.mark.sampled
 def test_leaf_nodes_of_both_servers_count_for_the_limit(
     cluster: Cluster, first: str, second: str
 ) -> None:

@@ -150,7 +150,6 @@ def test_requester_and_service_at_two_servers_of_a_cluster(
 @pytest.mark.parametrize(
     ("requester_server", "serving"), [pair for pair in PAIRS if "debian" not in pair]
 )
-@pytest.mark.sampled
 def test_requester_and_service_in_two_clusters(
     tmp_path: Path, stack: ExitStack, requester_server: str, serving: str
 ) -> None:

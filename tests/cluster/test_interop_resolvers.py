@@ -174,7 +174,6 @@ def test_cache_fetches_an_unknown_account(site: Site, full: str, cache: str) -> 
 
 
 @pytest.mark.parametrize(("one", "other"), PAIRS)
-@pytest.mark.sampled
 def test_directories_of_two_servers_become_equal(site: Site, one: str, other: str) -> None:
     """Accounts were pushed to each while the other one was down."""
     site.join("a", one, FULL)

@@ -31,7 +31,6 @@ LONG = {2, 7}
 @pytest.mark.parametrize(
     "number", [pytest.param(each, marks=[pytest.mark.slow] * (each in LONG)) for each in PROMISES]
 )
-@pytest.mark.sampled
 def test_promise_is_kept(lab: Lab, number: int) -> None:
     PROMISES[number].check(lab)
 

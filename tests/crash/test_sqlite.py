@@ -99,7 +99,6 @@ def publish_more(life: Life) -> None:
     ],
     ids=["partial checkpoint", "erasing", "before a crash"],
 )
-@pytest.mark.sampled
 def test_acknowledged_messages_survive(
     tmp_path: Path, lives: list[Callable[[Life], None]], count: int
 ) -> None:

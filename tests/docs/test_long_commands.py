@@ -170,8 +170,6 @@ def test_reader_runs_a_server(command: str, clone: Checkout) -> None:
 def test_reader_runs_the_tests(command: str, clone: Checkout) -> None:
     output = clone.run(command)
     assert _passed(output)[-1] > 1000
-    # the tests of this file were skipped there
-    assert f"or set {SWITCH}=1" in output
 
 
 @documented

@@ -36,7 +36,6 @@ ENDLESS: dict[str, tuple[bytes, bytes, bytes]] = {
 
 
 @pytest.mark.parametrize("name", ENDLESS)
-@pytest.mark.sampled
 def test_endless_input_uses_no_memory(server: Server, name: str) -> None:
     begin, more, end = ENDLESS[name]
     witness = Witness(server.client(), server.client())
@@ -84,7 +83,6 @@ def _subscribed(peer: Peer) -> None:
     ],
     ids=["payloads declared and not sent", "half payloads", "half lines", "subscriptions"],
 )
-@pytest.mark.sampled
 def test_a_thousand_unfinished_operations_use_as_much_memory_as_was_sent(
     server: Server, start_something: Callable[[Peer], None], each: int
 ) -> None:

@@ -72,7 +72,6 @@ _ALL: Mapping[str, Sequence[Step | Fast]] = {**PLAYS, **FAST_PLAYS}
 
 
 @pytest.mark.parametrize("name", _ALL)
-@pytest.mark.sampled
 def test_answers_are_those_of_nats_server(followed_server: str, tmp_path: Path, name: str) -> None:
     ours = play(OWN_COMMAND, tmp_path / "ours", _ALL[name])
     theirs = play([followed_server], tmp_path / "theirs", _ALL[name])

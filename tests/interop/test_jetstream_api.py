@@ -102,7 +102,6 @@ _ALLOWED = {"consumer updates": [_DURABLE], "places of consumers": [_DURABLE]}
 
 
 @pytest.mark.parametrize("name", PLAYS)
-@pytest.mark.sampled
 def test_requests_are_answered_as_by_nats_server(
     followed_server: str, tmp_path: Path, name: str
 ) -> None:

@@ -199,7 +199,6 @@ def _with_each_pair(
 
 
 @pytest.mark.parametrize("link", [_route, _gateway, _hub, _leaf])
-@pytest.mark.sampled
 def test_traces_continue_between_both_kinds_of_servers(
     tmp_path: Path, link: Callable[[int], Sequence[str]], followed_server: str
 ) -> None:

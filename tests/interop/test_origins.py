@@ -189,7 +189,6 @@ def test_copies_of_a_stream_in_another_account(tmp_path: Path, retention: str) -
 
 
 @pytest.mark.parametrize("retention", ["workqueue", "interest"])
-@pytest.mark.sampled
 def test_copies_take_the_messages_out_of_an_origin(
     domains: tuple[Domain, Domain], retention: str
 ) -> None:
@@ -219,7 +218,6 @@ def test_copies_take_the_messages_out_of_an_origin(
     run(play)
 
 
-@pytest.mark.sampled
 def test_a_given_consumer(domains: tuple[Domain, Domain]) -> None:
     hub, leaf = domains
 
@@ -278,7 +276,6 @@ def test_an_origin_that_is_created_again(domains: tuple[Domain, Domain]) -> None
     run(play)
 
 
-@pytest.mark.sampled
 def test_buckets_with_the_keys_of_other_buckets(domains: tuple[Domain, Domain]) -> None:
     """``nats kv add --mirror`` and ``--source``, as users call them."""
     hub, leaf = domains

@@ -315,7 +315,6 @@ def test_a_crash_deletes_a_stream_with_all_its_consumers_or_not_at_all(
 @pytest.mark.parametrize("subjects", [2, 30])
 @pytest.mark.parametrize("operation", ["write", "sync"])
 @pytest.mark.parametrize("number", [1, 3, 4])
-@pytest.mark.sampled
 def test_purge_is_refused_if_the_disk_refuses_a_part(
     monkeypatch: pytest.MonkeyPatch, subjects: int, operation: str, number: int
 ) -> None:

@@ -152,7 +152,6 @@ def _check(server: Server, work: Callable[[Server], None]) -> None:
 
 
 @pytest.mark.parametrize("work", [retained_messages, a_backlog, many_filters, many_wills])
-@pytest.mark.sampled
 def test_no_turn_is_long_with(server: Server, work: Callable[[Server], None]) -> None:
     _check(server, work)
 

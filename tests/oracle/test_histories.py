@@ -26,7 +26,6 @@ pytestmark = pytest.mark.interop
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(rounds(8, 100)))
-@pytest.mark.sampled
 def test_a_random_history_is_answered_as_by_nats_server(followed_server: str, seed: int) -> None:
     programs = Programs([followed_server])
     history = explore(programs, seed)
@@ -38,7 +37,6 @@ def test_a_random_history_is_answered_as_by_nats_server(followed_server: str, se
 @pytest.mark.thorough
 @pytest.mark.time_limit(600)
 @pytest.mark.parametrize("seed", range(rounds(2, 20)))
-@pytest.mark.sampled
 def test_three_servers_answer_as_three_of_nats_server(followed_server: str, seed: int) -> None:
     if (missing := library.missing()) is not None:
         pytest.skip(missing)

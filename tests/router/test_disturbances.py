@@ -57,7 +57,6 @@ def test_conversation_reaches_each_kind_of_callback(backend: IRouterBackend) -> 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("deed", DEEDS)
-@pytest.mark.sampled
 def test_router_survives_any_action_in_any_callback(
     backend: IRouterBackend, deed: Callable[[World], None], logged_failures: LoggedFailures
 ) -> None:

@@ -115,7 +115,6 @@ def test_other_publishers_may_use_wildcards(backend: IRouterBackend) -> None:
 
 
 @pytest.mark.parametrize("length", range(2, 28))
-@pytest.mark.sampled
 def test_an_empty_token_is_found_anywhere_in_a_subject(
     backend: IRouterBackend, length: int
 ) -> None:
@@ -129,7 +128,6 @@ def test_an_empty_token_is_found_anywhere_in_a_subject(
 
 @pytest.mark.parametrize("separator", [b" ", b"\t", b" \t "])
 @pytest.mark.parametrize("letter", [b"x", b"!", b"\x01", b"\x7f", b"\xa0", b"\xff"])
-@pytest.mark.sampled
 def test_fields_of_any_length_are_separated(
     backend: IRouterBackend, separator: bytes, letter: bytes
 ) -> None:

@@ -293,7 +293,6 @@ def test_other_start_errors_are_one_log_line_and_exit_code_1(
 @pytest.mark.parametrize(
     "module", ["epollreactor", "pollreactor", "selectreactor", "asyncioreactor"]
 )
-@pytest.mark.sampled
 def test_server_runs_on_other_reactors_of_twisted(tmp_path: Path, module: str, router: str) -> None:
     """With ``--router``, the server uses the installed reactor."""
     command = [

@@ -254,7 +254,6 @@ async def check_leaf(before: str, after: str, remote: str, stays: bool) -> None:
 @pytest.mark.parametrize("dialled", [False, True], ids=["accepted", "dialled"])
 @pytest.mark.parametrize("kind", KINDS)
 @pytest_twisted.ensureDeferred
-@pytest.mark.sampled
 async def test_changed_tls_options_close_unverified_links(
     kind: str, dialled: bool, change: str, words: dict[str, str]
 ) -> None:

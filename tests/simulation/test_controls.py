@@ -61,7 +61,6 @@ def _seeds(workload: str = "") -> list[int]:
         ("take-a-full-route-for-a-silent-one", "", "an election without a fault"),
     ],
 )
-@pytest.mark.sampled
 def test_random_faults_expose_a_control(control: str, workload: str, finding: str) -> None:
     def search() -> None:
         for seed in _seeds(workload):

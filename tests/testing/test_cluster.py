@@ -196,7 +196,6 @@ def has_raft(pid: int) -> bool:
 
 @needs_proc
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=lambda each: each.name)
-@pytest.mark.sampled
 def test_interrupted_run_leaves_no_process(pytester, number):
     """It needs no privileges, and only the forks load the Raft library."""
     pytester.makepyfile("""

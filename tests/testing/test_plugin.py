@@ -147,7 +147,6 @@ _WITHOUT_TWISTED = ["-p", "no:pytest_twisted", "-p", "no:twisted"]
         pytest.param([], [signal.SIGTERM, signal.SIGKILL], id="default plugins"),
     ],
 )
-@pytest.mark.sampled
 def test_servers_end_when_pytest_is_killed(
     pytester: pytest.Pytester, options: list[str], signals: list[signal.Signals]
 ) -> None:

@@ -269,7 +269,6 @@ def test_pages_show_one_server(linked: tuple[WorkerServer, ChildServer]) -> None
     assert info["gateway"]["name"] == "east"
 
 
-@pytest.mark.sampled
 def test_workers_that_start_again_use_the_gateways(
     linked: tuple[WorkerServer, ChildServer],
 ) -> None:

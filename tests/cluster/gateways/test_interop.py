@@ -73,7 +73,6 @@ async def two_clusters(one: Client, two: Client) -> None:
 
 
 @pytest.mark.parametrize(("first", "second"), PAIRS)
-@pytest.mark.sampled
 def test_two_clusters_exchange_messages(clusters: Supercluster, first: str, second: str) -> None:
     """With headers, wildcards, requests, queue groups and accounts, in both directions."""
     clusters.join("e", first, "east")

@@ -106,7 +106,6 @@ async def _send_requests(client: Client, **headers: str) -> None:
 
 @pytest.mark.parametrize("kind", ["native", "python"])
 @pytest.mark.parametrize("shares", SHARES, ids=str)
-@pytest.mark.sampled
 def test_request_info_of_a_client_equals_that_of_nats_server(
     processes: Processes, kind: str, shares: tuple[int, ...]
 ) -> None:
@@ -128,7 +127,6 @@ def test_request_info_of_a_client_equals_that_of_nats_server(
 @pytest.mark.parametrize("kind", ["native", "python"])
 @pytest.mark.parametrize("end", ["hub", "spoke"])
 @pytest.mark.parametrize("shares", LEAF_SHARES, ids=str)
-@pytest.mark.sampled
 def test_requester_is_at_the_other_end_of_a_leaf_node(
     processes: Processes, end: str, kind: str, shares: tuple[int, ...]
 ) -> None:

@@ -129,7 +129,6 @@ def test_hanging_dns_holds_one_thread_of_a_connected_server():
 @needs_engine
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(rounds(10, 50)))
-@pytest.mark.sampled
 def test_fresh_start_gives_a_full_mesh_and_one_jetstream(seed):
     """The servers start at once or not, and each sees an address in DNS at another time."""
     chance = Random(seed)

@@ -244,7 +244,6 @@ def _is_changing(machine: Machine) -> bool:
 @pytest.mark.parametrize(
     "calls", [5, *(pytest.param(n, marks=pytest.mark.slow) for n in (1, 3, *range(8, 40, 3)))]
 )
-@pytest.mark.sampled
 def test_a_crash_during_a_change_leaves_a_consistent_stream(change: str, calls: int) -> None:
     before, api, body = _CHANGES[change]
     with Cluster(3, seed=calls) as cluster:

@@ -35,7 +35,6 @@ def race(cluster, entrances, action, configs):
         ("EEWW", 2, LARGE, 2),
     ],
 )
-@pytest.mark.sampled
 def test_new_streams(clusters, replicas, size, room, entrances):
     with Cluster(len(clusters), start=False) as cluster:
         _link_by_gateways(cluster, clusters)

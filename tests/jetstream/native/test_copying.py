@@ -101,7 +101,6 @@ _ORIGINS: tuple[dict[str, Any], ...] = (
     ],
     ids=str,
 )
-@pytest.mark.sampled
 def test_both_copy_the_same(origin: dict[str, Any], limits: dict[str, Any]) -> None:
     compiled, plain = (_play(each, origin, limits) for each in (True, False))
     assert compiled == plain

@@ -54,7 +54,6 @@ def servers(
 
 
 @pytest.mark.parametrize("way", WAYS)
-@pytest.mark.sampled
 def test_all_features_work_together_while_somebody_looks(
     servers: Mapping[str, Server], way: str, request: pytest.FixtureRequest
 ) -> None:

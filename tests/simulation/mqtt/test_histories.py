@@ -81,7 +81,6 @@ def _slow(control: str, finding: str) -> object:
         _slow("ignore-receive-maximum", "14: .* Receive Maximum"),
     ],
 )
-@pytest.mark.sampled
 def test_random_faults_expose_a_control(control: str, finding: str) -> None:
     def search() -> None:
         small = (each for each in map(MqttSimulation, count(1)) if len(each.cluster.machines) == 3)

@@ -305,7 +305,6 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
         a_clean_session_connects_twice_to_a_leader_that_cannot_commit,
     ],
 )
-@pytest.mark.sampled
 def test_the_guarantees_hold_if(script: Callable[[Situation], None]) -> None:
     Situation(script).live()
 

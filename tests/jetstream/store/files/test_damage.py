@@ -578,7 +578,6 @@ def test_store_without_a_fault_reports_none(
 
 
 @pytest.mark.parametrize(("chosen", "kind"), RUNS)
-@pytest.mark.sampled
 def test_fault(
     templates: Make, tmp_path: Path, capsys: pytest.CaptureFixture[str], chosen: Case, kind: str
 ) -> None:

@@ -305,7 +305,6 @@ def test_stream_stays_closed_without_its_archive() -> None:
 
 
 @pytest.mark.parametrize("make", [CompressedFiles, ArchivedFiles, AllFeatures])
-@pytest.mark.sampled
 def test_stream_survives_all_crashes(make: type[Files], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(test_recovery, "Files", make)
     test_recovery.small_segments(monkeypatch)

@@ -357,7 +357,6 @@ def any_history(
             live.check()
 
 
-@pytest.mark.sampled
 def test_entries_give_the_state_after_any_history() -> None:
     # pytest-twisted cannot run a test of Hypothesis once for each backend
     any_history()

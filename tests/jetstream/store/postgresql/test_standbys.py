@@ -38,7 +38,6 @@ async def end_waits(primary: Database, how: str, payload: bytes) -> None:
 
 @pytest.mark.parametrize("how", ["pg_cancel_backend", "pg_terminate_backend"])
 @pytest_twisted.ensureDeferred
-@pytest.mark.sampled
 async def test_commit_that_has_not_waited_for_the_standby_is_not_acknowledged(
     site: Site, how: str
 ) -> None:

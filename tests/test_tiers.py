@@ -1,0 +1,63 @@
+"""The tiers together run every test exactly once."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.test_conftest import like_ours
+from tests.tiers import PACKAGING, QUICK, RELEASE, TESTS, TIERS, may_contain, tier_of
+
+_SUITE = """
+import pytest
+
+@pytest.mark.parametrize("case", ["fast", pytest.param("slow", marks=pytest.mark.slow)])
+def test_a(case): pass
+"""
+
+
+def test_every_test_is_collected_by_its_tier() -> None:
+    for file in TESTS.rglob("test_*.py"):
+        path = file.relative_to(TESTS)
+        names = re.findall(r"(?i)\btest\w+", file.read_text())
+        tiers = {tier_of(f"{path}::{name}", is_slow=it) for name in names for it in (True, False)}
+        for each in (path, *path.parents[:-1]):
+            assert all(may_contain(each.as_posix(), tier) for tier in tiers), path
+
+
+def test_pytest_selects_each_case_in_one_tier(pytester: pytest.Pytester) -> None:
+    like_ours(pytester, _SUITE)
+    for name in ("wire", "bench"):
+        (pytester.mkdir(f"tests/{name}") / f"test_{name}.py").write_text(_SUITE)
+    found = {}
+    for tier in TIERS:
+        output = pytester.runpytest_subprocess("--collect-only", "-q", f"--tier={tier}").stdout
+        found[tier] = sorted(re.findall(r"test_(\w+)\.py::test_a\[(\w+)", output.str()))
+    assert found == {
+        "quick": [("wire", "fast")],
+        "rest": [("suite", "fast"), ("suite", "slow"), ("wire", "slow")],
+        "release": [("bench", "fast"), ("bench", "slow")],
+    }
+
+
+def test_each_entry_exists() -> None:
+    """A renamed test would silently leave its tier."""
+    for entry in (*QUICK, *RELEASE, *PACKAGING):
+        path, _, function = entry.partition("::")
+        assert (TESTS / path).exists()
+        assert not function or f"def {function}(" in (TESTS / path).read_text(), entry
+
+
+def test_the_quick_tier_has_tests_of_every_package() -> None:
+    packages = [each.parent.name for each in TESTS.parent.glob("pubsub/*/__init__.py")]
+    assert packages
+    assert [name for name in packages if not may_contain(name, "quick")] == []
+
+
+def test_each_tier_has_a_command() -> None:
+    make, ci = ((TESTS.parent / name).read_text() for name in ("Makefile", ".ci/run"))
+    assert {*re.findall(r"--tier=(\w+)", make)} == {*TIERS}
+    assert "--tier=rest" in ci
+    stages = re.search(r"(?m)^STAGES=\((.*)\)", ci)[1].split()
+    assert stages == re.findall(r"(?m)^stage_(\w+)\(\)", ci)
