@@ -14,6 +14,7 @@ from tests.certs import Authority
 from tests.consensus.kit import needs_engine
 from tests.patience import PATIENCE, wait_for
 from tests.ports import free_port
+from tests.thorough import rounds
 
 pytestmark = [
     needs_engine,
@@ -81,7 +82,7 @@ def logs(directory):
     return "".join(path.read_text() for path in directory.glob("*.log"))
 
 
-@pytest.mark.parametrize("start", range(50))
+@pytest.mark.parametrize("start", range(rounds(4, 50)))
 def test_fresh_start_gives_a_full_mesh_and_one_jetstream(start, tmp_path):
     """Every second start has TLS, with a certificate for the name only."""
 
