@@ -78,6 +78,8 @@ class Load:
 
     def __init__(self, ports: Sequence[int]) -> None:
         self.done = dict.fromkeys([*_STREAMS, "JOBS.c", "LOG.c"], 0)
+        #: seconds between two messages of a publisher
+        self.pause = 0.01
         self._ports, self._publishes, self._consumes = ports, True, True
         #: by key, the last job
         self._jobs = {seq % KEYS: seq - KEYS for seq in range(1, KEYS + 1)}
@@ -98,7 +100,7 @@ class Load:
                 (self._publish if name in _STREAMS else self._consume)(caller, name)
 
     def _publish(self, caller: Caller, name: str) -> None:
-        time.sleep(0.01)
+        time.sleep(self.pause)
         seq = self.done[name] + 1
         if seq > self.done.get(f"{name}.c", seq) + _BACKLOG:
             return

@@ -1,7 +1,7 @@
-"""A busy cluster of the previous release is upgraded one server at a time.
+"""A busy cluster of an earlier release is upgraded one server at a time.
 
-``PUBSUB_PREVIOUS`` is the path of that release's ``pubsub-server``. Without it, the release is
-built from the history of the repository, with its Raft library and no compiled modules.
+``PUBSUB_RELEASE_<commit>`` is the path of that release's ``pubsub-server``. Without it, the release
+is built from the history of the repository, with its own Raft library and no compiled modules.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
-from pubsub.values.levels import LEVEL, LEVEL_1
+from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2
 from tests.consensus.kit import needs_engine
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
-from tests.patience import wait_for
+from tests.patience import PATIENCE, wait_for
 from tests.releases.load import Caller, Load
 
 pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 
-PREVIOUS = "7773f4eb"
-PREVIOUS_LEVEL = LEVEL_1
+#: the commit of each release, and its level
+RELEASES = {"7773f4eb": LEVEL_1, "bde7eefa": LEVEL_2}
 ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 #: a server logs these when it cannot read what another one has sent, or what it has stored
@@ -39,27 +39,28 @@ _MISREAD = re.compile(
 )
 
 
-@pytest.fixture(scope="module")
-def previous(tmp_path_factory: pytest.TempPathFactory) -> Sequence[str]:
-    """The command that runs the previous release."""
-    if given := os.environ.get("PUBSUB_PREVIOUS"):
+@pytest.fixture
+def previous(release: str, tmp_path_factory: pytest.TempPathFactory) -> Sequence[str]:
+    """The command that runs the earlier release."""
+    if given := os.environ.get(f"PUBSUB_RELEASE_{release}"):
         return ["env", "-u", "PYTHONPATH", given]
     tree = tmp_path_factory.mktemp("previous")
-    git = ["env", "git", "-C", str(ROOT), "archive", PREVIOUS]
+    git = ["env", "git", "-C", str(ROOT), "archive", release, "pubsub", "twisted"]
     archive = subprocess.run(git, capture_output=True, check=False)
     if archive.returncode or not shutil.which("go"):
-        pytest.skip(f"needs Go and a clone with the commit {PREVIOUS}, or PUBSUB_PREVIOUS")
+        end = pytest.fail if os.environ.get("CI") else pytest.skip
+        end(f"needs Go and a clone with the commit {release}, or PUBSUB_RELEASE_{release}")
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tree, check=True)
     build = ["env", "CGO_ENABLED=1", "go", "build", "-buildmode=c-shared", "-trimpath"]
     subprocess.run([*build, "-o", "libraft.so"], cwd=tree / "pubsub/consensus/engine", check=True)
     return ["env", f"PYTHONPATH={tree}", "PUBSUB_NO_EXTENSIONS=1", *OWN_COMMAND]
 
 
-def level_of(server: ClusterServer) -> int | None:
-    """The level of the cluster, if the server shows one."""
+def level_of(server: ClusterServer) -> int:
+    """The level of the cluster; a release of level 1 does not show it."""
     with urlopen(f"{server.http_url}/metrics") as answer:
         found = re.search(rb"(?m)^pubsub_meta_level\S* (\d+)", answer.read())
-    return int(found[1]) if found else None
+    return int(found[1]) if found else LEVEL_1
 
 
 class Upgrade:
@@ -86,6 +87,12 @@ class Upgrade:
         self.fleet.advance(30)
         self.create(2 if all(server.running for server in self.cluster.servers) else 3)
 
+    def settle(self) -> None:
+        """Wait under a lighter load: saturated servers are rarely all current at one moment."""
+        usual, self.load.pause = self.load.pause, 0.25
+        self.cluster.wait_until_ready(timeout=3 * PATIENCE)
+        self.load.pause = usual
+
     def create(self, replicas: int) -> None:
         """Create a stream through the next server, fill it, erase in it, and scale it to three."""
         caller, name = self.caller, f"NEW{next(self._numbers)}"
@@ -96,7 +103,7 @@ class Upgrade:
         caller.ask(f"$JS.API.STREAM.MSG.DELETE.{name}", {"seq": 1})
         if replicas < 3:
             caller.api(f"STREAM.UPDATE.{name}", name=name, num_replicas=3)
-            self.cluster.wait_until_ready()
+            self.settle()
 
     def replace(self, server: ClusterServer, command: Sequence[str], *, wipe: bool = False) -> None:
         """Stop a server, let it miss some work, and start a release in its place."""
@@ -106,7 +113,7 @@ class Upgrade:
             shutil.rmtree(server.directory / "jetstream")
         server._command = command
         server.start()
-        self.cluster.wait_until_ready()
+        self.settle()
 
     def lead(self, server: ClusterServer) -> None:
         """Let a server lead all streams."""
@@ -143,9 +150,12 @@ def upgrade(tmp_path: Path, previous: Sequence[str]) -> Iterator[Upgrade]:
         yield Upgrade(cluster, stack)
 
 
-def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str]) -> None:
+@pytest.mark.parametrize("release", RELEASES)
+def test_nothing_is_lost_or_repeated(
+    upgrade: Upgrade, previous: Sequence[str], release: str
+) -> None:
     one, two, three = upgrade.cluster.servers
-    assert level_of(one) is None
+    wait_for(lambda: level_of(one) == RELEASES[release], "the level of the earlier release")
     # a server can go back, also after it has led
     for command in (OWN_COMMAND, previous, OWN_COMMAND):
         upgrade.replace(one, command)
@@ -160,7 +170,7 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str]) 
     for _ in range(6):
         upgrade.create(3)
     upgrade.work()
-    assert level_of(one) == level_of(two) == PREVIOUS_LEVEL
+    assert level_of(one) == level_of(two) == RELEASES[release]
     upgrade.replace(three, OWN_COMMAND)
     wait_for(lambda: {*map(level_of, (one, two, three))} == {LEVEL}, "the next level")
     upgrade.work()

@@ -7,6 +7,7 @@ a built checkout of that release::
 NAME       COMMIT
 =========  ========
 cluster-1  7773f4eb
+cluster-2  bde7eefa
 =========  ========
 
 The servers restart once, so one part of the state is in their stores, and one only in their Raft
@@ -49,7 +50,9 @@ def fill(cluster, name):
     mqtt(cluster, f"{name}-sender", (0x33, topic + b"\0\1retained"), (0x34, topic + b"\0\2once"))
 
 
-with Cluster(more="mqtt { port: 1883 }") as cluster, tarfile.open(sys.argv[1], "w:gz") as archive:
+# The seed decides which unsynced writes survive. A test needs one with which no segment does.
+cluster = Cluster(seed=4, more="mqtt { port: 1883 }")
+with cluster, tarfile.open(sys.argv[1], "w:gz") as archive:
     fill(cluster, "STORED")
     for machine in cluster:
         machine.stop()

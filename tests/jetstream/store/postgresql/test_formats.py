@@ -55,7 +55,7 @@ async def check_streams(node: Node) -> None:
     assert not await node.problem()
 
 
-@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("version", [1, 2, 3])
 @pytest.mark.parametrize("kind", EARLIER)
 @pytest_twisted.ensureDeferred
 async def test_earlier_format_opens_whole_and_is_migrated(

@@ -56,7 +56,7 @@ def check_whole(directory: Path) -> None:
     store.close()
 
 
-@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("version", [1, 2, 3])
 def test_earlier_database_is_converted(directory: Path, version: int) -> None:
     stored = OLD.with_name(f"sqlite-{version}.gz").read_bytes()
     (directory / "streams.sqlite").write_bytes(gzip.decompress(stored))
