@@ -11,6 +11,7 @@ from pubsub import errors
 from pubsub.config.flags import PROGRAM
 from pubsub.config.help import usage
 from pubsub.config.table import TABLE
+from pubsub.health import CONDITIONS, HealthCheck
 from pubsub.jetstream import errors as api_problems
 from pubsub.jetstream.api.dispatcher import PREFIX, ROWS
 from pubsub.jetstream.consumers import rules as consumer_rules
@@ -33,6 +34,8 @@ __all__ = [
     "consumer_fields",
     "consumer_refusals",
     "flags",
+    "health_checks",
+    "health_conditions",
     "metrics",
     "server_line",
     "stream_changes",
@@ -106,6 +109,21 @@ def server_line(name: str) -> list[str]:
             notes += " Not read by this server."
         rows.append((f"``{wire.key}``", wire.kind.name, wire.since, f"{wire.meaning}{notes}"))
     return _table("22 18 10 50", ("Field", "Value", "Since", "Meaning"), rows)
+
+
+def health_checks() -> list[str]:
+    """The questions that ``/healthz`` answers."""
+    rows = [(each.name.lower(), f"``{each.path}``", each.question) for each in HealthCheck]
+    return _table("15 40 45", ("Check", "Path", "Question"), rows)
+
+
+def health_conditions() -> list[str]:
+    """Each condition with the checks that it fails."""
+    rows = []
+    for each in CONDITIONS:
+        fails = ", ".join(check.name.lower() for check in each.fails) or "none"
+        rows.append((f"``{each.name}``", fails, each.meaning, each.remedy))
+    return _table("18 14 34 34", ("Condition", "Fails", "Meaning", "Remedy"), rows)
 
 
 def metrics() -> list[str]:

@@ -14,7 +14,14 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} accepts no clients, or has a stream that is lost or behind; see /healthz"
+          summary: "{{ $labels.instance }} needs an operator; /healthz has the reason and the remedy"
+
+      - alert: HealthWarning
+        expr: pubsub_health_conditions{level="warning"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.condition }}; /healthz has the remedy"
 
       - alert: SlowConsumers
         expr: increase(gnatsd_varz_slow_consumers[10m]) > 0

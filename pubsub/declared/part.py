@@ -163,10 +163,12 @@ class DeclaredStreams(ServerPart):
                         self._has_catalog = True
                     await self._settle_stream(stream)
                 except _Refused as error:
-                    if error.code not in _PASSING:
-                        self._warn(" > ".join(key), f"cannot be created: {error}")
                     if self._has_catalog and error.code in _UNSERVED:
                         error.condition = health.STREAM_UNAVAILABLE
+                    if error.condition is health.STREAM_UNAVAILABLE:
+                        self._warn(" > ".join(key), f"waits for other servers: {error}")
+                    elif error.code not in _PASSING:
+                        self._warn(" > ".join(key), f"cannot be created: {error}")
                     self._open[key] = error
                 else:
                     del streams[key]

@@ -156,9 +156,10 @@ def findings(state: IServerState, options: HealthzOptions) -> Steps[list[HealthF
     cluster = state.jetstream.cluster if state.jetstream is not None else None
     problems = [classified(p) for p in state.jetstream_problems(False) if _concerns(p, options)]
     if cluster is None:
-        found += [*map(_about_streams, problems)]
+        found += _blame_disk([*map(_about_streams, problems)])
     else:
-        found += yield from _of_cluster(cluster, problems, options)
+        more = yield from _of_cluster(cluster, problems, options)
+        found += _blame_disk(more) if cluster.lag.has_had_time else more
     if state.mqtt is not None and not options.meta_only and not options.stream:
         # if the sessions are on another server, that one reports its own fault
         condition = health.STREAM_UNAVAILABLE if state.options.has_links else health.PART_FAILED
@@ -198,18 +199,23 @@ def _of_cluster(
         text = f"{meta.text}: {reasons}" if reasons else meta.text
         others = [each for each in found if each.condition is not meta.condition]
         found = [HealthFinding(meta.condition, text, "JETSTREAM"), *others]
-    disk = [each.condition for each in found if each.condition in _UNWRITABLE]
     if not options.meta_only:
         assigned = yield from stream_problems(cluster, options.account, options.stream)
         found += [_about_streams(each) for each in problems if each.account]
         found += [_about_streams(each, " is not current") for each in assigned]
-    if disk and cluster.lag.has_had_time:
-        # It cannot catch up before a client has made room, so the disk is the condition.
-        return [
-            each._replace(condition=disk[0]) if health.STARTUP in each.condition.fails else each
-            for each in found
-        ]
     return found
+
+
+def _blame_disk(found: list[HealthFinding]) -> list[HealthFinding]:
+    """A server that cannot write may not catch up before a client has made room. So the disk is
+    the condition, and the startup probe lets that client in."""
+    disk = [each.condition for each in found if each.condition in _UNWRITABLE and not each.account]
+    return [
+        each._replace(condition=disk[0])
+        if disk and health.STARTUP in each.condition.fails
+        else each
+        for each in found
+    ]
 
 
 def _concerns(problem: StoreProblem, options: HealthzOptions) -> bool:

@@ -135,6 +135,25 @@ def test_changes_are_applied_but_no_message_is_lost(tmp_path, caplog):
         assert (config()["max_age"], app.messages("S")) == (30 * 86_400 * SECOND, 3)
 
 
+def test_a_rejected_change_is_a_warning_until_it_is_taken_back(tmp_path):
+    def warnings():
+        with urlopen(f"{server.http_url}/healthz") as answer:
+            return [each["condition"] for each in json.load(answer).get("warnings", ())]
+
+    with running(tmp_path, ORDERS % ("storage: file", "")):
+        pass
+    path = tmp_path / "server.conf"
+    path.write_text(ORDERS % ("storage: memory", ""))
+    with serve(path, jetstream={"store_dir": tmp_path}, http_port=-1) as server:
+        assert warnings() == ["change_rejected"]
+        server.submit(PubSubServer.reload).result()
+        assert warnings() == ["change_rejected"]
+        path.write_text(ORDERS % ("storage: file", ""))
+        server.submit(PubSubServer.reload).result()
+        wait_for(lambda: not health(server), "the entry")
+        assert warnings() == []
+
+
 def test_a_filter_does_not_release_waiting_messages(tmp_path):
     with running(tmp_path, ORDERS % ("retention: interest", "")) as (reload, app):
         app(app.js.publish("S.a"))

@@ -15,6 +15,7 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.config.build import configure
+from pubsub.health import LIVENESS, READINESS, STARTUP
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.consensus.kit import needs_engine
 from tests.docs.terminal import need
@@ -139,3 +140,10 @@ def test_update_of_three_servers_that_waits_for_their_probes_keeps_all_replicas_
             wait_for(partial(is_started, server), "the probe")
             with urlopen(f"{server.http_url}/jsz", timeout=PATIENCE) as answer:
                 assert json.load(answer)["messages"] == seq
+
+
+@pytest.mark.parametrize("name", ["kubernetes.yaml", "kubernetes-cluster.yaml"])
+def test_probes_are_the_checks_of_the_health_table(name: str) -> None:
+    container = Manifest(name).container
+    for check in LIVENESS, READINESS, STARTUP:
+        assert container[f"{check.name.lower()}Probe"]["httpGet"]["path"] == check.path

@@ -113,7 +113,7 @@ def _promtool(*arguments: str, text: str = "", place: Path = EXAMPLE) -> tuple[i
 def test_prometheus_accepts_the_configuration_and_the_rules() -> None:
     code, output = _promtool("check", "config", "prometheus.yml")
     assert code == 0, output
-    assert "19 rules found" in output
+    assert "20 rules found" in output
 
 
 def test_prometheus_accepts_the_page() -> None:
@@ -128,6 +128,7 @@ def test_prometheus_accepts_the_page() -> None:
 SERIES = {
     'up{job="pubsub"}': ("0x60", "1x60"),
     "gnatsd_healthz_status": ("1x60", "0x60"),
+    'pubsub_health_conditions{level="warning"}': ("1x60", "0x60"),
     "gnatsd_varz_slow_consumers": ("0+1x60", "7x60"),
     "gnatsd_varz_connections": ("90x60", "10x60"),
     "gnatsd_varz_max_connections": ("100x60", "100x60"),

@@ -11,12 +11,14 @@ from pubsub.config.options import LeafRemoteOptions, LeafUrl, Options
 from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.healthz import Health, HealthzOptions, healthz
 from pubsub.monitor.query import Query
+from pubsub.monitor.requests import page_requests
 from pubsub.store_interfaces import StoreProblem
 from pubsub.wire.gotime import rfc3339
 from tests.auth.jwt.world import World as Operators
 from tests.finished import finished
 from tests.jetstream.world import World
 from tests.monitor.fakes import FakeServer
+from tests.monitor.metrics.everything import page_of, samples
 
 
 def health(server: FakeServer, query: bytes = b"") -> Health:
@@ -198,3 +200,34 @@ def test_expired_operators_keep_a_server_from_being_ready(server: FakeServer) ->
     assert health(server, query).page["error"] == text
     use({"exp": now - 10}, {})
     assert health(server, query) == Health(200, {"status": "ok"})
+
+
+@pytest.mark.parametrize("condition", table.CONDITIONS, ids=lambda each: each.name)
+def test_page_requests_and_metrics_follow_the_table(
+    server: FakeServer, condition: table.HealthCondition
+) -> None:
+    server.client_problems = lambda: [condition.problem("why")]  # type: ignore[method-assign]
+    metrics = samples(page_of(server))
+    for check in table.HealthCheck:
+        answer, fails = (
+            health(server, check.path.partition("?")[2].encode()),
+            check in condition.fails,
+        )
+        assert (answer.code != 200) == fails
+        entry = answer.page if fails else answer.page["warnings"][0]
+        assert entry.items() >= advice(condition).items()
+        requested = finished(page_requests(server)["HEALTHZ"].answer({check.parameter: True}))
+        assert requested == {**answer.page, "status_code": answer.code}
+        assert metrics["pubsub_health_check_failed"][check.name.lower(),] == fails
+    (labels,) = (key for key, count in metrics["pubsub_health_conditions"].items() if count)
+    assert labels == (condition.name, "error" if condition.fails else "warning")
+    assert metrics["gnatsd_healthz_status"] == {(): bool(condition.fails)}
+
+
+def test_only_details_have_all_warnings(server: FakeServer) -> None:
+    server.tls_not_after = server.now() + 1
+    _report(server, *[table.CHANGE_REJECTED.problem("why", "A", "S")] * 50)
+    assert len(health(server).page["warnings"]) == 10
+    assert len(health(server, b"details=1").page["warnings"]) == 50
+    server.time += 2
+    assert health(server).page["warnings"][0]["condition"] == "certificate_expired"

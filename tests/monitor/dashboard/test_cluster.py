@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from pubsub.health import HUB_DISCONNECTED
 from pubsub.testing.child import ChildServer
 from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
@@ -118,4 +119,13 @@ def test_without_jetstream_a_missing_server_is_an_address(chromium, tmp_path):
         os.kill(servers["a"].pid, signal.SIGSTOP)
         page.shows("#health h2", "This server does not answer")
         servers["a"].kill()
+        chromium.open("about:blank")
+
+
+def test_a_warning_is_shown_with_its_remedy(chromium, tmp_path):
+    config = f'http_port: -1, leafnodes {{ remotes: [{{url: "nats://127.0.0.1:{free_port()}"}}] }}'
+    with ChildServer(tmp_path, config) as server:
+        page = Page(chromium, server.http_url)
+        page.shows("#health h2", "This server is healthy, but there are warnings")
+        page.shows(".degraded .reasons", f"is not connected. {HUB_DISCONNECTED.remedy}")
         chromium.open("about:blank")

@@ -1,0 +1,188 @@
+"""Which checks fail on the members of a cluster, in routine operations and in incidents."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable
+from types import SimpleNamespace
+from typing import TYPE_CHECKING
+
+import pytest
+
+from pubsub.config.build import configure
+from pubsub.health import CHANGE_REJECTED, PART_FAILED, HealthCheck
+from pubsub.jetstream import lag_watch
+from pubsub.monitor.dashboard.servers import own_server
+from pubsub.store_interfaces import StoreProblem
+from tests.consensus.kit import needs_engine
+from tests.finished import finished
+from tests.jetstream.catalog.kit import formed
+from tests.jetstream.clustered.looking import clustered
+from tests.monitor.clustered.pages import error, get
+from tests.simulation.cluster import Cluster
+
+if TYPE_CHECKING:
+    from tests.simulation.machine import Machine
+
+pytestmark = needs_engine
+
+
+def failing(machine: Machine) -> dict[str, str]:
+    """The condition by check."""
+    pages = {each.name.lower(): get(machine, each.path) for each in HealthCheck}
+    return {name: page["condition"] for name, (code, page) in pages.items() if code != 200}
+
+
+def warnings(machine: Machine) -> set[tuple[str, str]]:
+    found = get(machine, "/healthz")[1].get("warnings", ())
+    return {(each["condition"], each["stream"]) for each in found}
+
+
+def errors_within(cluster: Cluster, seconds: float, machines: Iterable[Machine]) -> set[str]:
+    """Probe after each event."""
+    seen: set[str] = set()
+    cluster.scheduler.run(seconds, lambda: seen.update(map(error, machines)))
+    return seen - {""}
+
+
+def reload(machine: Machine) -> None:
+    options = configure(text=machine.config, flags={"dont_listen": True}).options
+    with machine.process.entered():
+        machine.server.apply_reload(machine.server.prepare_reload(options))
+
+
+def _request(verb: str, account: str = "A", **body: object) -> Callable[[Cluster], object]:
+    data = json.dumps(body).encode() if body else b""
+    return lambda cluster: cluster.client("n1", account).begin(f"$JS.API.{verb}", data)
+
+
+ROUTINE: dict[str, Callable[[Cluster], object]] = {
+    "step-down": _request("STREAM.LEADER.STEPDOWN.S"),
+    "meta step-down": _request("META.LEADER.STEPDOWN", "SYS"),
+    "creation": _request("STREAM.CREATE.T", name="T", num_replicas=3),
+    "scaling down": _request("STREAM.UPDATE.T", name="T", num_replicas=1),
+    "scaling up": _request("STREAM.UPDATE.T", name="T", num_replicas=3),
+    "deletion": _request("STREAM.DELETE.T"),
+}
+
+
+def test_routine_operations_fail_no_probe(cluster: Cluster) -> None:
+    for name, begin in ROUTINE.items():
+        answers = begin(cluster)
+        assert errors_within(cluster, 2, cluster) == set(), name
+        assert "error" not in answers[0].json, name  # type: ignore[index]
+    cluster.patch.setattr(lag_watch, "GRACE", 0)
+    ROUTINE["step-down"](cluster)
+    assert errors_within(cluster, 2, cluster), "the negative control"
+
+
+@pytest.mark.parametrize("end", ["stop", "crash", "power_cut"])
+def test_the_end_of_a_leader_fails_no_probe_of_the_others(cluster: Cluster, end: str) -> None:
+    leader = formed(cluster)
+    cluster.client().request("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": leader.name}})
+    cluster.advance(1)
+    getattr(leader, end)()
+    assert errors_within(cluster, 12, cluster.others(leader)) == set()
+
+
+def test_a_follower_fails_only_if_it_stays_behind(cluster: Cluster) -> None:
+    machine = cluster.others(cluster.leader_of())[0]
+    group = clustered(machine).homes.replicas()[0].group
+    assert group is not None
+    late = {"startup": "catching_up", "alert": "catching_up"}
+    for seconds, expected in (8, {}), (8, {}), (12, late):
+        with machine.process.entered():
+            group.pause(True)
+        cluster.client().publish("S.a")
+        cluster.advance(seconds)
+        assert failing(machine) == expected
+        with machine.process.entered():
+            group.pause(False)
+        cluster.advance(2)
+    assert failing(machine) == {}
+
+
+@pytest.mark.slow
+def test_streams_on_a_dead_server_are_warnings_on_the_others() -> None:
+    streams = """streams { ONE { placement { tags: [n3] } }
+        TWO { num_replicas: 2, placement { tags: ["!n1"] } } }"""
+    with Cluster(3, more="server_tags: [{name}]", start=False) as cluster:
+        *others, dead = cluster
+        for machine in cluster:
+            machine.config = machine.config.replace("A { ", f"A {{ {streams}, ")
+            machine.start()
+        cluster.until(lambda: all(each.is_ready and not error(each) for each in cluster))
+        assert cluster.serving("ONE") == [dead]
+        cluster.advance(2)
+        reload(others[0])
+        assert errors_within(cluster, 1, cluster) == warnings(others[0]) == set()
+
+        dead.crash()
+        reload(others[0])
+        assert errors_within(cluster, 15, others) == set()
+        assert ("stream_unavailable", "ONE") in warnings(others[0])
+        assert warnings(others[1]) == {("stream_unavailable", "TWO")}
+        assert "waits for n3" in error(others[1], "account=A&stream=TWO")
+
+        new = "streams { NEW { placement { tags: [n3] } }, "
+        others[1].config = others[1].config.replace("streams { ", new)
+        others[1].restart()
+        cluster.advance(20)
+        assert [*map(failing, others)] == [{}, {}]
+        assert {name for _, name in warnings(others[1])} == {"ONE", "TWO", "NEW"}
+        dead.start()
+        assert errors_within(cluster, 12, others) == set()
+        assert [*map(warnings, cluster)] == [set()] * 3
+
+
+def test_a_slow_disk_passes_the_startup_probe_when_it_has_caught_up(cluster: Cluster) -> None:
+    machine = cluster["n3"]
+    machine.crash()
+    cluster.advance(5)
+    cluster.client().publish("S.a")
+    machine.slow_syncs(0.2)
+    machine.start()
+    cluster.until(lambda: "startup" not in failing(machine))
+    assert get(machine, "/jsz")[1]["messages"] == 2
+    cluster.advance(10)
+    assert failing(machine) == {"alert": "disk_slow"}
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_full_disks_pass_the_startup_probe(cluster: Cluster, count: int) -> None:
+    full = cluster.machines[-count:]
+    for machine in full:
+        machine.disk.is_full = True
+    for _ in range(20):
+        cluster.client().begin("S.a", b"x" * 100_000)
+        cluster.advance(0.1)
+    for machine in full:
+        machine.restart()
+    cluster.advance(15)
+    for machine in full:
+        assert failing(machine) in ({"alert": "disk_full"}, {"alert": "write_failed"})
+    assert not any(map(failing, cluster.others(*full)))
+
+
+def test_an_unknown_account_passes_the_startup_probe(cluster: Cluster) -> None:
+    cluster.client().stream("ONE", num_replicas=1)
+    for machine in cluster:
+        machine.config = machine.config.replace("A {", "C {")
+        machine.restart()
+    cluster.advance(25)
+    assert [*map(failing, cluster)] == [{"alert": "account_unknown"}] * 3
+
+
+def test_a_part_needs_no_row_of_the_table(cluster: Cluster) -> None:
+    machine = cluster["n1"]
+    problems = [StoreProblem("no database"), CHANGE_REJECTED.problem("too small")]
+    part = SimpleNamespace(is_busy=True, problems=lambda: problems)
+    cluster.patch.setattr(machine.server, "reporting_parts", lambda: [part])
+    assert failing(machine) == {"startup": "part_busy", "alert": "part_busy"}
+    part.is_busy = False
+    assert failing(machine) == {"alert": "part_failed"}
+    assert machine.server.jetstream_problems()[0] == ("no database", "", "", False)
+    with machine.process.entered():
+        row = finished(own_server(machine.server))
+    assert row["problems"] == [f"no database. {PART_FAILED.remedy}"]
+    assert row["warnings"] == [f"too small. {CHANGE_REJECTED.remedy}"]
