@@ -358,7 +358,7 @@ class DirectGet:
         """
         literals: dict[bytes, None] = {}
         for number, pattern in enumerate(map(str.encode, patterns), 1):
-            if not pattern or has_wildcard(pattern):
+            if has_wildcard(pattern):
                 break
             literals[pattern] = None
             if number % _MANY == 0:
@@ -378,6 +378,10 @@ class DirectGet:
 
     def _lasts(self, patterns: Sequence[str], limit: int) -> Steps[list[int]]:
         """The last message up to a sequence of each matching subject, as it is in the last step."""
+        # an empty pattern matches nothing here, unlike an empty filter
+        patterns = [*filter(None, patterns)]
+        if not patterns:
+            return []
         store, selected = self._stream.store, make_filter(patterns)
         if selected is not None:
             yield from selected.prepare()
