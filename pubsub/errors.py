@@ -34,6 +34,7 @@
     └── ClientFault                     an error of a peer, with its ``-ERR`` text
         ├── UnknownProtocolOperation    closes
         ├── MalformedArguments          closes, silently
+        ├── LineBreakInSubject          closes
         ├── HeadersNotSupported         closes, silently
         ├── MaximumControlLineExceeded  closes
         ├── MaximumPayloadViolation     closes
@@ -60,7 +61,9 @@
         ├── InvalidSubject
         ├── InvalidPublishSubject
         ├── MaximumSubscriptionsExceeded
+        ├── LeafPayloadViolation
         ├── PublishPermissionViolation
+        │   └── TracePermissionViolation
         ├── ReplyPermissionViolation
         ├── SubscriptionPermissionViolation
         ├── MessageRefused              a message hook refused a message
@@ -106,6 +109,8 @@ __all__ = [
     "InvalidOption",
     "InvalidPublishSubject",
     "InvalidSubject",
+    "LeafPayloadViolation",
+    "LineBreakInSubject",
     "LinkRefused",
     "ListenError",
     "MalformedArguments",
@@ -135,6 +140,7 @@ __all__ = [
     "SubscriptionPermissionViolation",
     "TlsRequired",
     "TooManyTokens",
+    "TracePermissionViolation",
     "UnfitPlugin",
     "UnknownIssuer",
     "UnknownOption",
@@ -465,6 +471,16 @@ class MalformedArguments(ClientFault):
     closed_state = ClosedState.PROTOCOL_VIOLATION
 
 
+class LineBreakInSubject(ClientFault):
+    """The subject or the reply subject of PUB or HPUB contains CR or LF."""
+
+    wire = "Invalid Publish Subject"
+    closed_state = ClosedState.PROTOCOL_VIOLATION
+
+    def __init__(self, line: bytes = b"") -> None:
+        super().__init__(f"CR or LF in a subject: {go_quote(line[:128])}")
+
+
 class HeadersNotSupported(ClientFault):
     """HPUB from a client that did not enable headers in CONNECT."""
 
@@ -656,6 +672,12 @@ class InvalidPublishSubject(ClientFault):
     wire = "Invalid Publish Subject"
 
 
+class LeafPayloadViolation(ClientFault):
+    """A message on a leaf node connection is larger than ``max_payload``, and is dropped."""
+
+    wire = "Maximum Payload Violation"
+
+
 class MaximumSubscriptionsExceeded(ClientFault):
     """The connection has ``max_subscriptions`` subscriptions already."""
 
@@ -677,6 +699,10 @@ class PublishPermissionViolation(_SubjectFault):
     """The client may not publish to this subject."""
 
     template = "Permissions Violation for Publish to %s"
+
+
+class TracePermissionViolation(PublishPermissionViolation):
+    """The destination of a message's trace is denied or reserved. The message is dropped."""
 
 
 class ReplyPermissionViolation(_SubjectFault):

@@ -146,5 +146,6 @@ def _check_denials(entries: tuple[str, ...], most_words: int, label: str) -> Non
     """An invalid entry matches no subject. That is safe only in a list of allowed ones."""
     for entry in entries:
         words = entry.encode("utf-8", "surrogatepass").split()
-        if not 0 < len(words) <= most_words or not all(map(is_valid, words)) or ", " in entry:
+        is_list = any(each in entry for each in (", ", "\r", "\n"))
+        if not 0 < len(words) <= most_words or not all(map(is_valid, words)) or is_list:
             raise UnfitPlugin(f"{label}: {entry!r} is not one valid subject")

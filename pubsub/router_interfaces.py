@@ -385,7 +385,8 @@ class ILink(ILinkExtras):
 
         ``responses``: the link may also publish to the reply subjects of messages that it receives.
         Results are cached for each subject and predicate object, so links of one user should
-        share their predicates.
+        share their predicates. ``subscribe`` may call this method. While it is the same object,
+        the link may still answer the messages that it has received.
         """
 
     def forget_request_info() -> None:

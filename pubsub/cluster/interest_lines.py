@@ -13,12 +13,20 @@ account is omitted on a connection that is for one account only.
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 from pubsub.errors import MalformedArguments, go_quote
 from pubsub.values import clusters
 
-__all__ = ["NO_CLUSTER", "RemoteOrigins", "InterestLine", "interest_line", "parse_interest"]
+__all__ = [
+    "NO_CLUSTER",
+    "RemoteOrigins",
+    "InterestLine",
+    "interest_fields",
+    "interest_line",
+    "parse_interest",
+]
 
 #: The origin of a leaf node without a cluster.
 NO_CLUSTER = clusters.NO_CLUSTER.encode("ascii")
@@ -74,6 +82,13 @@ class RemoteOrigins:
         self._first.pop((account, subject, queue), None)
 
 
+def interest_fields(argument: bytes) -> list[bytes]:
+    """Split a line as a client's SUB is split: a subject may contain VT and FF."""
+    if 11 in argument or 12 in argument:
+        return re.findall(rb"[^ \t\r\n]+", argument)
+    return argument.split()
+
+
 def parse_interest(verb: bytes, argument: bytes, account: str, origins: bool) -> InterestLine:
     """Parse a line.
 
@@ -82,7 +97,7 @@ def parse_interest(verb: bytes, argument: bytes, account: str, origins: bool) ->
     :param origins: the peer's LS- lines contain an origin.
     :raises MalformedArguments: the line has too few or too many fields.
     """
-    fields = argument.split()
+    fields = interest_fields(argument)
     if verb == b"RS+" and not account and len(fields) == 2:
         # a fast path for the most common form
         return InterestLine(b"", fields[0].decode("utf-8", "surrogateescape"), fields[1], b"", 1)

@@ -63,7 +63,7 @@ def _sizes(options: Options, source: Places) -> None:
 
 
 def _names(options: Options, source: Places) -> None:
-    if " " in options.server_name:
+    if any(each in options.server_name for each in " \r\n"):
         raise source.error("server name cannot contain spaces", "server_name")
     alone = not options.cluster.port and not options.cluster.name
     if alone and options.leafnodes.remotes and cluster_name_fault(options.server_name):

@@ -210,7 +210,6 @@ class GatewaySession(Protocol):
         if self._missing > 0:
             return
         buffer, at = b"".join(self._input), 0
-        # a stored subject can begin with LF
         while (end := buffer.find(b"\r\n", at) + 2) > 1:
             line = buffer[at:end]
             if not line.startswith((b"MSG ", b"HMSG ")):

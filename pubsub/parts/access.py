@@ -12,6 +12,7 @@ from zope.interface import implementer
 from pubsub.errors import UnfitPlugin
 from pubsub.interfaces import IServerAccess
 from pubsub.router.internal import InternalClient
+from pubsub.router.subjects import has_line_break
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -91,6 +92,8 @@ class ServerAccess:
         self, account: str, subject: bytes, queue: bytes, reply: bytes, payload: bytes
     ) -> bool:
         """Send a message to a queue group in another cluster; return False if there is none."""
+        if has_line_break(subject + queue + reply):
+            raise ValueError("CR or LF in a subject or a queue group")
         return self.gateways(account, subject, queue, reply, payload)
 
     def client_of(self, link: ILink) -> IClient | None:

@@ -83,6 +83,7 @@ class InternalClient:
     :param account: the account.
     :param clock: for the timeouts of requests, and for flushing published messages.
     :param cid: the connection id that lists of subscriptions show.
+    :ivar denials: how often a deny list has withheld its messages from a local subscriber.
     """
 
     _log = Logger()
@@ -91,7 +92,7 @@ class InternalClient:
     def __init__(self, router: IRouter, account: str, clock: IReactorTime, cid: int = 0) -> None:
         self._router = router
         self._clock = clock
-        self._next_sid = 0
+        self._next_sid = self.denials = 0
         self._callbacks: dict[bytes, Callable[[InternalMessage], object]] = {}
         #: the sids of :meth:`subscribe_passively`
         self._passive: dict[bytes, Callable[[bytes, bytes], object]] = {}
@@ -233,6 +234,11 @@ class InternalClient:
     def fault(self, fault: ClientFault) -> None:
         """Report an operation that the router has refused: this is a bug in the server."""
         self._log.error("The server's own client was refused: {fault}", fault=str(fault))
+
+    def delivery_denied(self) -> None:
+        """Count a denial, by which a consumer tells a subscriber that may not get one message from
+        one that has left. The routers call this if the handler of an internal link has it."""
+        self.denials += 1
 
     def peer_name(self) -> str:
         """Return ``""``: the server itself has no name as a client."""

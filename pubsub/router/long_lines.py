@@ -31,7 +31,19 @@ class LongLines:
     _log = Logger()
 
     def __init__(self) -> None:
-        self._quiet_until = float("-inf")
+        self._quiet_until = self._breaks_quiet_until = float("-inf")
+
+    def report_line_break(self, text: bytes, now: float) -> None:
+        """Log that a message of another server or of a plugin was dropped.
+
+        :param text: its line, or its subjects.
+        """
+        if now >= self._breaks_quiet_until:
+            self._breaks_quiet_until = now + _PAUSE
+            self._log.warn(
+                "Dropped a message with CR or LF in its subject, reply or queue group: {text!r}",
+                text=text[:_SHOWN].decode(errors="replace"),
+            )
 
     def report(self, account: str, subject: bytes, now: float) -> None:
         """Log that a message, or some of its queue groups, were left out.

@@ -8,7 +8,9 @@ token. In a published subject no character is special. (nats-server: ``sublist.g
 from __future__ import annotations
 
 __all__ = [
+    "escape_line_breaks",
     "has_empty_token",
+    "has_line_break",
     "has_wildcard",
     "is_publishable",
     "is_subset",
@@ -39,6 +41,16 @@ def token_count(subject: bytes) -> int:
 def has_empty_token(subject: bytes) -> bool:
     """Whether a token is empty: such a subject has no subscribers."""
     return not subject or subject[0] == 46 or subject[-1] == 46 or b".." in subject
+
+
+def has_line_break(text: bytes) -> bool:
+    """Whether it contains CR or LF, at which other servers and clients would split a line."""
+    return 13 in text or 10 in text
+
+
+def escape_line_breaks(subject: bytes) -> bytes:
+    """A stored subject as a line or a header can have it: earlier releases stored CR and LF."""
+    return subject.replace(b"\r", b"%0D").replace(b"\n", b"%0A")
 
 
 def has_wildcard(pattern: bytes) -> bool:

@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.errors import MaximumPayloadViolation
 from pubsub.gojson import go_json
 from pubsub.interfaces import ILink, IMessageTrace, IMessageTracer, PeerKind
-from pubsub.router.reserved import is_for_mqtt
 from pubsub.router.subjects import is_publishable
+from pubsub.router.trace_refusals import is_reserved_destination
 from pubsub.steps import complete, gzipped
 from pubsub.system.report_forwarding import ReportForwarder
 from pubsub.system.requests import accepted_encoding
@@ -46,8 +47,6 @@ __all__ = ["MessageTrace", "MessageTracer"]
 
 #: nats-server's numbers of the kinds of connections
 _KINDS = {PeerKind.CLIENT: 0, PeerKind.ROUTE: 1, PeerKind.GATEWAY: 2, PeerKind.LEAF: 4}
-#: Subjects that only servers may use.
-_RESERVED = (b"_GR_.", b"$GR.", b"$NRG.")
 #: The maximum number of deliveries in a report: a message can have a million.
 MOST_DELIVERIES = 1000
 
@@ -93,17 +92,18 @@ class MessageTracer:
             if first and self._chance() * 100 >= options.trace.sampling:
                 return disable_trace(headers)
             destination = options.trace.destination.encode("utf-8", "surrogateescape")
-        valid = is_publishable(destination) and not (
-            destination.startswith(_RESERVED) or is_for_mqtt(destination)
-        )
-        if not valid or ORIGIN_ACCOUNT in fields:
+        if not is_publishable(destination) or ORIGIN_ACCOUNT in fields:
             # A message that should only be traced must not be delivered.
             return MessageTrace(self._bus, account, b"", True, {}, "") if only else None
         hop = "" if link.kind is PeerKind.CLIENT else fields.get(HOP, [""])[0]
         event = {"request": {"header": dict(sorted(fields.items())), "msgsize": size}}
-        trace = MessageTrace(
-            self._bus, account, destination, only, event, hop, forwarder=self._forwarder
-        )
+        if is_reserved_destination(destination):
+            # Our routers refuse the message; with that of a plugin, there is no report.
+            trace = MessageTrace(None, account, destination, only, event, hop)
+        else:
+            trace = MessageTrace(
+                self._bus, account, destination, only, event, hop, forwarder=self._forwarder
+            )
         trace.encode_as(accepted_encoding(headers))
         trace.add(
             "in",
@@ -165,7 +165,8 @@ class MessageTrace:
 
     def refused(self, fault: ClientFault) -> None:
         """The message was not published."""
-        self._events[0].setdefault("error", fault.wire)
+        is_large = isinstance(fault, MaximumPayloadViolation)
+        self._events[0].setdefault("error", "maximum payload exceeded" if is_large else fault.wire)
 
     def mapped(self, subject: bytes) -> None:
         """The account has mapped the message to another subject."""

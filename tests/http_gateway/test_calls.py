@@ -242,7 +242,7 @@ def test_events_cross_batches_and_the_loss_of_their_consumer(lab):
 
 
 def test_a_subject_with_line_breaks_is_text_in_its_event(lab):
-    client, subject = lab.nats("ann"), "\na\rb" + ".N" * 8
+    client, subject = lab.nats("ann"), "\va\u2028b" + ".N" * 8
     client.publish(subject, b"x")
     assert next(lab.caller("ann").follow("N/events"))["data"]["subject"] == subject
 

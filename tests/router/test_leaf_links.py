@@ -249,7 +249,7 @@ def test_delivery_permissions_apply(world: World) -> None:
     world.attach("a")
     world.feed("a", b"PUB a 0\r\n\r\nPUB b 0\r\n\r\n")
     assert world.output("l") == b"LMSG a | q 0\r\n\r\n"
-    assert calls == [(b"a", b""), (b"b", b"")]
+    assert calls == [(b"a", b"q"), (b"a", b""), (b"b", b"q"), (b"b", b"")]
     assert world.router.publish("$G", b"b", b"", b"", b"") == 0
 
 

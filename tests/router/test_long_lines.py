@@ -75,10 +75,11 @@ def test_groups_are_listed_as_long_as_they_fit(
 
 
 @each_kind
+@pytest.mark.parametrize(("count", "size"), [(200, 1000), (1500, 0)])
 def test_other_server_accepts_a_message_for_too_many_groups(
-    world: World, turns: Turns, connect: Connect
+    world: World, turns: Turns, connect: Connect, count: int, size: int
 ) -> None:
-    add_groups(connect(world, "server"), groups := names(200, 1000))
+    add_groups(connect(world, "server"), groups := names(count, size))
     publish(world, turns)
     other = World(world.backend)
     connect(other, "server")

@@ -349,8 +349,8 @@ def test_additional_blanks_are_ignored(backend: IRouterBackend, line: bytes) -> 
 
 
 def test_subject_may_contain_any_other_byte(backend: IRouterBackend) -> None:
-    world = play(backend, b"SUB > 1\r\nPUB \x80\x01,;/\r\xff 1\r\nx\r\n")
-    assert world.output("a") == b"MSG \x80\x01,;/\r\xff 1 1\r\nx\r\n"
+    world = play(backend, b"SUB > 1\r\nPUB \x80\x01,;/\f\xff 1\r\nx\r\n")
+    assert world.output("a") == b"MSG \x80\x01,;/\f\xff 1 1\r\nx\r\n"
 
 
 # --- before CONNECT ---------------------------------------------------------------------

@@ -26,7 +26,7 @@ VERBOSE = replace(QUIET, verbose=True)
         (b"SUB foo 1\r\n", (b"foo", b"", b"1")),
         (b"sub foo.* workers abc\r\n", (b"foo.*", b"workers", b"abc")),
         (b"SUB \t>\t \tq  1 \r\n", (b">", b"q", b"1")),
-        (b"SUB foo\r1\n", (b"foo", b"", b"1")),
+        (b"SUB foo 1\r\r\n", (b"foo", b"", b"1")),
         (b"SUB foo* 1\n", (b"foo*", b"", b"1")),
     ],
 )

@@ -226,7 +226,7 @@ def test_report_is_compressed_on_request(bus: Bus) -> None:
     assert json.loads(gzip.decompress(text))["server"] == {"name": "here"}
 
 
-@pytest.mark.parametrize("dest", ["a..b", "a.*", "a b", "a\tb", "_GR_.x", "$NRG.x"])
+@pytest.mark.parametrize("dest", ["a..b", "a.*", "a b", "a\tb", "a\rb", "a\nb"])
 def test_invalid_destinations_are_ignored_but_nothing_is_delivered_by_mistake(
     bus: Bus, dest: str
 ) -> None:

@@ -130,6 +130,8 @@ def _subject(subject: str) -> Iterator[str]:
         return
     if " " in subject:
         yield f"subject {subject!r} cannot have spaces"
+    if "\r" in subject or "\n" in subject:
+        yield f"subject {subject!r} cannot have line breaks"
     if subject[0] == "." or subject[-1] == ".":
         yield f"subject {subject!r} cannot start or end with a `.`"
     if ".." in subject:

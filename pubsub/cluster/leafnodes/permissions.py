@@ -107,7 +107,7 @@ def as_accepted(
     outbound = DirectionPermissions(
         None if mine.subscribe_allow is None else _plain(mine.subscribe_allow),
         _plain(mine.subscribe_deny),
-        tuple(entry for entry in mine.subscribe_deny if " " in entry),
+        tuple(entry for entry in mine.subscribe_deny if len(entry.split()) > 1),
     )
     return LeafPermissions(
         inbound,
@@ -142,7 +142,7 @@ def as_solicited(
 
 def _plain(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the entries without a queue group, since the others do not apply to messages."""
-    return tuple(entry for entry in entries if " " not in entry)
+    return tuple(entry for entry in entries if len(entry.split()) < 2)
 
 
 def _covered(allow: Iterable[bytes] | None, subject: bytes) -> bool:

@@ -21,6 +21,7 @@ from zope.interface import implementer
 
 from pubsub.client.context import link_options
 from pubsub.cluster.compression import CompressibleConnection
+from pubsub.cluster.interest_lines import interest_fields
 from pubsub.cluster.leafnodes.domains import extension_warning
 from pubsub.cluster.leafnodes.permissions import LOOP_PREFIX, LeafPermissions
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
@@ -31,11 +32,13 @@ from pubsub.errors import (
     AuthorizationViolation,
     ClientFault,
     ClosedState,
+    LeafPayloadViolation,
     LinkRefused,
     MalformedArguments,
     PublishPermissionViolation,
     SlowConsumer,
     StaleConnection,
+    TracePermissionViolation,
     UnknownProtocolOperation,
     go_quote,
 )
@@ -208,7 +211,9 @@ class LeafProtocol(CompressibleConnection):
 
     def fault(self, fault: ClientFault) -> None:
         """Log an error of the other end, send it there, and close if the error requires it."""
-        if not isinstance(fault, PublishPermissionViolation):
+        # The other end does not check the destination of a trace, which any client can choose.
+        is_trace = isinstance(fault, TracePermissionViolation)
+        if is_trace or not isinstance(fault, PublishPermissionViolation):
             super().fault(fault)
         elif self.closed_state is None and not (self.spoke or fault.subject.startswith(COPIES)):
             # A hub closes the link. A leaf node, which has received its permissions from the hub,
@@ -220,6 +225,8 @@ class LeafProtocol(CompressibleConnection):
         text = fault.detail or fault.wire
         if isinstance(fault, AuthorizationViolation):
             text = fault.detail or "authentication error"
+        elif isinstance(fault, LeafPayloadViolation):
+            text = f"Dropped a message: maximum payload exceeded: {text}"
         elif isinstance(fault, SlowConsumer):
             most = self.context.options.max_pending
             text = f"Slow Consumer Detected: MaxPending of {most} Exceeded"
@@ -302,7 +309,7 @@ class LeafProtocol(CompressibleConnection):
         if not self.account:
             self.fault(AuthorizationViolation())
             return
-        words = argument.split()
+        words = interest_fields(argument)
         if verb == b"LS+":
             if len(words) not in (1, 3):
                 self.fault(MalformedArguments(f"processLeafSub Parse Error: {go_quote(argument)}"))

@@ -50,7 +50,7 @@ from pubsub.jetstream.names import MAX_NAME, is_valid_name
 from pubsub.jetstream.origins.identity import add_ancestor
 from pubsub.jetstream.store.server_records import InBackup, OwnRecord, is_record
 from pubsub.jetstream.streams.config import INCOMPLETE
-from pubsub.router.subjects import is_publishable
+from pubsub.router.subjects import escape_line_breaks, is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
 from pubsub.wire.long_json import decode_long, release
 
@@ -194,7 +194,9 @@ class StreamFiller:
         if not self._next <= seq <= self._last:
             raise InvalidArchive(f"message {seq} is out of order or out of range")
         if not (_is_publishable if len(subject) <= _SHORT else is_publishable)(subject):
-            raise InvalidArchive(f"message {seq} has an invalid subject")
+            subject = escape_line_breaks(subject)
+            if not is_publishable(subject):
+                raise InvalidArchive(f"message {seq} has an invalid subject")
         self._check_space(store.size + store.size_of(subject, headers, payload))
         if seq > self._next:
             store.skip(seq - self._next)

@@ -36,6 +36,7 @@ from pubsub.jetstream.streams.commits import CONFIRMED
 from pubsub.jetstream.streams.fetching import fetch, is_unavailable
 from pubsub.jetstream.streams.headers import add_headers
 from pubsub.router.internal import BacklogPace
+from pubsub.router.subjects import escape_line_breaks
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 
@@ -418,8 +419,10 @@ class Sender:
             return False
         if self.pinned.id:
             headers = add_headers(headers, [(b"Nats-Pin-Id", self.pinned.id.encode())])
-        shown = b"%b@%b" % (reply, message.subject)
-        if not self._outlet.publish(target, payload, shown, headers):
+        shown = b"%b@%b" % (reply, escape_line_breaks(message.subject))
+        denials = getattr(self._outlet, "denials", 0)
+        is_sent = self._outlet.publish(target, payload, shown, headers)
+        if not is_sent and denials == getattr(self._outlet, "denials", 0):
             (self.push or self.pulls).undelivered()
             return self.push is None and not is_read_ahead
         if is_read_ahead and not self._stream.store.subject_of(message.seq):
@@ -427,7 +430,12 @@ class Sender:
         elif not again:
             (self.keys or self.cursor).take(message.seq)
         self._delivered(message, again, count)
-        (self.push or self.pulls).sent(size)
+        # A denied message counts as delivered, as it does if the subscriber's server is another
+        # one: later messages go on, and another subscriber may get it after ``ack_wait``.
+        if is_sent:
+            (self.push or self.pulls).sent(size)
+        elif self._stream.may_log():
+            self._events.denied(message.seq, message.subject)
         return True
 
     def _delivered(self, message: StoredMessage, again: bool, count: int) -> None:

@@ -54,6 +54,16 @@ class ConsumerEvents:
             error=str(error),
         )
 
+    def denied(self, seq: int, subject: bytes) -> None:
+        """A deny list has withheld a message from its subscriber."""
+        self._log.warn(
+            "Consumer {stream} > {consumer}: the subscriber may not receive message {seq} on"
+            " {subject!r}; give the consumer a filter that leaves out the denied subjects",
+            **self._names,
+            seq=seq,
+            subject=subject.decode(errors="replace"),
+        )
+
     def refused(self, deliveries: Sequence[tuple[int, int, int]]) -> None:
         """A client rejected messages (``-NAK``); each has the fields of a ``Delivery``."""
         if self._advisories.is_wanted(f"CONSUMER.MSG_NAKED.{self._end}"):

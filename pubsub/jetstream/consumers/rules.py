@@ -41,7 +41,7 @@ from pubsub.jetstream.streams.rules import (
     has_too_many_entries,
     size_of,
 )
-from pubsub.router.subjects import has_wildcard, is_publishable, is_subset, is_valid
+from pubsub.router.subjects import has_line_break, has_wildcard, is_publishable, is_subset, is_valid
 from pubsub.steps import Steps
 from pubsub.values.jetstream import JetStreamLimits
 
@@ -130,6 +130,11 @@ _COMMON: tuple[_Rule, ...] = (
         lambda c, s: len(c.description.encode()) > MAX_DESCRIPTION,
         errors.CONSUMER_DESCRIPTION_TOO_LONG,
         (MAX_DESCRIPTION,),
+    ),
+    _Rule(
+        lambda c, s: has_line_break(c.deliver_group.encode()),
+        errors.CONSUMER_INVALID_POLICY,
+        ("deliver group cannot contain CR or LF",),
     ),
 )
 

@@ -19,7 +19,7 @@ from pubsub.router.native.engine cimport NativeLink
 from pubsub.router.native.index cimport members
 from pubsub.router.native.matching cimport peek, state_of
 from pubsub.router.native.message cimport init_message
-from pubsub.router.native.text cimport write_number
+from pubsub.router.native.text cimport has_line_break, write_number
 from pubsub.router.native.types cimport (
     BATCHED, CALLED_BACK, COUNTED, ORDINARY, REMOTE, REMOTE_SAME_ACCOUNT, SERVER, Account, Conn,
     Core, Message, Result, Sub,
@@ -330,6 +330,9 @@ cdef class CompiledDelivery:
             if not self.stored.read_among(self.found, self.at - 1, &record):
                 return 0
         elif not self.stored.read(seq, messages, &record):
+            return 0
+        if has_line_break(record.subject, record.slen):
+            # Python code escapes it
             return 0
         if self.headers is not None:
             self.omit_payload(&record)

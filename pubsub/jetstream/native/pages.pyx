@@ -3,6 +3,7 @@
 ``place_headers``."""
 
 from pubsub.jetstream.fields import render_moment
+from pubsub.router.subjects import escape_line_breaks
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, realloc
@@ -13,7 +14,7 @@ from pubsub.jetstream.native.stored cimport StoredRecords
 from pubsub.router.native.engine cimport NativeLink
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.server_publish cimport publish_as_peer
-from pubsub.router.native.text cimport write_number
+from pubsub.router.native.text cimport has_line_break, write_number
 from pubsub.router.native.types cimport Conn, Message
 
 cdef enum:
@@ -227,6 +228,14 @@ cdef class PageReader:
         self, PackedPage answers, Record* record, int64_t left, uint64_t last, Headers headers
     ) except -1:
         """Add an answer."""
+        cdef Record shown
+        cdef bytes escaped
+        if has_line_break(record.subject, record.slen):
+            escaped = escape_line_breaks(record.subject[:record.slen])
+            shown = record[0]
+            shown.subject = escaped
+            shown.slen = <int>len(escaped)
+            record = &shown
         cdef size_t most = (
             sizeof(PackedAnswer) + len(self.stream) + record.slen + record.hlen + record.plen
             + LONGEST_MOMENT + ADDED

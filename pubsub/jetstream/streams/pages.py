@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.status import status
+from pubsub.router.subjects import escape_line_breaks
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import StoredMessage
@@ -20,7 +21,7 @@ def place_headers(stream: str, message: StoredMessage, *more: tuple[bytes, int])
     """The headers of an answer: those of the message, its place in the stream, and others."""
     fields = (
         (b"Nats-Stream", stream.encode()),
-        (b"Nats-Subject", message.subject),
+        (b"Nats-Subject", escape_line_breaks(message.subject)),
         (b"Nats-Sequence", b"%d" % message.seq),
         (b"Nats-Time-Stamp", render_moment(message.time).encode()),
         *((name, b"%d" % value) for name, value in more),

@@ -31,7 +31,7 @@ from pubsub.jetstream.streams.config import (
     Republish,
     StreamConfig,
 )
-from pubsub.router.subjects import is_subset, is_valid, overlaps
+from pubsub.router.subjects import has_line_break, is_subset, is_valid, overlaps
 from pubsub.router.transforms import SubjectTransform
 from pubsub.steps import Steps
 from pubsub.values.jetstream import JetStreamLimits
@@ -351,6 +351,8 @@ def _with_republish(config: StreamConfig, pedantic: bool) -> StreamConfig:
         if pedantic:
             raise ApiError(errors.PEDANTIC, "republish source can not be empty")
         again = replace(again, src=">")
+    if has_line_break(again.src.encode()):
+        raise _invalid("republish source cannot contain CR or LF")
     if not again.dest:
         # nats-server then disables republishing, but shows the requested configuration
         return replace(config, republish=again)

@@ -265,6 +265,15 @@ cdef int deliver_on_ack_subject(Core* core, Conn* origin, Sub* sub, Message* m) 
     return deliver_to_subscriber(core, origin, sub, &shown)
 
 
+cdef int note_denial(Conn* origin) except -1:
+    """See ``InternalClient.delivery_denied``."""
+    if origin != NULL and origin.capabilities & CALLED_BACK:
+        denied = getattr(<object>origin.handler, "delivery_denied", None)
+        if denied is not None:
+            denied()
+    return 0
+
+
 cdef int deliver_to_subscriber(Core* core, Conn* origin, Sub* sub, Message* m) except -1:
     cdef Conn* dest = sub.conn
     cdef uint64_t count
@@ -279,7 +288,7 @@ cdef int deliver_to_subscriber(Core* core, Conn* origin, Sub* sub, Message* m) e
     if dest.deliver_check != NULL and not may_receive(
         dest, m.subject, m.slen, queue_of(sub), sub.queue_len
     ):
-        return 0
+        return note_denial(origin)
     if dest.no_deliveries or sub.conn == NULL:
         return 0
     sub.delivered += 1

@@ -1,5 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The router and its links as Python sees them; other units know only their structures."""
+"""The router and its links as Python sees them; other units know only their structures.
+
+This is one file because the router and its links use each other's C attributes.
+"""
 
 import os
 
@@ -425,10 +428,14 @@ cdef class NativeLink:
     def set_permissions(self, publish, subscribe, deliver, responses=None):
         cdef Conn* conn = &self.conn
         conn.line_len = 0
+        # The link may still answer the requests that it has received.
+        cdef bint keeps = subscribe is not None and conn.subscribe_check == <PyObject*>subscribe
         assign_object(&conn.publish_check, self.router.decisions(publish, False))
         assign_object(&conn.subscribe_check, subscribe)
         assign_object(&conn.deliver_check, self.router.decisions(deliver, True))
         replies = None if responses is None else AllowedReplies(responses)
+        if keeps and replies is not None and conn.allowed_replies != NULL:
+            (<AllowedReplies>replies).waiting = (<AllowedReplies>conn.allowed_replies).waiting
         assign_object(&conn.allowed_replies, replies)
 
     def forget_request_info(self):

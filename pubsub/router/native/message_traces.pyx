@@ -10,6 +10,7 @@ call other code set it to NULL meanwhile, since that code may publish messages o
 from cpython.ref cimport PyObject
 
 from pubsub import errors
+from pubsub.router.trace_refusals import is_reserved_destination
 from pubsub.wire import traces
 
 from pubsub.router.native.delivery cimport deliver_to_subscriber, publish
@@ -55,11 +56,13 @@ cdef int publish_traced(Conn* conn, Message* m) except -1:
         return publish_with_headers(conn, m, trace)
     if not trace.destination:
         return 0
+    if is_reserved_destination(trace.destination):
+        return report_fault(conn, errors.TracePermissionViolation(trace.destination))
     if conn.publish_check != NULL:
         # an own reference: the predicate may change the link's permissions
         decisions = <Decisions>conn.publish_check
         if not decisions.allows(<char*>(<bytes>trace.destination), <int>len(trace.destination)):
-            report_fault(conn, errors.PublishPermissionViolation(trace.destination))
+            report_fault(conn, errors.TracePermissionViolation(trace.destination))
             return 0
     # Nothing else is being traced: see parser.parse_input.
     core.trace = <PyObject*>trace

@@ -23,6 +23,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memchr, memcmp, memcpy
 
 from pubsub import errors
+from pubsub.router.trace_refusals import report_oversized
 
 from pubsub.router.native.delivery cimport publish, publish_repeated
 from pubsub.router.native.faults cimport report_fault
@@ -32,6 +33,7 @@ from pubsub.router.native.line_cache cimport recall_line, remember_line
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.message_traces cimport publish_traced
 from pubsub.router.native.output cimport block_data, new_block, release_block
+from pubsub.router.native.permissions cimport Decisions
 from pubsub.router.native.server_lines cimport parse_routed
 from pubsub.router.native.server_publish cimport publish_routed
 from pubsub.router.native.text cimport blank, is_literal, parse_size, split_fields
@@ -86,18 +88,31 @@ cdef int is_too_long(Conn* conn, int verb, const char* arg, size_t n) except -1:
 
 # --- PUB and HPUB -----------------------------------------------------------------------
 
-cdef int parse_pub(Conn* conn, int verb, const char* arg, size_t n, Message* m) except -1:
+cdef int refuse_oversized(Conn* conn, Message* m, const char* rest, size_t n) except -1:
+    """Report a message above ``max_payload``; ``rest`` is the input after its line."""
+    if m.hdr > 0 and conn.core.tracer != NULL:
+        report_oversized(
+            <object>conn.core.tracer, <object>conn.link, <object>conn.handler,
+            None if conn.publish_check == NULL else (<Decisions>conn.publish_check).predicate,
+            <bytes>m.subject[:m.slen], <bytes>rest[:min(n, <size_t>m.hdr)], m.size,
+        )
+    report_fault(conn, errors.MaximumPayloadViolation("%d vs %d" % (m.size, conn.max_payload)))
+    return 0
+
+
+cdef int parse_pub(Conn* conn, Input* input, const char* arg, size_t n, Message* m) except -1:
     """Parse the arguments of PUB or HPUB: 1 valid, 2 valid with a fault, 0 closed."""
     cdef const char* starts[4]
     cdef int lengths[4]
     cdef int fields
     cdef int last
-    cdef int extra = 1 if verb == HPUB else 0
+    cdef int extra = 1 if input.verb == HPUB else 0
+    cdef bint line_break = False
     cdef uint64_t h
     if extra and not conn.headers:
         report_fault(conn, errors.HeadersNotSupported())
         return 0
-    fields = split_fields(arg, <int>n, starts, lengths, 3 + extra, False)
+    fields = split_fields(arg, <int>n, starts, lengths, 3 + extra, &line_break)
     if fields != 2 + extra and fields != 3 + extra:
         report_malformed(
             conn, "processHeaderPub Parse Error" if extra else "processPub Parse Error", arg, n
@@ -134,9 +149,11 @@ cdef int parse_pub(Conn* conn, int verb, const char* arg, size_t n, Message* m) 
     elif m.size < 0:
         report_malformed(conn, "processPub Bad or Missing Size", arg, n)
         return 0
-    if m.size > conn.max_payload and conn.max_payload != -1:
-        report_fault(conn, errors.MaximumPayloadViolation("%d vs %d" % (m.size, conn.max_payload)))
+    if unlikely(line_break):
+        report_fault(conn, errors.LineBreakInSubject(arg[:n]))
         return 0
+    if m.size > conn.max_payload and conn.max_payload != -1:
+        return refuse_oversized(conn, m, input.data + input.at, input.size - input.at)
     if conn.pedantic and not is_literal(m.subject, m.slen):
         report_fault(conn, errors.InvalidPublishSubject())
         return 0 if conn.closed else 2
@@ -382,13 +399,13 @@ cdef inline int read_message(
     cdef int outcome
     if conn.trace:
         (<object>conn.handler).traced("in", verb_name(input.verb), <bytes>arg[:n])
+    input.at = end - input.data + 1
     if conn.capabilities & SERVER:
         outcome = parse_routed(conn, input.verb, arg, n, &m)
     else:
-        outcome = parse_pub(conn, input.verb, arg, n, &m)
+        outcome = parse_pub(conn, input, arg, n, &m)
     if outcome == 0:
         return stop(input)
-    input.at = end - input.data + 1
     if input.verb != HPUB and input.verb != HMSG and outcome == 1 and input.begin < input.at:
         remember_line(conn, input.data + input.begin, input.at - input.begin, &m)
     else:
@@ -398,6 +415,11 @@ cdef inline int read_message(
         return 0
     publish_message(conn, &m)
     return 1
+
+
+cdef inline bint begins_subject(int verb, char before) noexcept nogil:
+    """Whether an LF after this byte is no line end: see ``_BEFORE_SUBJECT`` in the Python parser."""
+    return HPUB < verb <= LMSG and (before == c' ' or before == c'.' or before == c'@')
 
 
 cdef inline int read_line(Conn* conn, Input* input) except -1:
@@ -412,6 +434,10 @@ cdef inline int read_line(Conn* conn, Input* input) except -1:
     # The first byte belongs to the argument in any case, even if it is a line feed.
     if length > 1:
         end = <const char*>memchr(arg + 1, c'\n', length - 1)
+    while (
+        end != NULL and unlikely((end - 1)[0] != c'\r') and begins_subject(input.verb, (end - 1)[0])
+    ):
+        end = <const char*>memchr(end + 1, c'\n', arg + length - end - 1)
     if end == NULL:
         conn.verb = input.verb
     else:

@@ -113,6 +113,28 @@ cdef bytes leaf_cluster_of(Sub* sub):
     return origin_of(sub) if is_remote(sub) else b""
 
 
+cdef bint is_denied(Sub* sub, Message* m) except -1:
+    """Whether a member behind a leaf node may not get the message, or has ended meanwhile."""
+    cdef AccountMapping mapping
+    cdef bytes mapped = None
+    cdef const char* subject = m.subject
+    cdef int slen = m.slen
+    if sub.conn.kind != LEAF_KIND or sub.conn.deliver_check == NULL:
+        return False
+    if sub.role == SHADOW:
+        mapping = <AccountMapping>sub.extra
+        mapped = mapping.map(subject, slen)
+        if sub.conn == NULL or sub.conn.deliver_check == NULL:
+            return sub.conn == NULL
+        if mapped is not None:
+            subject = mapped
+            slen = <int>len(mapped)
+    cdef int start = prefix_length(subject, slen)
+    return not may_receive(
+        sub.conn, subject + start, slen - start, queue_of(sub), sub.queue_len
+    ) or sub.conn == NULL
+
+
 cdef bint is_fallback(Conn* origin, Sub* sub, Message* m):
     """Whether a routed message may be forwarded there, if no local member accepts it."""
     # It may return to its sender, which knows by then that there is no member here.
@@ -133,6 +155,7 @@ cdef int deliver_to_group_for_route(
     cdef size_t start
     cdef size_t i
     cdef size_t seen = 0
+    cdef bint denied = False
     for i in range(count):
         sub = subs[i]
         if sub.conn == NULL:
@@ -141,7 +164,9 @@ cdef int deliver_to_group_for_route(
             locals += 1
         elif not is_fallback(origin, sub, m):
             continue
-        elif fallback == NULL or (
+        elif is_denied(sub, m):
+            denied = True
+        elif fallback == NULL or fallback.conn == NULL or (
             fallback.conn.kind == ROUTE_KIND and sub.conn.kind == LEAF_KIND
         ):
             fallback = sub
@@ -159,7 +184,10 @@ cdef int deliver_to_group_for_route(
             seen += 1
             if seen > start and deliver_to_one(core, origin, sub, m):
                 return 1
-    if fallback != NULL and fallback.conn != NULL:
+    if fallback == NULL or fallback.conn == NULL:
+        return 0
+    # The sender still sees a member here, so the message would go back and forth.
+    if not (denied and fallback.conn.kind == ROUTE_KIND):
         add_target(targets, fallback, m)
     return 0
 
@@ -206,7 +234,8 @@ cdef int deliver_to_group(
                 fallback = sub
         elif sub.conn.kind == LEAF_KIND:
             if sub.conn != origin and fallback == NULL and not is_echo(origin, m, sub):
-                fallback = sub
+                if not is_denied(sub, m):
+                    fallback = sub
     if fallback != NULL and fallback.conn != NULL:
         add_target(targets, fallback, m)
     return 0
@@ -447,6 +476,11 @@ cdef int send_to_server(
         mapped = <bytes>target.subject
         subject = mapped
         slen = <int>len(mapped)
+        # The other end checks this subject, and a hub would close the link.
+        if dest.deliver_check != NULL and not server_may_receive(dest, subject, slen):
+            return 0
+        if dest.no_deliveries or target.sub.conn == NULL:
+            return 0
     if target.sub.role == SHADOW:
         imported = m[0]
         m = &imported

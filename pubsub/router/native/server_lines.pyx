@@ -11,17 +11,19 @@ Their arguments (nats-server: processRoutedMsgArgs and its relatives)::
 only, as those of leafs are.
 """
 
+from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp
 
 from pubsub import errors
 
 from pubsub.router.native.faults cimport report_fault
 from pubsub.router.native.message cimport init_message
+from pubsub.router.native.prefixes cimport monotonic_of
 from pubsub.router.native.text cimport parse_size, split_fields
 from pubsub.router.native.types cimport HMSG, LEAF_KIND, LMSG, RMSG, Account, Conn, Message
 
 cdef enum:
-    # More queue groups than that on one subject are not sent to one server.
+    # The fields of a line that need no memory of their own.
     FIELDS = 1024
 
 
@@ -44,7 +46,7 @@ cdef bytes listed(
     Conn* conn, int verb, const char** starts, int* lengths, int fields
 ):
     """The fields as nats-server shows them, the account of the link included."""
-    cdef list shown = [starts[i][:lengths[i]] for i in range(min(fields, FIELDS))]
+    cdef list shown = [starts[i][:lengths[i]] for i in range(fields)]
     cdef int at = 1 if verb == LMSG else 0
     if conn.kind != LEAF_KIND and conn.peer_account != NULL and (at == 0 or len(shown) > 2):
         shown.insert(at, <bytes>conn.peer_account.encoded)
@@ -71,17 +73,59 @@ cdef bint read_reply(Message* m, const char** starts, int* lengths, int fields) 
 
 
 cdef int parse_routed(Conn* conn, int verb, const char* arg, size_t n, Message* m) except -1:
-    """Parse the arguments of a message: 1 fine, 2 for an account without clients, 0 closed."""
+    """Parse the arguments of a message: 1 fine, 2 if it has no receivers, 0 closed."""
     cdef const char* starts[FIELDS]
     cdef int lengths[FIELDS]
-    cdef int fields = split_fields(arg, <int>n, starts, lengths, FIELDS, True)
+    cdef bint line_break = False
+    cdef int fields = split_fields(arg, <int>n, starts, lengths, FIELDS, &line_break)
+    if fields > FIELDS:
+        return parse_long(conn, verb, arg, n, m)
+    return read_fields(conn, verb, arg, n, m, starts, lengths, fields, line_break)
+
+
+cdef int parse_long(Conn* conn, int verb, const char* arg, size_t n, Message* m) except -1:
+    """Likewise, for a line with very many queue groups."""
+    # Each field but the last one takes two bytes at least.
+    cdef size_t most = n // 2 + 1
+    cdef const char** starts = <const char**>malloc(most * (sizeof(char*) + sizeof(int)))
+    if starts == NULL:
+        raise MemoryError("no memory for a line")
+    cdef int* lengths = <int*>(starts + most)
+    cdef bint line_break = False
+    cdef int fields = split_fields(arg, <int>n, starts, lengths, <int>most, &line_break)
+    try:
+        return read_fields(conn, verb, arg, n, m, starts, lengths, fields, line_break)
+    finally:
+        free(starts)
+
+
+cdef int drop(Conn* conn, Message* m) noexcept:
+    """Let the payload be read, but neither delivered nor traced: others share the link."""
+    m.account = conn.core.empty_account
+    m.hdr = -1
+    return 0 if conn.closed else 2
+
+
+cdef int refuse_oversized(Conn* conn, Message* m) except -1:
+    cdef str detail = "%d vs %d" % (m.size, conn.max_payload)
+    if <size_t>m.size > conn.core.max_pending:
+        report_fault(conn, errors.MaximumPayloadViolation(detail))
+        return 0
+    report_fault(conn, errors.LeafPayloadViolation(detail))
+    return drop(conn, m)
+
+
+cdef inline int read_fields(
+    Conn* conn, int verb, const char* arg, size_t n, Message* m,
+    const char** starts, int* lengths, int fields, bint line_break,
+) except -1:
     cdef bint with_origin = verb == LMSG and conn.kind != LEAF_KIND
     cdef bint with_header = verb == HMSG or with_origin
     cdef bint named = conn.peer_account == NULL and conn.kind != LEAF_KIND
     cdef int at = with_origin + named
     cdef int tail = 2 if with_header else 1
     cdef int rest = fields - at - 1 - tail
-    if rest < 0 or fields > FIELDS:
+    if rest < 0:
         return refuse(
             conn, verb, "Parse Error", listed(conn, verb, starts, lengths, fields)
         )
@@ -105,11 +149,13 @@ cdef int parse_routed(Conn* conn, int verb, const char* arg, size_t n, Message* 
         )
     if m.hdr > m.size:
         return refuse(conn, verb, "Header Size larger then TotalSize", arg[:n])
-    if conn.kind == LEAF_KIND and conn.max_payload != -1 and m.size > conn.max_payload:
-        report_fault(conn, errors.MaximumPayloadViolation("%d vs %d" % (m.size, conn.max_payload)))
-        return 0
     m.subject = starts[at]
     m.slen = lengths[at]
+    if conn.kind == LEAF_KIND and conn.max_payload != -1 and m.size > conn.max_payload:
+        return refuse_oversized(conn, m)
+    if line_break:
+        (<object>conn.core.router).long_lines.report_line_break(arg[:n], monotonic_of(conn.core))
+        return drop(conn, m)
     if with_origin:
         m.origin = starts[0]
         m.olen = lengths[0]

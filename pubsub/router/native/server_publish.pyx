@@ -16,11 +16,23 @@ from pubsub.router.native.gateway_delivery cimport (
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.headers cimport concerns_editors, edit_headers
 from pubsub.router.native.permissions cimport AllowedReplies, Decisions
-from pubsub.router.native.prefixes cimport ack_end, find_mapped_reply, has_prefix, prefix_length
-from pubsub.router.native.text cimport starts_with
+from pubsub.router.native.prefixes cimport (
+    ack_end, find_mapped_reply, has_prefix, monotonic_of, prefix_length,
+)
+from pubsub.router.native.text cimport has_line_break, starts_with
 from pubsub.router.native.types cimport (
     ENCODED_ACK, LEAF_KIND, PREFIXED_REPLY, Account, Conn, Core, Message,
 )
+
+
+cdef bint is_dropped(Core* core, Message* m) except -1:
+    """Whether a message that no parser has checked has a line break in a subject; log that."""
+    if not (has_line_break(m.subject, m.slen) or has_line_break(m.reply, m.rlen)):
+        return False
+    (<object>core.router).long_lines.report_line_break(
+        m.subject[:m.slen] + b" " + m.reply[:m.rlen], monotonic_of(core)
+    )
+    return True
 
 
 cdef int publish_as_peer(Conn* conn, Message* m) except -1:
@@ -32,7 +44,7 @@ cdef int publish_as_peer(Conn* conn, Message* m) except -1:
     cdef PyObject* trace = core.trace
     core.trace = NULL
     try:
-        return publish(conn, m, False)
+        return 0 if is_dropped(core, m) else publish(conn, m, False)
     finally:
         core.trace = trace
 
@@ -42,7 +54,7 @@ cdef int publish_as_server(Core* core, Account* account, Message* m) except -1:
     cdef PyObject* trace = core.trace
     core.trace = NULL
     try:
-        return publish_own(core, account, m)
+        return 0 if is_dropped(core, m) else publish_own(core, account, m)
     finally:
         core.trace = trace
 

@@ -19,7 +19,7 @@ from pubsub.router.native.literal_index cimport expect_node
 from pubsub.router.native.output cimport queue_bytes
 from pubsub.router.native.reserved cimport is_for_mqtt
 from pubsub.router.native.shadows cimport add_shadows
-from pubsub.router.native.text cimport classify_pattern, count_tokens
+from pubsub.router.native.text cimport classify_pattern, count_tokens, has_line_break
 from pubsub.router.native.types cimport GATEWAY_KIND, LIMITED, REMOTE, Conn, Core, Node, Sub
 from pubsub.router.native.unsubscribe_all cimport finish_unsubscribing
 
@@ -48,7 +48,7 @@ cdef int add_subscription(
     if find_sid(conn, sid, sid_len, h) != NULL:
         return 1
     kind = classify_pattern(subject, slen, &tokens)
-    if kind < 0:
+    if kind < 0 or has_line_break(subject, slen) or has_line_break(queue, qlen):
         return 0
     if conn.ending != NULL:
         finish_unsubscribing(conn)

@@ -41,25 +41,50 @@ cdef inline uint64_t bytes_below(uint64_t word, uint64_t limit) noexcept nogil:
     ) & ~word & <uint64_t>0x8080808080808080
 
 
-cdef inline int split_fields(
-    const char* p, int n, const char** starts, int* lengths, int limit, bint newlines
-) noexcept nogil:
-    """Split on space and tab (and CR, LF if ``newlines``).
+cdef inline bint has_line_break(const char* p, int n) noexcept nogil:
+    """Whether there is a CR or LF."""
+    cdef int i = 0
+    if n >= 8:
+        # The last eight bytes may overlap.
+        while not bytes_below(word_at(p + i), c'\r' + 1):
+            if i == n - 8:
+                return False
+            i = min(i + 8, n - 8)
+    while i < n:
+        if <unsigned char>p[i] <= c'\r' and (p[i] == c'\r' or p[i] == c'\n'):
+            return True
+        i += 1
+    return False
 
+
+cdef inline bint separates(char c, bint* line_break) noexcept nogil:
+    """Whether a byte ends a field; see :c:func:`split_fields`."""
+    if <unsigned char>c > c' ':
+        return False
+    if c == c' ':
+        return True
+    if c == c'\r' or c == c'\n':
+        if line_break == NULL:
+            return True
+        line_break[0] = True
+    return c == c'\t'
+
+
+cdef inline int split_fields(
+    const char* p, int n, const char** starts, int* lengths, int limit, bint* line_break
+) noexcept nogil:
+    """Split on space and tab.
+
+    :param line_break: set if a field has a CR or LF; with NULL, these separate fields, too.
     :returns: the number of fields, ``limit + 1`` if there are more than ``limit``.
     """
     cdef int count = 0
     cdef int i = 0
     cdef int start
     cdef uint64_t found
-    cdef char c
     while True:
-        while i < n:
-            c = p[i]
-            if c == c' ' or c == c'\t' or (newlines and (c == c'\r' or c == c'\n')):
-                i += 1
-            else:
-                break
+        while i < n and separates(p[i], line_break):
+            i += 1
         if i >= n:
             return count
         if count == limit:
@@ -73,10 +98,7 @@ cdef inline int split_fields(
                 i += trailing_zeros(found) >> 3
                 break
             i += 8
-        while i < n:
-            c = p[i]
-            if c == c' ' or c == c'\t' or (newlines and (c == c'\r' or c == c'\n')):
-                break
+        while i < n and not separates(p[i], line_break):
             i += 1
         starts[count] = p + start
         lengths[count] = i - start

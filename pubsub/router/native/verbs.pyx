@@ -6,7 +6,7 @@ from pubsub import errors
 from pubsub.router.native.faults cimport report_fault
 from pubsub.router.native.output cimport queue_bytes, wall_clock
 from pubsub.router.native.subscribing cimport subscribe, unsubscribe, write_ok
-from pubsub.router.native.text cimport parse_size, split_fields
+from pubsub.router.native.text cimport has_line_break, parse_size, split_fields
 from pubsub.router.native.turns cimport SUBSCRIBING, spend, spend_all
 from pubsub.router.native.types cimport (
     A_REMOVE, CONNECT, ERR, INFO, PING, PONG, RS_ADD, SUB, UNSUB, Conn,
@@ -21,9 +21,11 @@ cdef int report_malformed(Conn* conn, str what, const char* arg, size_t n) excep
 cdef int process_sub(Conn* conn, const char* arg, size_t n) except -1:
     cdef const char* starts[3]
     cdef int lengths[3]
-    cdef int fields = split_fields(arg, <int>n, starts, lengths, 3, True)
+    cdef int fields = split_fields(arg, <int>n, starts, lengths, 3, NULL)
     cdef int done = 0
-    if fields == 2:
+    if 2 <= fields <= 3 and has_line_break(arg, <int>(starts[fields - 1] - arg)):
+        report_fault(conn, errors.InvalidSubject(errors.go_quote(arg[:n])))
+    elif fields == 2:
         done = subscribe(conn, starts[0], lengths[0], b"", 0, starts[1], lengths[1])
     elif fields == 3:
         done = subscribe(
@@ -39,7 +41,7 @@ cdef int process_sub(Conn* conn, const char* arg, size_t n) except -1:
 cdef int process_unsub(Conn* conn, const char* arg, size_t n) except -1:
     cdef const char* starts[2]
     cdef int lengths[2]
-    cdef int fields = split_fields(arg, <int>n, starts, lengths, 2, True)
+    cdef int fields = split_fields(arg, <int>n, starts, lengths, 2, NULL)
     if fields != 1 and fields != 2:
         return report_malformed(conn, "processUnsub Parse Error", arg, n)
     # As nats-server: the answer comes before the removal, which a trace shows.

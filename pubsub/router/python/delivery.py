@@ -237,6 +237,12 @@ def deliver_to_subscriber(
     if link is publisher and not link.options.echo:
         return False
     if link.deliver_check is not None and not link.deliver_check(message.subject, sub.queue):
+        if (
+            publisher is not None
+            and publisher.capabilities & CALLED_BACK
+            and hasattr(publisher.handler, "delivery_denied")
+        ):
+            publisher.handler.delivery_denied()
         return False
     if link.no_deliveries or not sub.active:
         return False

@@ -260,7 +260,7 @@ def _prepare(link: PythonLink, line: bytes) -> Plan:
 
 def _is_plain(link: PythonLink, line: bytes, fields: list[bytes], size: int) -> bool:
     """Whether the parser would accept this line without any error."""
-    if size < 0 or b"" in fields or b"\t" in line or line[-2:] != b"\r\n":
+    if size < 0 or b"" in fields or b"\t" in line or line[-2:] != b"\r\n" or 13 in line[:-2]:
         return False
     if fields[0] == b"HPUB" and not (link.options.headers and 0 < parse_size(fields[-2]) <= size):
         return False

@@ -55,7 +55,8 @@ def deliver_to_group(
         if _is_excluded(member, publisher, targets):
             continue
         if member.link.kind == PeerKind.LEAF or member.origin:
-            chosen = chosen or member
+            if chosen is None and not targets.is_denied(member):
+                chosen = member
             continue
         chosen = member
         break
@@ -100,7 +101,7 @@ def _from_random_member(members: Sequence[Entry], random: RandomNumbers) -> Iter
 def _deliver_to_group_for_route(
     members: Sequence[Entry], targets: Targets, random: RandomNumbers, deliver: Deliver
 ) -> bool:
-    here = []
+    here, denied = [], False
     chosen: RemoteSubscription | None = None
     for member in members:
         if not member.active:
@@ -108,14 +109,19 @@ def _deliver_to_group_for_route(
         if not isinstance(member, RemoteSubscription):
             here.append(member)
             continue
-        if _is_fallback(member, targets):
+        if not _is_fallback(member, targets):
+            continue
+        if targets.is_denied(member):
+            denied = True
+        else:
             for _ in range(min(member.weight, MOST_WEIGHT)):
                 if chosen is None or _replaces(member, chosen, random):
                     chosen = member
     for member in _from_random_member(here, random) if here else ():
         if deliver(member):
             return True
-    if chosen is not None:
+    # After a denial the sender still sees a member here, so the message would go back and forth.
+    if chosen is not None and not (denied and chosen.link.kind == PeerKind.ROUTE):
         targets.add(chosen)
     return False
 

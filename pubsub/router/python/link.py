@@ -41,7 +41,7 @@ from pubsub.router.python.subscription import (
     Subscription,
 )
 from pubsub.router.requester_info import describe_requester
-from pubsub.router.subjects import is_valid_pattern
+from pubsub.router.subjects import has_line_break, is_valid_pattern
 from pubsub.values.links import PARSED
 
 if TYPE_CHECKING:
@@ -212,12 +212,17 @@ class PythonLink(Link):
     ) -> None:
         """Predicates for PUB subjects, SUB and deliveries (subject, queue); None allows all."""
         decisions = self.router.decisions
+        # The link may still answer the requests that it has received.
+        keeps = subscribe is not None and subscribe is self.subscribe_check
+        before = self.allowed_replies
         self.publish_check = decisions(publish) if publish is not None else None
         self.subscribe_check = subscribe
         self.deliver_check = decisions(deliver) if deliver is not None else None
         self.allowed_replies = None
         if responses is not None:
             self.allowed_replies = AllowedReplies(responses, self.router.monotonic)
+            if keeps and before is not None:
+                self.allowed_replies.waiting = before.waiting
         self._changed()
 
     def expect_answer(self, reply: bytes) -> None:
@@ -390,7 +395,7 @@ class PythonLink(Link):
         """Subscribe without a SUB line; False if the subject is bad."""
         if self.closed or sid in self.subs:
             return not self.closed
-        if not is_valid_pattern(subject):
+        if not is_valid_pattern(subject) or has_line_break(subject + queue):
             return False
         sub = Subscription(self, self.home, subject, queue, sid, self.router.next_serial())
         self.subs[sid] = sub
@@ -499,7 +504,7 @@ class PythonLink(Link):
 
     def publish(self, subject: bytes, reply: bytes, headers: bytes, payload: bytes) -> int:
         """Publish as this peer, with its ``echo`` option; return the number of deliveries."""
-        if self.closed:
+        if self.closed or self.router.drops(subject + b" " + reply):
             return 0
         if not self.parsing:
             self.stalled = False

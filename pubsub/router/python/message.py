@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from pubsub.errors import ClientFault, MalformedArguments, MaximumPayloadViolation, go_quote
+from pubsub.errors import (
+    ClientFault,
+    LineBreakInSubject,
+    MalformedArguments,
+    MaximumPayloadViolation,
+    go_quote,
+)
+from pubsub.router.subjects import has_line_break
 
 __all__ = ["Message", "parse_hpub", "parse_pub", "parse_size", "split_fields"]
 
@@ -109,6 +116,7 @@ def parse_pub(argument: bytes, max_payload: int) -> Message:
     """``<subject> [reply] <size>``.
 
     :raises MalformedArguments: not 2 or 3 fields, or not a size.
+    :raises LineBreakInSubject: a subject has CR or LF.
     :raises MaximumPayloadViolation: larger than ``max_payload`` (-1 for any size).
     """
     fields = split_fields(argument, b" \t")
@@ -118,7 +126,7 @@ def parse_pub(argument: bytes, max_payload: int) -> Message:
     size = parse_size(fields[-1])
     if size < 0:
         raise _malformed("processPub Bad or Missing Size", argument)
-    _check_payload(size, max_payload)
+    _check(argument, size, max_payload)
     return Message(fields[0], reply, size, fields[-1])
 
 
@@ -135,11 +143,13 @@ def parse_hpub(argument: bytes, max_payload: int) -> Message:
         raise _malformed("processHeaderPub Bad or Missing Total Size", argument)
     if header_size > size:
         raise _malformed("processHeaderPub Header Size larger then TotalSize", argument)
-    _check_payload(size, max_payload)
+    _check(argument, size, max_payload)
     return Message(fields[0], reply, size, fields[-1], header_size, fields[-2])
 
 
-def _check_payload(size: int, max_payload: int) -> None:
+def _check(argument: bytes, size: int, max_payload: int) -> None:
+    if has_line_break(argument):
+        raise LineBreakInSubject(argument)
     if max_payload != -1 and size > max_payload:
         raise MaximumPayloadViolation(f"{size} vs {max_payload}")
 

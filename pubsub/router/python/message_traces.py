@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, cast
 
 from twisted.logger import Logger
 
-from pubsub.errors import PublishPermissionViolation
+from pubsub.errors import TracePermissionViolation
 from pubsub.interfaces import ILink
 from pubsub.router.python.message import Message
+from pubsub.router.trace_refusals import is_reserved_destination
 from pubsub.values.links import BATCHED
 from pubsub.wire.traces import (
     CLOSED,
@@ -98,8 +99,10 @@ def publish_traced(
         return
     if not trace.destination:
         return
-    if link.publish_check is not None and not link.publish_check(trace.destination):
-        link.handler.fault(PublishPermissionViolation(trace.destination))
+    if is_reserved_destination(trace.destination) or (
+        link.publish_check is not None and not link.publish_check(trace.destination)
+    ):
+        link.handler.fault(TracePermissionViolation(trace.destination))
         return
     router.trace = trace
     try:

@@ -31,12 +31,15 @@ from pubsub.errors import (
     AuthorizationViolation,
     ClientFault,
     MaximumControlLineExceeded,
+    MaximumPayloadViolation,
     UnknownProtocolOperation,
 )
 from pubsub.interfaces import PeerKind
 from pubsub.router.python.fast_path import publish_ordinary
+from pubsub.router.python.message import parse_hpub
 from pubsub.router.python.publish import publish_parsed
 from pubsub.router.python.verbs import ARGUMENT_VERBS, LINE_VERBS
+from pubsub.router.trace_refusals import report_oversized
 from pubsub.values.links import COUNTED, SERVER
 
 if TYPE_CHECKING:
@@ -81,6 +84,10 @@ _GAP = re.compile(rb"[ \t]*")
 #: The factor for the maximum length of servers' lines, which contain queue groups and origins; as
 #: in nats-server.
 _SERVER_LINE_FACTOR = 16
+#: nats-server and earlier releases forward subjects that begin with LF. In the line of a message,
+#: which ends with a digit, they follow another field, the prefix of an import, or an ack subject.
+_BEFORE_SUBJECT = b" .@"
+_ROUTED = (b"RMSG", b"HMSG", b"LMSG")
 
 
 def parse_input(link: PythonLink) -> None:
@@ -174,6 +181,12 @@ def _spaces(link: PythonLink, data: bytes, pos: int) -> int:
 
 def _argument(link: PythonLink, data: bytes, pos: int) -> int:
     stop = data.find(b"\n", pos)
+    while (
+        stop >= 0
+        and (data[stop - 1] if stop > pos else link.kept[-1]) in _BEFORE_SUBJECT
+        and link.verb in _ROUTED
+    ):
+        stop = data.find(b"\n", stop + 1)
     if stop < 0:
         link.kept += data[pos:]
         return len(data)
@@ -189,6 +202,8 @@ def _argument(link: PythonLink, data: bytes, pos: int) -> int:
     try:
         ARGUMENT_VERBS[link.verb](link, argument)
     except ClientFault as fault:
+        if isinstance(fault, MaximumPayloadViolation) and link.verb == b"HPUB":
+            _trace_oversized(link, argument, data[stop + 1 :])
         return _fault(link, data, fault)
     if link.message is not None and not link.closed:
         link.state = PAYLOAD
@@ -196,6 +211,15 @@ def _argument(link: PythonLink, data: bytes, pos: int) -> int:
 
 
 _UNTRACED = (b"INFO", b"-ERR")
+
+
+def _trace_oversized(link: PythonLink, argument: bytes, rest: bytes) -> None:
+    message, tracer = parse_hpub(argument, -1), link.router.tracer
+    if tracer is not None and message.header_size:
+        headers = b"".join([rest, *link.backlog])[: message.header_size]
+        report_oversized(
+            tracer, link, link.handler, link.publish_check, message.subject, headers, message.size
+        )
 
 
 def _fits(link: PythonLink, length: int) -> bool:

@@ -351,6 +351,8 @@ class PythonRouter(Router):
         if self.trace is not None:
             with untraced(self):
                 return self.publish(account, subject, reply, headers, payload)
+        if self.drops(subject + b" " + reply):
+            return 0
         home, message = self.account_for(account), Message.of(subject, reply, headers, payload)
         whole = find_mapped_reply(home, subject)
         if whole is not None:

@@ -146,6 +146,15 @@ class Targets:
         # A hub without a cluster name may be the one that the message came from.
         return not theirs or _cluster_of(publisher) in (b"", theirs)
 
+    def is_denied(self, member: RemoteSubscription) -> bool:
+        """Whether a member behind a leaf node may not get the message, or has ended meanwhile."""
+        allows, subject = member.link.deliver_check, self._message.subject
+        if member.link.kind != PeerKind.LEAF or allows is None:
+            return False
+        if member.mapping is not None:
+            subject = member.mapping(subject)
+        return not (allows(without_prefix(subject), member.queue) and member.active)
+
     def is_from_cluster(self, origin: bytes) -> bool:
         """Whether the message came from the leaf nodes of the cluster ``origin``."""
         return bool(self._origin) and self._origin == origin
@@ -172,6 +181,9 @@ class Targets:
         if link.no_deliveries or not entry.active:
             return False
         subject = message.subject if entry.mapping is None else entry.mapping(message.subject)
+        # The other end checks this subject, and a hub would close the link.
+        if entry.mapping is not None and not (server_may_receive(link, subject) and entry.active):
+            return False
         reply = message.reply if entry.primary is None else imported_reply(message.reply)
         if room_in_line(link, subject, reply) < 0:
             report_long_line(link, account, message)

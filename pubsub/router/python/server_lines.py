@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.errors import MalformedArguments, MaximumPayloadViolation
+from pubsub.errors import LeafPayloadViolation, MalformedArguments, MaximumPayloadViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.python.message import Message, parse_size, split_fields
 
@@ -57,14 +57,19 @@ def parse_routed(link: Link, verb: bytes, argument: bytes) -> tuple[Message, Acc
     """A message from the server at the other end of ``link``, and its account.
 
     :raises MalformedArguments: the line is invalid; the text is that of nats-server.
-    :raises MaximumPayloadViolation: the message of a leaf node is larger than allowed.
+    :raises MaximumPayloadViolation: the message of a leaf node is too large even to be skipped.
     """
-    fields = split_fields(argument, b" \t\r\n")
+    fields = split_fields(argument, b" \t")
     if link.kind == PeerKind.LEAF:
         message = _read(_FROM_LEAF[verb], fields, argument)
         most = link.options.max_payload
         if most != -1 and message.size > most:
-            raise MaximumPayloadViolation(f"{message.size} vs {most}")
+            if message.size > link.router.settings.max_pending:
+                raise MaximumPayloadViolation(f"{message.size} vs {most}")
+            link.handler.fault(LeafPayloadViolation(f"{message.size} vs {most}"))
+            return _dropped(link, message)
+        if link.router.drops(argument):
+            return _dropped(link, message)
         return message, link.peer_account or link.home
     layout = _ROUTED[verb]
     if link.peer_account is not None:
@@ -73,12 +78,20 @@ def parse_routed(link: Link, verb: bytes, argument: bytes) -> tuple[Message, Acc
         elif len(fields) > 2:
             fields.insert(1, link.peer_account.wire_name)
     message = _read(layout, fields, argument)
+    if link.router.drops(argument):
+        return _dropped(link, message)
     name = fields[layout.before - 1].decode("utf-8", "surrogateescape")
     optimistic = link.peer.optimistic and link.kind == PeerKind.GATEWAY
     find = link.router.account_for if optimistic else link.router.known_account
     if layout.before == 2:
         message.origin = fields[0]
     return message, find(name)
+
+
+def _dropped(link: Link, message: Message) -> tuple[Message, Account]:
+    """Let the payload be read, but neither delivered nor traced: others share the link."""
+    message.header_size = 0
+    return message, link.router.empty_account
 
 
 def _read(layout: Layout, fields: list[bytes], argument: bytes) -> Message:

@@ -37,6 +37,7 @@ from pubsub.router.python.prefixes import GatewayPrefix, MappedReplies
 from pubsub.router.python.random_choice import RandomNumbers
 from pubsub.router.python.subscription import RemoteKey, RemoteSubscription, Subscription
 from pubsub.router.python.turns import Turns
+from pubsub.router.subjects import has_line_break
 
 if TYPE_CHECKING:
     from pubsub.router.header_editors import HeaderEditors
@@ -372,3 +373,9 @@ class Router(ABC):
     @abstractmethod
     def notify_change(self, account: str, entry: Entry, change: int) -> None:
         """Notify the subscription listeners of ``change`` more (or less) subscriptions."""
+
+    def drops(self, text: bytes) -> bool:
+        """Whether the line or the subjects of a message have a line break; log that."""
+        if found := has_line_break(text):
+            self.long_lines.report_line_break(text, self.monotonic())
+        return found

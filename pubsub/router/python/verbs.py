@@ -18,7 +18,7 @@ from pubsub.errors import (
 from pubsub.router.python.message import Message, parse_hpub, parse_pub, parse_size, split_fields
 from pubsub.router.python.server_lines import parse_routed
 from pubsub.router.reserved import is_for_mqtt
-from pubsub.router.subjects import is_valid_literal, token_count
+from pubsub.router.subjects import has_line_break, is_valid_literal, token_count
 from pubsub.values.links import LIMITED
 
 if TYPE_CHECKING:
@@ -68,6 +68,9 @@ def process_sub(link: Link, argument: bytes) -> None:
     fields = split_fields(argument, b" \t\r\n")
     if len(fields) not in (2, 3):
         raise MalformedArguments(f"processSub Parse Error: {go_quote(argument)}")
+    if has_line_break(argument.rstrip(b" \t\r\n")):
+        link.handler.fault(InvalidSubject(go_quote(argument)))
+        return
     link.last_activity = link.last_input = link.router.clock()
     queue = fields[1] if len(fields) == 3 else b""
     _subscribe(link, fields[0], queue, fields[-1])

@@ -10,10 +10,12 @@ import pytest
 from twisted.internet.interfaces import IHandshakeListener, IPushProducer
 from zope.interface.verify import verifyObject
 
+from pubsub.cluster.interest_lines import parse_interest
 from pubsub.config.options import TlsOptions
 from pubsub.connection.handshake_settings import PeerCertificate, TlsDetails
 from pubsub.errors import ClosedState
 from pubsub.interfaces import IAccountMember, ILinkHandler, InternalMessage
+from pubsub.system.message_traces import MessageTracer
 from pubsub.wire.headers import get_header
 from tests.cluster.leafnodes.world import Wire, World, a_hub, connect
 
@@ -338,3 +340,27 @@ def test_interest_that_is_too_long_for_a_route_is_ignored(world: World, excess: 
     spoke.leaf.send_interest(b"LS+ long %b 1\r\n" % queue)
     spoke.client().subscribe("short")
     assert sorted(hub.remote_interest()) == [(b"long", queue), (b"short", b"")][excess:]
+
+
+@pytest.mark.parametrize(
+    ("payload", "headers"),
+    [(b"x" * (2**20 + 1), b""), (b"", b"NATS/1.0\r\nNats-Trace-Dest: $NRG.x\r\n\r\n")],
+    ids=["too large", "refused trace"],
+)
+def test_refused_message_leaves_the_link_open(world: World, payload: bytes, headers: bytes) -> None:
+    pair = world.pair()
+    for sender, receiver in pair, pair[::-1]:
+        receiver.router.set_message_tracer(MessageTracer(None))
+        reader, writer = receiver.client(), sender.client()
+        reader.subscribe("a")
+        writer.publish("a", payload, headers=headers)
+        writer.publish("a", b"next")
+        assert reader.received == [(b"a", b"next")]
+
+
+def test_other_white_space_is_part_of_a_subscription(world: World) -> None:
+    hub, spoke = world.pair()
+    (there := spoke.client()).subscribe("a\fb", "q\vr")
+    hub.client().publish("a\fb", b"x")
+    assert there.received == [(b"a\fb", b"x")]
+    assert parse_interest(b"RS+", b"A a\fb q\vr 2", "", False)[2:] == (b"a\fb", b"q\vr", 2)

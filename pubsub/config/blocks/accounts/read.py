@@ -71,6 +71,9 @@ def _named(token: Token, others: list[AccountOptions]) -> AccountOptions:
 def _check_name(name: str, token: Token) -> None:
     if name == GLOBAL_ACCOUNT:
         raise invalid(f'"{name}" is a Reserved Account', token)
+    if "\r" in name or "\n" in name:
+        # it is a part of subjects, and of the lines between servers
+        raise invalid(f"account name {name!r} cannot contain line breaks", token)
 
 
 def _account(

@@ -171,7 +171,7 @@ def _subject(token: Token, *, queues: bool) -> str:
     if is_subject(text):
         return text
     words = text.split()
-    if not queues or len(words) != 2:
+    if not queues or len(words) != 2 or "\r" in text or "\n" in text:
         raise invalid(f'subject "{text}" is not a valid subject', token)
     if not is_subject(words[0]):
         raise invalid(f'subject "{words[0]}" is not a valid subject', token)
