@@ -23,7 +23,7 @@ from typing import NamedTuple
 from pubsub.interfaces import Permissions, ResponsePermission
 from pubsub.router.subjects import has_empty_token, has_wildcard, is_valid
 
-__all__ = ["Predicates", "client_predicates", "predicates"]
+__all__ = ["Predicates", "client_predicates", "predicates", "subjects_of"]
 
 #: Maximum number of cached predicates: enough for the users of a server, or for the roles from
 #: templates in JWTs. Predicates beyond this number still work, but are not shared.
@@ -70,6 +70,12 @@ def client_predicates(permissions: Permissions | None) -> Predicates:
         )
 
     return plain._replace(deliver=deliver)
+
+
+@lru_cache(maxsize=_KEPT)
+def subjects_of(entries: tuple[str, ...]) -> tuple[bytes, ...]:
+    """Return the subjects of a list's valid entries, without their queue groups."""
+    return tuple(subject for subject, _ in _pairs(entries))
 
 
 _NOTHING_FORBIDDEN = Predicates(None, None, None)

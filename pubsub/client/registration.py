@@ -10,11 +10,13 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from twisted.internet.protocol import connectionDone
 from twisted.logger import LogLevel
 from zope.interface import implementer
 
 from pubsub.auth.permissions import Predicates, client_predicates
 from pubsub.client.context import ClientContext, link_options
+from pubsub.client.deny_filter import DenyFilter
 from pubsub.client.describe import (
     ConnectionFacts,
     client_info,
@@ -45,6 +47,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from twisted.internet.defer import Deferred
+    from twisted.python.failure import Failure
 
     from pubsub.interfaces import ILink, SubscriptionInfo
     from pubsub.steps import Steps
@@ -72,6 +75,7 @@ class RegisteredClient(Connection):
     """
 
     __slots__ = (
+        "_deny_filter",
         "announced",
         "authenticating",
         "connect",
@@ -85,6 +89,8 @@ class RegisteredClient(Connection):
 
     context: ClientContext
     table: Registry
+    #: whether the deny list applies to all messages, whatever the client subscribes to
+    always_denies = False
 
     def __init__(
         self, context: ClientContext, connection_type: ConnectionType = ConnectionType.STANDARD
@@ -93,6 +99,7 @@ class RegisteredClient(Connection):
         self.connection_type = connection_type
         self.connect: ConnectOptions = DEFAULT_CONNECT
         self.identity: Identity = _UNIDENTIFIED
+        self._deny_filter: DenyFilter | None = None
         self.last_connect = 0.0
         self.tls_first = False
         #: CONNECT was accepted: names in log lines can be trusted
@@ -138,7 +145,7 @@ class RegisteredClient(Connection):
         self.identity = identity
         self.listed = self.context.users.find(identity.user) is not None
         self.expire_at(identity.expires)
-        link.set_permissions(*self._predicates())
+        self._set_permissions(link)
         link.forget_request_info()
 
     def reset_identity(self) -> None:
@@ -147,11 +154,17 @@ class RegisteredClient(Connection):
         assert link is not None
         link.clear_subscriptions()
         link.set_permissions(None, None, None)
+        self._deny_filter = None
         self.context.accounts.unregister(self)
         self.identity = _UNIDENTIFIED
         if link.account != GLOBAL_ACCOUNT:
             link.account = GLOBAL_ACCOUNT
         link.forget_request_info()
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """Release the link, which refers to this client."""
+        super().connectionLost(reason)
+        self._deny_filter = None
 
     def refused(self, fault: AuthorizationViolation) -> None:
         """Notify the observer."""
@@ -167,7 +180,7 @@ class RegisteredClient(Connection):
         if link is None or self.closed_state is not None or self.context.reloading:
             return
         if self.identity.permissions is None:
-            link.set_permissions(*self._predicates())
+            self._set_permissions(link)
             self._check_subscriptions()
         self.apply_options()
 
@@ -210,6 +223,14 @@ class RegisteredClient(Connection):
     def _predicates(self) -> Predicates:
         return client_predicates(self.permissions())
 
+    def _set_permissions(self, link: ILink) -> None:
+        permissions, predicates = self.permissions(), self._predicates()
+        if permissions is None or predicates.deliver is None or self.always_denies:
+            self._deny_filter = None
+            link.set_permissions(*predicates)
+        else:
+            self._deny_filter = DenyFilter(link, predicates, permissions.subscribe_deny)
+
     def _check_subscriptions(self) -> None:
         """Remove the subscriptions that are no longer allowed, and send an error to the client for
         each (nats-server: ``processSubsOnConfigReload``).
@@ -225,7 +246,8 @@ class RegisteredClient(Connection):
             self.context.slices.run(steps)
 
     def _check(self, link: ILink) -> Steps[None]:
-        may_subscribe = self._predicates().subscribe
+        first = self._deny_filter
+        may_subscribe = first or self._predicates().subscribe
         work = 0
         for subscription in link.each_subscription():
             if may_subscribe is None:
@@ -237,7 +259,9 @@ class RegisteredClient(Connection):
             if work >= _CHECKED:
                 work = 0
                 yield
-                may_subscribe = self._predicates().subscribe
+                may_subscribe = self._deny_filter or self._predicates().subscribe
+        if first is not None and first is self._deny_filter:
+            first.all_checked()
 
     def _remove_forbidden(self, link: ILink, subscription: SubscriptionInfo) -> None:
         link.unsubscribe(subscription.sid)

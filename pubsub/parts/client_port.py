@@ -242,6 +242,8 @@ class _Guest(ClientProtocol):
     """The client that stands for a peer. Its type is STANDARD, since JWTs know no other for it."""
 
     __slots__ = ("is_verified",)
+    # the peer chooses no subscriptions, and server-sent events come from a consumer
+    always_denies = True
 
     def __init__(self, context: ListenerContext) -> None:
         super().__init__(cast("ClientContext", context))

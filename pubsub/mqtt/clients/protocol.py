@@ -122,6 +122,9 @@ class MqttProtocol(ClientProtocol):
 
     mqtt: IMqttLink
 
+    # a session has subscriptions and messages from before its connection
+    always_denies = True
+
     def __init__(
         self, context: MqttContext, connection_type: ConnectionType = ConnectionType.MQTT
     ) -> None:
