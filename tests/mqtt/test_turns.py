@@ -157,7 +157,7 @@ def test_no_turn_is_long_with(server: Server, work: Callable[[Server], None]) ->
 
 
 def _will_in_line(channel: StoreChannel, client_id: bytes, will: Any, cid: int) -> None:
-    channel.send(store_channel._Will(will, cid, inf))
+    channel.send(store_channel._Will(will, cid, inf, client_id))
 
 
 def _in_one_part(session: Any, items: Any, act: Any, then: Any) -> None:

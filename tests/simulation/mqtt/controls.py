@@ -15,6 +15,7 @@ from pubsub.mqtt.store.sessions import SessionStore
 from pubsub.mqtt.store.state import Sequences
 from pubsub.mqtt.store.wills import Wills
 from tests.simulation.controls import only
+from tests.simulation.mqtt.model import AREAS
 
 if TYPE_CHECKING:
     from pubsub.mqtt.store.state import Attachment, StoredSession
@@ -71,7 +72,14 @@ def suback_without_a_record(simulation: MqttSimulation) -> None:
 
 
 def unsuback_without_a_record(simulation: MqttSimulation) -> None:
-    simulation.actions += [simulation.change] * 20
+    # The power cuts leave the cluster no time to answer, so the UNSUBACK has to precede them.
+    def unsubscribe(_: MqttSimulation) -> None:
+        simulation.devices[-1].change(AREAS[0], False)
+        simulation.settle()
+
+    # a later SUBSCRIBE would write the missing record
+    simulation.actions = [each for each in simulation.actions if each != simulation.change]
+    simulation.watch.hooks.after(type(simulation), "_create", unsubscribe)
     _write_nothing_for(simulation, "unsubscribe")
 
 
