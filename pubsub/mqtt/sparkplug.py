@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["BIRTHS", "CERTIFICATES", "with_time_of_death"]
+__all__ = ["BIRTHS", "CERTIFICATES", "SPARKPLUG", "with_time_of_death"]
 
 #: These messages are retained below :data:`CERTIFICATES`.
 BIRTHS = (b"spBv1//0.*.NBIRTH.*", b"spBv1//0.*.DBIRTH.*.*")
-CERTIFICATES = b"$sparkplug.certificates."
+SPARKPLUG = b"$sparkplug."
+CERTIFICATES = SPARKPLUG + b"certificates."
 
 _DEATH = re.compile(rb"spBv1//0\.[^.]+\.[ND]DEATH\.")
 #: Field 1 of the protocol buffer, which encoders write first.

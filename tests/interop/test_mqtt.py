@@ -151,6 +151,29 @@ def test_nats_clients_and_pages_see_the_same_as_on_nats_server(
         assert _observe(start(f"{config}, router: python", options, command=command)) != theirs
 
 
+@pytest.mark.parametrize("is_ours", [True, False])
+def test_refusals_and_certificates_are_those_of_nats_server(
+    start: Start, request: pytest.FixtureRequest, is_ours: bool
+) -> None:
+    more = {} if is_ours else {"command": [request.getfixturevalue("followed_server")]}
+    site = start("server_name: s", "reject_qos2_publish: true", **more)
+    assert site.device(will=LastWill("w", qos=2), code=0x10).end() is None
+    hosts = [site.device(), site.session("host")]
+    for host in hosts:
+        assert host.subscribe("a/#/b", "$sparkplug/certificates/#", "r") == [0x80, 1, 1]
+        assert host.unsubscribe("a/#/b") == []
+    for qos in (0, 1):
+        site.device().publish("spBv1.0/g/NBIRTH/n", b"born", qos)
+        assert [host.receive().retain for host in hosts] == [True, True]
+    site.device().publish("r", retain=True)
+    assert [host.receive().retain for host in hosts] == [False, False]
+    hosts[0].send(0x82, b"\0\1\0\0\0")
+    assert hosts[0].end() is None
+    if is_ours:
+        (device := site.device(version=5)).send(0x82, b"\0\1\0\0\2a#\0")
+        assert device.end() == 0x81
+
+
 def test_the_log_says_that_a_domain_of_nats_server_keeps_no_sessions(
     start: Start, followed_server: str, free_port: Callable[[], int]
 ) -> None:

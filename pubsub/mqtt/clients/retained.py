@@ -201,6 +201,9 @@ class RetainedReader:
         stored, subscription = [], (0, 0)
         if position < len(filters) and self._is_current(filters[position]):
             subscription = filters[position][1]
+            if subscription[0] & 3 == 2 and session.client.context.options.mqtt.reject_qos2_publish:
+                # they may be from before that option, or from another server
+                subscription = 1, subscription[1]
             stored = self._write(unpack_texts(*page), *subscription)
         for _ in range(min(done, len(filters))):
             filters.popleft()

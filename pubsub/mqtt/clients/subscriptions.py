@@ -14,6 +14,7 @@ from twisted.logger import Logger, LogLevel
 
 from pubsub.errors import ClosedState, go_quote
 from pubsub.mqtt.clients.retained import RetainedReader
+from pubsub.mqtt.sparkplug import SPARKPLUG
 from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -115,6 +116,24 @@ def _reaches_other_servers(options: Options, wanted: Filter) -> bool:
     return fits or not (options.has_links or options.workers != 1)
 
 
+def _parse(session: ClientSession, text: bytes) -> Filter | None:
+    """``None`` for an invalid filter in MQTT 3, which fails alone, as with nats-server. Such a
+    client would not learn why it is disconnected, and would reconnect for ever."""
+    try:
+        return parse_filter(text)
+    except MqttFault:
+        if session.client.version == 5 or not text:
+            raise
+    session.client.log(LogLevel.error, f"Invalid topic filter {go_quote(text[:256])}")
+    return None
+
+
+def _implied_options(session: ClientSession, wanted: Filter) -> int:
+    """Sparkplug wants RETAIN on each certificate, which a client of MQTT 3 cannot ask for."""
+    is_implied = session.client.version < 5 and wanted.subject.startswith(SPARKPLUG)
+    return packets.RETAIN_AS_PUBLISHED if is_implied else 0
+
+
 def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) -> int:
     """Subscribe the link, and return the reason code."""
     is_stored, is_new = _is_stored(session, wanted), wanted not in session.filters
@@ -152,7 +171,11 @@ def subscribe(session: ClientSession, request: packets.Subscribe) -> None:
     def add(part: Sequence[tuple[bytes, int]]) -> None:
         stored = []
         for text, requested in part:
-            wanted, handling = parse_filter(text), requested >> 4
+            wanted, handling = _parse(session, text), requested >> 4
+            if wanted is None:
+                reasons.append(Reason.TOPIC_FILTER_INVALID)
+                continue
+            requested |= _implied_options(session, wanted)
             if session.is_bridge and not wanted.queue:
                 requested |= packets.NO_LOCAL | packets.RETAIN_AS_PUBLISHED
             options, is_new = (
@@ -186,7 +209,8 @@ def unsubscribe(session: ClientSession, request: packets.Unsubscribe) -> None:
 
     def remove(part: Sequence[bytes]) -> None:
         stored = []
-        for wanted in map(parse_filter, part):
+        # UNSUBACK of MQTT 3 has no reasons
+        for wanted in filter(None, map(partial(_parse, session), part)):
             if wanted in session.withheld:
                 session.withheld -= {wanted}
                 session.filter_bytes -= len(wanted.subject) + len(wanted.queue)
@@ -236,7 +260,8 @@ def resume(session: ClientSession, filters: Sequence[Any], readings: Sequence[An
     def add(part: Sequence[Any]) -> None:
         refused = []
         for subject, queue, options, identifier in part:
-            reason = _add(session, wanted := Filter(subject, queue), options, identifier)
+            wanted = Filter(subject, queue)
+            reason = _add(session, wanted, options | _implied_options(session, wanted), identifier)
             if reason == Reason.NOT_AUTHORIZED:
                 withheld.append(wanted)
                 session.filter_bytes += len(subject) + len(queue)

@@ -64,6 +64,8 @@ _RETURN_CODES: dict[int, int] = {
     Reason.BAD_USER_NAME_OR_PASSWORD: 4,
     Reason.NOT_AUTHORIZED: 5,
     Reason.BANNED: 5,
+    # MQTT 3 has no code for a refused will; this one is nats-server's
+    Reason.QOS_NOT_SUPPORTED: 0x10,
 }
 
 
