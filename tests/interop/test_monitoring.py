@@ -149,7 +149,6 @@ _ALLOWED = (
     Allowed("*.KICK *", "*", "a request that cannot be read is answered with the reason"),
     Allowed("*.LDM *", "*", "likewise"),
     Allowed("*healthz*", "*.warnings", "a hub that is not connected is a warning"),
-    Allowed("*HEALTHZ*", "*.warnings", "likewise"),
     Allowed("*leaf-remotes-connected*", "*.condition", "each failure has a row of the manual"),
     Allowed("*leaf-remotes-connected*", "*.remedy", "likewise"),
     Allowed("*leaf-remotes-connected*", "*.error*", "no part of a URL that may be secret is shown"),
