@@ -22,7 +22,7 @@ import secrets
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
@@ -62,11 +62,9 @@ from pubsub.interfaces import (
     PeerKind,
     Permissions,
 )
+from pubsub.router.internal import InternalClient
 from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.wire.headers import build_headers
-
-if TYPE_CHECKING:
-    from pubsub.router.internal import InternalClient
 
 __all__ = ["AUTH_SUBJECT", "CalloutAuthenticator", "CalloutPlugin"]
 
@@ -87,6 +85,14 @@ _LOG_INTERVAL = 1.0
 
 _Answer = Identity | None
 _Rest = Callable[[ConnectionAttempt], "_Answer | Deferred[_Answer]"]
+
+
+class _CalloutClient(InternalClient):
+    """Sends requests whose reply subjects begin with :data:`_INBOX`."""
+
+    def __init__(self, server: IServerAccess, account: str) -> None:
+        super().__init__(server.router, account, server.clock)
+        self._inbox = f"{_INBOX}.{secrets.token_hex(8)}".encode("ascii")
 
 
 @implementer(IServerAuthenticator)
@@ -286,8 +292,7 @@ class CalloutAuthenticator:
 
     def _client(self, account: str) -> IInternalClient:
         if account not in self._clients:
-            client = self._clients[account] = self._server.internal_client(account)
-            cast("InternalClient", client).inbox_prefix = _INBOX.encode("ascii")
+            self._clients[account] = _CalloutClient(self._server, account)
         return self._clients[account]
 
     def _decide(
