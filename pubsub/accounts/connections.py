@@ -19,6 +19,7 @@ from pubsub.errors import (
     ClosedState,
     FailedAccountRegistration,
     MaximumAccountConnectionsExceeded,
+    UserAuthenticationExpired,
 )
 from pubsub.interfaces import IAccountMember
 from pubsub.plugin_values import checked_refusal
@@ -74,9 +75,9 @@ class AccountMembers:
         servers; negative while more are allowed, -1 without a limit.
         """
         limit = self.limit(account)
-        if limit < 0:
+        if limit == -1:
             return -1
-        return self.count(account.name) + self.others(account.name) - limit
+        return self.count(account.name) + self.others(account.name) - max(limit, 0)
 
     def register(
         self, client: IAccountMember, identity: Identity, account: AccountOptions | None
@@ -90,6 +91,9 @@ class AccountMembers:
             fault: ClientFault | None = FailedAccountRegistration(
                 f'Problem registering with account "{identity.account}": account missing'
             )
+        elif identity.expires and identity.expires <= self._wall():
+            # its timer would fire only after the operations that have arrived with CONNECT
+            fault = UserAuthenticationExpired()
         else:
             # If the client is already in the account, the count includes it.
             fault = self._refusal(account, int(before == account.name))
@@ -107,7 +111,7 @@ class AccountMembers:
         if the client is already in the account."""
         if account.expires and self._is_over(account):
             return AccountAuthenticationExpired()
-        if self.limit(account) >= 0 and self.excess(account) >= counted:
+        if self.limit(account) != -1 and self.excess(account) >= counted:
             return MaximumAccountConnectionsExceeded()
         return None
 
@@ -128,7 +132,7 @@ class AccountMembers:
             return
         limit = self.limit(account)
         for place, client in enumerate(self.of(account.name)):
-            if 0 <= limit <= place:
+            if limit != -1 and limit <= place:
                 client.fault(MaximumAccountConnectionsExceeded())
                 continue
             client.account_changed(account)

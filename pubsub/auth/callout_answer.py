@@ -207,15 +207,16 @@ def identity(
         raise AuthenticationFailed("outside of valid connect times")
     ends = [end for end in (float(user.expires), now + left if left else 0.0) if end]
     claims = account.claims
-    still_valid = None
+    still_valid, is_scoped = None, False
     if callout.claims is not None and isinstance(claims, AccountClaims):
         still_valid = identity_of(user, "", claims, limits).still_valid
+        is_scoped = claims.scope(user.issuer) is not None
     return Identity(
         user=user.name or name or user.subject,
         account=account.name,
         permissions=permissions_of(limits.permissions),
         expires=min(ends, default=0.0),
-        limits=_maxima(limits),
+        limits=_maxima(limits, is_scoped),
         # not the user's token, which the client never received
         issuer_key=user.issuer if user.issuer_account else account.name,
         name_tag=user.name,
@@ -237,8 +238,9 @@ def _limits(user: UserClaims, account: AccountOptions, callout: Callout, now: fl
     return replace(limits, bearer=False)
 
 
-def _maxima(limits: UserLimits) -> dict[str, int]:
+def _maxima(limits: UserLimits, is_scoped: bool) -> dict[str, int]:
     """Return the limits that are set. Services that create tokens by hand omit the others or set
-    them to zero."""
+    them to zero; in the template of a signing key, zero is a limit."""
+    unset = (-1,) if is_scoped else (-1, 0)
     values = {"max_payload": limits.payload, "max_subscriptions": limits.subscriptions}
-    return {name: value for name, value in values.items() if value > 0}
+    return {name: value for name, value in values.items() if value not in unset}

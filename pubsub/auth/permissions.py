@@ -17,11 +17,13 @@ The rules are nats-server's (``canSubscribeInternal``, ``pubAllowedFullCheck``,
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
 from pubsub.interfaces import Permissions, ResponsePermission
 from pubsub.router.subjects import has_empty_token, has_wildcard, is_valid
+from pubsub.values.accounts import LARGEST_LIMIT
 
 __all__ = ["Predicates", "client_predicates", "predicates", "subjects_of"]
 
@@ -88,11 +90,13 @@ def _predicates(permissions: Permissions) -> Predicates:
         allow = ()
     allowed = None if allow is None else _Entries(_subjects(allow))
     denied = _Entries(_pairs(permissions.subscribe_deny))
+    if (responses := permissions.responses) and abs(responses.max_messages) > LARGEST_LIMIT:
+        responses = replace(responses, max_messages=-1)
     return Predicates(
         _publish(allowed, _Entries(_publish_denials(permissions.publish_deny))),
         _subscribe(permissions.subscribe_allow, denied),
         _deliver(denied),
-        permissions.responses,
+        responses,
     )
 
 

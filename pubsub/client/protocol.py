@@ -29,6 +29,7 @@ from zope.interface import implementer
 
 from pubsub.client.authentication import authenticate, call_authenticators
 from pubsub.client.context import ClientContext, link_options
+from pubsub.client.limits import least
 from pubsub.client.registration import RegisteredClient
 from pubsub.connection import keepalive
 from pubsub.connection.handshake import Preamble, PreambleSettings
@@ -207,7 +208,7 @@ class ClientProtocol(RegisteredClient):
         """Set the options that apply before CONNECT."""
         options = self.context.options
         link.options = link_options(
-            True, True, True, False, False, options.max_payload, options.max_subscriptions
+            True, True, True, False, False, options.max_payload, least(options.max_subscriptions)
         )
 
     def _be_ready(self, required: bool) -> None:

@@ -25,6 +25,7 @@ from pubsub.client.describe import (
     software,
     user_label,
 )
+from pubsub.client.limits import connection_limits
 from pubsub.client.registry import KEPT_SUBSCRIPTIONS, Registry
 from pubsub.connection.base import Connection
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
@@ -39,7 +40,6 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
 from pubsub.steps import Steps
-from pubsub.values.accounts import AccountLimits
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
 
@@ -57,7 +57,6 @@ __all__ = ["RegisteredClient"]
 
 Description = TypeVar("Description")
 
-_NO_LIMITS = AccountLimits()
 #: subscriptions that are checked in one step, which takes less than a millisecond
 _CHECKED = 64
 #: A removal, with its error for the client, takes as long as so many checks.
@@ -192,19 +191,15 @@ class RegisteredClient(Connection):
         """
         connect, link = self.connect, self.link
         assert link is not None
-        limits = self.identity.limits
         options, account = self.context.options, self.context.accounts.find(link.account)
-        of_account = account.limits if account is not None else _NO_LIMITS
-        most = least(limits.get("max_subscriptions", -1), of_account.max_subscriptions)
-        if options.max_subscriptions > 0:
-            most = least(most, options.max_subscriptions)
+        payload, most = connection_limits(self.identity, account, options)
         link.options = link_options(
             connect.verbose,
             connect.pedantic,
             connect.echo,
             connect.headers and not options.no_header_support,
             connect.no_responders,
-            least(limits.get("max_payload", -1), of_account.max_payload, options.max_payload),
+            payload,
             most,
         )
         # 0 means no limit for a link; nats-server closes a client whose limit is 0.
@@ -375,13 +370,3 @@ class RegisteredClient(Connection):
             cluster=server.cluster,
             alternates=self.context.alternates(),
         )
-
-
-def least(*limits: int) -> int:
-    """Return the lowest limit. A negative value means no limit; -1 is returned if all are
-    negative."""
-    found = -1
-    for limit in limits:
-        if limit >= 0 and (found < 0 or limit < found):
-            found = limit
-    return found

@@ -15,6 +15,7 @@ from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions, as_tuple
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
+    "LARGEST_LIMIT",
     "AccountLimits",
     "AccountOptions",
     "Export",
@@ -29,6 +30,9 @@ __all__ = [
     "UserOptions",
     "WeightedDestination",
 ]
+
+#: Routers keep limits in 32 bits, but JWTs and plugins can have larger numbers.
+LARGEST_LIMIT = 2**31 - 1
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from zope.interface.verify import verifyObject
 
-from pubsub.client.registration import least
+from pubsub.client.limits import least
 from pubsub.config.options import Options
 from pubsub.errors import ClosedState, UserAuthenticationRevoked
 from pubsub.interfaces import IClientObserver, Identity, Permissions, ResponsePermission
@@ -255,10 +255,10 @@ class TestExpiry:
     @pytest.mark.parametrize("seconds", [0.0, -5.0])
     def test_expired_identity_closes_the_client_at_once(self, server, seconds):
         server.start(Options(), Knowing(Identity("u", expires=NOW + seconds)))
-        peer = server.connect(b'{"verbose":false}')
+        peer = server.accept()
         peer.received()
-        server.clock.advance(0)
-        assert peer.received() == b"-ERR 'User Authentication Expired'\r\n"
+        answer = peer.send(b'CONNECT {"verbose":false}\r\nPING\r\n')
+        assert answer == b"-ERR 'User Authentication Expired'\r\n"
 
     def test_identity_without_expiry_stays(self, server):
         peer, _ = start(server, Identity("u", "A"))

@@ -335,6 +335,8 @@ class AcceptedLeaf(LeafProtocol):
         if link.account != self.account:
             link.account = self.account
         self.configure_link(link)
+        if not self.check_subscriptions():
+            return
         if connect.jetstream:
             self.warn_of_extension(connect.domain)
         self.expire_at(identity.expires)

@@ -113,7 +113,7 @@ def as_accepted(
         inbound,
         inbound.denying(jetstream.both),
         outbound.denying((*deny_pub, *jetstream.both, *jetstream.outgoing)),
-        mine.responses,
+        predicates(mine).responses,
         user,
     )
 

@@ -20,6 +20,7 @@ from twisted.logger import LogLevel
 from zope.interface import implementer
 
 from pubsub.client.context import link_options
+from pubsub.client.limits import connection_limits
 from pubsub.cluster.compression import CompressibleConnection
 from pubsub.cluster.interest_lines import interest_fields
 from pubsub.cluster.leafnodes.domains import extension_warning
@@ -35,6 +36,7 @@ from pubsub.errors import (
     LeafPayloadViolation,
     LinkRefused,
     MalformedArguments,
+    MaximumSubscriptionsExceeded,
     PublishPermissionViolation,
     SlowConsumer,
     StaleConnection,
@@ -111,6 +113,7 @@ class LeafProtocol(CompressibleConnection):
         self.spoke = False
         self.isolated = context.leafnodes.isolate_leafnode_interest
         self.permissions = LeafPermissions()
+        self.max_subscriptions = -1
         self.linked = False
         self.announced = False
         self.refused_by_peer = False
@@ -189,10 +192,9 @@ class LeafProtocol(CompressibleConnection):
         """Set the link's options, with the current information about the other end."""
         options = self.context.options
         account = self.context.client.accounts.find(self.account)
-        limits = account.limits if account is not None else None
-        payload = options.max_payload
-        if limits is not None and limits.max_payload >= 0:
-            payload = min(payload, limits.max_payload)
+        payload, subscriptions = connection_limits(self.identity, account, options)
+        # a hub that this server has connected to is not one of its users
+        self.max_subscriptions = subscriptions if self.remote is None else -1
         link.options = link_options(False, False, False, self.headers, False, payload, 0)
         link.peer = ServerPeer(
             account=self.account or GLOBAL_ACCOUNT,
@@ -336,6 +338,19 @@ class LeafProtocol(CompressibleConnection):
             self.log(LogLevel.warn, f"Ignoring a subscription that is too long; it begins {start}")
         elif not link.add_interest(account, subject, queue, weight, self.remote_cluster):
             self.send(b"-ERR 'Invalid Subscription'\r\n")
+        elif 0 <= self.max_subscriptions < link.counters().subscriptions:
+            # checked afterwards, since the new weight of a queue group is no further subscription
+            link.remove_interest(account, subject, queue, self.remote_cluster)
+            self.fault(MaximumSubscriptionsExceeded())
+
+    def check_subscriptions(self) -> bool:
+        """Close a link that may have no subscriptions, or fewer than it has, as for a client.
+        Return whether it stays open."""
+        link, most = self.link, self.max_subscriptions
+        if link is not None and (most == 0 or 0 < most < link.counters().subscriptions):
+            self.fault(MaximumSubscriptionsExceeded())
+            self.close(ClosedState.MAX_SUBSCRIPTIONS_EXCEEDED)
+        return self.closed_state is None
 
     def send_interest(self, line: bytes) -> None:
         """Send the interest of this server (LeafLink)."""
@@ -376,6 +391,7 @@ class LeafProtocol(CompressibleConnection):
         """Apply the changed limits of the account (IAccountMember)."""
         if self.link is not None and self.closed_state is None:
             self.configure_link(self.link)
+            self.check_subscriptions()
 
     def warn_of_extension(self, domain: str) -> None:
         """Warn if the other end, which has JetStream, seems meant to share it with this one."""
