@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from contextlib import ExitStack, closing
 from itertools import count
+from pathlib import Path
 
+import nats
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.mqtt.device import Nats
+from tests.patience import PATIENCE
 from tests.router.recording import native_backend
 
 pytestmark = pytest.mark.interop
@@ -113,3 +117,31 @@ def test_empty_subject_in_multi_last_matches_nothing(login, patterns, first):
     client.subscribe(name := next(NAMES))
     client.publish("$JS.API.DIRECT.GET.S", json.dumps({"multi_last": patterns}).encode(), name)
     assert first in client.receive()[2]
+
+
+def test_recipe_of_the_manual_limits_a_user_to_one_filter(start, tmp_path):
+    page = (Path(__file__).parents[2] / "docs/howto/security/permissions.rst").read_text()
+    recipe = page.partition(":class: config")[2].partition("Its clients")[0]
+    users = recipe.replace("users: [", "users: [{user: all, password: s3cr3t}, ")
+
+    async def read(url):
+        admin = await nats.connect(url, user="all", password="s3cr3t")
+        await admin.jetstream().add_stream(name="ORDERS", subjects=["orders.>"])
+        for subject in "orders.us.1", "orders.eu.1":
+            await admin.jetstream().publish(subject)
+        user = await nats.connect(url, user="eu", password="s3cr3t", inbox_prefix="_INBOX_eu")
+        for wider in {}, {"filter_subject": "orders.>"}, {"filter_subjects": ["orders.>"]}:
+            body = json.dumps({"stream_name": "ORDERS", "config": {"name": "eu", **wider}})
+            create = "$JS.API.CONSUMER.CREATE.ORDERS.eu.orders.eu.>"
+            assert b'"error"' in (await user.request(create, body.encode(), PATIENCE)).data
+        pulls = await user.jetstream().pull_subscribe(
+            "orders.eu.>", "eu", "ORDERS", inbox_prefix=b"_INBOX_eu."
+        )
+        (message,) = await pulls.fetch(1, PATIENCE)
+        await message.ack_sync(PATIENCE)
+        await user.close()
+        await admin.close()
+        return message.subject
+
+    server = start(f'jetstream {{ store_dir: "{tmp_path}" }}{users}')
+    assert asyncio.run(read(server.url)) == "orders.eu.1"
