@@ -73,13 +73,14 @@ def suback_without_a_record(simulation: MqttSimulation) -> None:
 
 def unsuback_without_a_record(simulation: MqttSimulation) -> None:
     # The power cuts leave the cluster no time to answer, so the UNSUBACK has to precede them.
-    def unsubscribe(_: MqttSimulation) -> None:
+    def unsubscribe(create: Any, _: MqttSimulation) -> None:
+        create(simulation)
         simulation.devices[-1].change(AREAS[0], False)
         simulation.settle()
 
     # a later SUBSCRIBE would write the missing record
     simulation.actions = [each for each in simulation.actions if each != simulation.change]
-    simulation.watch.hooks.after(type(simulation), "_create", unsubscribe)
+    simulation.watch.hooks.around(type(simulation), "_create", unsubscribe)
     _write_nothing_for(simulation, "unsubscribe")
 
 
