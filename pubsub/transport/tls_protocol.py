@@ -164,7 +164,7 @@ class TlsProtocol(TLSMemoryBIOProtocol):
     def readConnectionLost(self) -> None:
         """Pass on the end of input (IHalfCloseableProtocol)."""
         if self.can_half_close:
-            self.wrappedProtocol.readConnectionLost()
+            IHalfCloseableProtocol(self.wrappedProtocol).readConnectionLost()
         else:
             self.transport.connectionLost(connectionDone)
 
