@@ -16,8 +16,8 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from twisted.internet.defer import Deferred, fail, succeed
-from twisted.internet.task import Cooperator
+from twisted.internet.defer import Deferred, ensureDeferred, fail, succeed
+from twisted.internet.task import Cooperator, deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -45,6 +45,7 @@ __all__ = [
     "result_of",
     "sort",
     "sort_sequences",
+    "wait_until",
 ]
 
 Result = TypeVar("Result")
@@ -62,6 +63,8 @@ _MANY = 1024
 _GZIP = 31
 #: Seconds from which on clients notice a delay.
 NOTICEABLE = 0.02
+#: The fewest seconds between two tests of a condition.
+_GLANCE = 0.001
 
 _log = Logger()
 
@@ -203,6 +206,24 @@ def awaited(waiting: Deferred[Result]) -> Steps[Result]:
     if isinstance(result, Failure):
         result.raiseException()
     return result
+
+
+def wait_until(
+    clock: IReactorTime, condition: Callable[[], object], seconds: float
+) -> Deferred[bool]:
+    """Poll a condition for which there is no event; the result is false after the timeout."""
+
+    async def poll() -> bool:
+        began = clock.seconds()
+        while not condition():
+            waited = clock.seconds() - began
+            if waited >= seconds:
+                return False
+            # less often when it takes long, as it does for thousands at once
+            await deferLater(clock, min(max(_GLANCE, waited / 8), seconds - waited + _GLANCE))
+        return True
+
+    return ensureDeferred(poll())
 
 
 def result_of(work: Steps[Result] | Result) -> Steps[Result]:

@@ -13,14 +13,12 @@ connect to the other one again, the next attempt is planned.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel
 from twisted.python.failure import Failure
 
-from pubsub.connection.base import Connection
+from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.connection.handshake_settings import loss_text
 from pubsub.connection.tls_refusal import tls_refusal
 from pubsub.errors import ClientFault, ClosedState, PublishPermissionViolation, SlowConsumer
@@ -56,7 +54,7 @@ def _may_leave(subject: bytes, queue: bytes) -> bool:
     return _may_enter(subject)
 
 
-class ServerConnection(Connection):
+class ServerConnection(SynchronizedConnection):
     """A connection to another server.
 
     :param dialled: this server opened the connection.
@@ -74,8 +72,6 @@ class ServerConnection(Connection):
         self.no_reconnect = False
         self.credentials = ("", "")
         self._separates_domains = False
-        #: one for each PING since :meth:`synchronize` that has no PONG yet
-        self.unanswered: deque[Deferred[None]] = deque()
 
     # methods that routes and gateways define
 
@@ -193,21 +189,6 @@ class ServerConnection(Connection):
                 pieces.clear()
                 size = 0
         self.send(b"".join(pieces))
-
-    def synchronize(self) -> Deferred[None]:
-        """Return a Deferred that fires when the other server has processed everything that was sent
-        so far. It never does if the connection ends before."""
-        if not self.unanswered:
-            self.unanswered.extend(Deferred() for _ in range(self.pings_out))
-        self.unanswered.append(Deferred())
-        self.send(b"PING\r\n")
-        return self.unanswered[-1]
-
-    def pong_received(self) -> None:
-        """Process the answer to the earliest PING."""
-        super().pong_received()
-        if self.unanswered:
-            self.unanswered.popleft().callback(None)
 
     # closing
 

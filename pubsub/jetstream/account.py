@@ -76,6 +76,7 @@ class JetStreamAccount:
     :param hook: returns the current message hook, ``None`` if there is none.
     :param slices: runs long work in steps.
     :param faults: limits the log lines about all streams of the server.
+    :ivar in_handover: the streams that move from this server, or to it.
     """
 
     def __init__(
@@ -118,8 +119,7 @@ class JetStreamAccount:
         self.client = client
         self.now = now
         self._hook = hook
-        self.slices = slices
-        self.faults = faults
+        self.slices, self.faults = slices, faults
         self.clock, self.clock_watch = clock, clock_watch
         self.usage = AccountUsage(limits)
         self.streams: dict[str, HostedStream] = {}
@@ -144,6 +144,7 @@ class JetStreamAccount:
         #: the streams that have had a service
         self.serviced: set[str] = set()
         self.failed: set[str] = set()
+        self.in_handover: set[str] = set()
         self.stores = stores
         #: A full disk has to refuse messages before they are stored: they would fail the commit of
         #: the purge or the acknowledgements that make room.

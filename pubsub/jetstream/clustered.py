@@ -27,6 +27,8 @@ from pubsub.jetstream.lag_watch import LagWatch
 from pubsub.jetstream.replicas.assignments import Assignments
 from pubsub.jetstream.replicas.replica import NO_QUORUM, ReplicaSite
 from pubsub.jetstream.replicas.room import Room
+from pubsub.jetstream.replicas.tap import TapSite
+from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.api.dispatcher import Dispatcher
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.interfaces import LinkFlush
     from pubsub.jetstream.owners import StreamOwners
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Slices, Steps
@@ -45,6 +48,10 @@ __all__ = ["ClusteredJetStream"]
 
 #: Seconds between two measurements of the accounts with limits; nats-server is as late.
 _MEASURING = 1.0
+#: Seconds that a stopping server waits for its last requests. Its own clients may send more.
+_LAST_REQUESTS = 1.0
+#: No client would retry these, so a stream without a tap takes them until it stops.
+_ANSWERS = (b"$JS.ACK.", b"$JS.FC.")
 
 
 class ClusteredJetStream:
@@ -67,7 +74,7 @@ class ClusteredJetStream:
         now: Callable[[], int],
     ) -> None:
         self.meta = meta
-        self._is_silent = True
+        self._is_silent, self._is_leaving = True, False
         self._service, self._server, self._slices = service, server, slices
         self._accounts = accounts = service.accounts
         system, domain = server.system_account, service.domain
@@ -97,7 +104,11 @@ class ClusteredJetStream:
             Advisories(self._client, domain, now, system),
             lambda replica: None,
             self._conceal,
+            TapSite(
+                server.router, server.server_id, cast("LinkFlush", service.flush), self._is_far
+            ),
         )
+        self._taps = site.taps
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
         self.room = Room(self.homes, service.usage)
         self.lag = LagWatch(self.homes)
@@ -115,6 +126,10 @@ class ClusteredJetStream:
     def _prefix(self, server: int) -> bytes:
         return f"$NRG.API.{self.meta.domains.get(server, self._service.domain) or '_'}".encode()
 
+    def _is_far(self, server: int) -> bool:
+        record = self.meta.catalog.servers.get(server)
+        return record is not None and record.cluster != self.meta.cluster
+
     def add_account(self, account: JetStreamAccount) -> None:
         """Let a new account keep its streams in the cluster."""
         account.catalog = ReplicatedCatalog(account, self.meta, self.members)
@@ -129,7 +144,7 @@ class ClusteredJetStream:
     def _meta_changed(self) -> None:
         # each domain has its own queue group, and only one server may take a request
         is_first = all(self._service.domain <= each for each in self.meta.domains.values())
-        self.router.take_imported(is_first and not self._is_silent)
+        self.router.take_imported(is_first and not self._is_silent and not self._is_leaving)
         for account in self._accounts.values():
             account.cluster, account.level = self.meta.cluster, self.meta.level
 
@@ -157,9 +172,9 @@ class ClusteredJetStream:
             return succeed(None)
 
         def steps() -> Steps[None]:
-            for subject, queue in hosted.entrances():
+            for _, _, subject, queue in hosted.entrances():
                 # only what will still end may be counted in advance
-                if account.streams.get(name) is hosted:
+                if account.streams.get(name) is hosted and not subject.startswith(_ANSWERS):
                     flush.conceal(account.name, subject, queue)
                 yield
             yield gatherResults([flush.routes(account.name), flush.gateways()])
@@ -203,6 +218,17 @@ class ClusteredJetStream:
         """The keys of the other servers that are online."""
         meta = self.meta
         return [key for key in meta.catalog.servers if key != meta.server and meta.is_online(key)]
+
+    async def retire(self) -> None:
+        """Hand all streams over, and finish the requests that other servers have passed here."""
+        self._is_leaving = True
+        self._meta_changed()
+        await self.homes.retire()
+        if self._service.flush is not None:
+            await self._service.flush.everywhere()
+        await wait_until(
+            self._server.clock, lambda: self.router.is_idle and not self._taps.size, _LAST_REQUESTS
+        )
 
     def close(self) -> Sequence[Deferred[None]]:
         """Take no more requests; each Deferred fires when one replica is closed."""

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from pubsub.jetstream import errors
@@ -24,12 +26,14 @@ from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.jetstream.streams.direct import DirectGet, get_subjects, queue_group
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, read_number
+from pubsub.router.internal import Entrance
 from pubsub.router.subjects import is_subset, overlaps
 from pubsub.steps import for_each
+from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.consumers.config import ConsumerConfig
@@ -64,6 +68,8 @@ class HostedStream:
     :param inbox: receives the messages for consumers: requests and acknowledgements.
     :param origins: copies the messages of other streams.
     :ivar listed_consumers: the sorted names of the consumers without those of mirrors and sources.
+    :ivar take_over: in a handover, the steps that subscribe the stream and its consumers instead.
+    :ivar on_listening: called when all has subscribed, with the subscriptions of the service.
     """
 
     def __init__(
@@ -92,8 +98,11 @@ class HostedStream:
         #: whether those subscriptions are in no queue group, and whether they come first in it
         self._answers_alone = self._is_near = False
         self._mirror_sids: list[bytes] = []
-        self._sids: dict[str, list[bytes]] = {}
-        self._short_sids: dict[str, list[bytes]] = {}
+        #: by consumer: the subject of each sid
+        self._sids: dict[str, dict[bytes, bytes]] = {}
+        self._short_sids: dict[str, dict[bytes, bytes]] = {}
+        self.take_over: Steps[None] | None = None
+        self.on_listening: Callable[[Sequence[Entrance]], object] = len
         self._group = queue_group(stream.context.account.domain)
         self.origins = origins
         #: set before the stream starts, if it is one of the server's own
@@ -123,12 +132,26 @@ class HostedStream:
             yield from consumers
         stream.retention.recall()
         stream.expiry.catch_up()
-        yield from self.listen()
-        yield from self.pullers.notify()
+        if self.take_over is None:
+            yield from self.listen()
+            yield from self.pullers.notify()
+        else:
+            yield from self.take_over
+            self.take_over = None
+            yield from self.listen()
+            # a request sees what its client has sent before
+            yield from self._sink.drained()
+            yield from self._inbox.drained()
+        if self.service is None or not self.service.listens_later:
+            self.listening()
         # a crash may leave messages without the removal of those that they replaced
         yield from stream.retention.apply_limits()
         if self.service is not None:
             self.service.start()
+
+    def listening(self) -> None:
+        """The last subscriptions were made in this step."""
+        self.on_listening(self.service.entrances() if self.service is not None else ())
 
     @property
     def has_backlog(self) -> bool:
@@ -136,31 +159,62 @@ class HostedStream:
         return self._sink.has_backlog
 
     def listen(self) -> Steps[None]:
-        """Subscribe to the subjects of the current configuration, in steps."""
+        """Subscribe to the subjects of the configuration and start its origins, in steps."""
+        yield from self.subscribe()
+        yield from self.origins.configure()
+
+    def subscribe(self, *, alone: bool | None = None) -> Steps[None]:
+        """Subscribe for messages and gets, in steps.
+
+        :param alone: whether to stay out of the queue group for gets, if that is decided already.
+        """
         config = self.stream.config
         yield from self._sink.listen(map(str.encode, config.subjects))
         if not config.allow_direct or self._is_near != config.has_local_reads:
             _leave(self._client, self._direct_sids)
         if config.allow_direct and not self._direct_sids:
             self._is_near = config.has_local_reads
-            has_others = self._is_near or self._has_mirrors()
-            self._answers_alone = not has_others and self._has_silent_replica()
+            if alone is None:
+                alone = not (self._is_near or self._has_mirrors()) and self._has_silent_replica()
+            self._answers_alone = alone
             self._listen_for_gets(config.name, self._direct_sids, alone=self._answers_alone)
         if config.mirror is None or not config.mirror_direct:
             _leave(self._client, self._mirror_sids)
-        yield from self.origins.configure()
 
-    def entrances(self) -> Iterator[tuple[bytes, bytes]]:
-        """The subjects and queue groups of its subscriptions for messages, gets and pulls."""
-        found = [(each.subject, each.queue) for each in self._sink.link.subscriptions()]
-        found += [(each, b"") for each in self.service.subjects] if self.service else ()
-        if self._direct_sids:
-            group = b"" if self._answers_alone else self._group
-            found += [(each, group) for each in get_subjects(self.stream.name)]
-        yield from found
+    def entrances(self) -> Iterator[Entrance]:
+        """The subscriptions of the stream, its service and its consumers."""
+        yield from self.own_entrances()
+        yield from self.service.entrances() if self.service is not None else ()
         for name in [*self._sids]:
-            if self._sids.get(name):
-                yield f"$JS.API.CONSUMER.MSG.NEXT.{self.stream.name}.{name}".encode(), b""
+            yield from self.consumer_entrances(name)
+
+    def own_entrances(self) -> list[Entrance]:
+        """The subscriptions for messages and gets."""
+        client, config = cast("InternalClient", self._client), self.stream.config
+        gets = [(config.name, self._direct_sids, b"" if self._answers_alone else self._group)]
+        gets += [(config.mirror.name, self._mirror_sids, self._group)] if config.mirror else ()
+        return self._sink.entrances() + [
+            Entrance(client, sid, subject, group)
+            for name, sids, group in gets
+            for sid, subject in zip(sids, get_subjects(name), strict=False)
+        ]
+
+    def consumer_entrances(self, name: str) -> list[Entrance]:
+        """The subscriptions for the pulls, acknowledgements and flow control of a consumer."""
+        sids = self._sids.get(name, {}) | self._short_sids.get(name, {})
+        return [Entrance(self._inbox, *each) for each in sids.items()]
+
+    def drained(self) -> Steps[None]:
+        """Wait until all that has arrived at the entrances has its answer."""
+        yield from self._sink.drained()
+        yield from self._inbox.drained()
+        yield from self.service.drained() if self.service is not None else ()
+        context, answered = self.stream.context, Deferred[object]()
+        while self._direct.running and not context.closed:
+            yield deferLater(context.clock, TURN)
+        # a new leader holds confirmations back for a moment
+        context.commits.after_takeover(partial(answered.callback, None), answered.callback)
+        yield answered
 
     def _has_silent_replica(self) -> bool:
         """Whether an earlier leader may be dead. It would stay in the queue group until its route
@@ -300,27 +354,30 @@ class HostedStream:
             insort(self.listed_consumers, name)
         if self.stream.context.replication is not None:
             consumer.sender.pulls.added = self.pullers.add
-        self._subscribe(consumer)
+        if self.take_over is None:
+            self.subscribe_consumer(consumer)
         return consumer
 
-    def _subscribe(self, consumer: Consumer) -> None:
+    def subscribe_consumer(self, consumer: Consumer) -> None:
+        """Receive the messages for a consumer."""
         pulls = f"$JS.API.CONSUMER.MSG.NEXT.{self.stream.name}.{consumer.name}".encode()
-        sids = [self._inbox.subscribe_pulls(pulls, partial(self._pull, consumer))]
-        self._sids[consumer.name] = sids + self._subscribe_answers(consumer, is_long=True)
+        sids = {self._inbox.subscribe_pulls(pulls, partial(self._pull, consumer)): pulls}
+        self._sids[consumer.name] = sids | self._subscribe_answers(consumer, is_long=True)
         self._short_sids[consumer.name] = self._subscribe_answers(consumer, is_long=False)
         self.namesakes_changed(consumer.name)
 
-    def _subscribe_answers(self, consumer: Consumer, *, is_long: bool) -> list[bytes]:
+    def _subscribe_answers(self, consumer: Consumer, *, is_long: bool) -> dict[bytes, bytes]:
         """Receive acknowledgements and flow control in one form; return the sids."""
-        sids = []
+        sids = {}
         if consumer.config.ack_policy not in (ACK_NONE, ACK_FLOW_CONTROL):
             head, acknowledge = consumer.answers.acks[is_long], partial(_acknowledge, consumer)
             acks = compiled_acks(consumer, self.stream.context, acknowledge, len(head))
             # later versions may add tokens to the long form
-            sids.append(self._inbox.subscribe(head + (_LONG if is_long else _SHORT), acks))
+            subject = head + (_LONG if is_long else _SHORT)
+            sids[self._inbox.subscribe(subject, acks)] = subject
         if consumer.config.flow_control:
-            head = consumer.answers.controls[is_long]
-            sids.append(self._inbox.subscribe(head + b"*", partial(_flow_control, consumer)))
+            subject = consumer.answers.controls[is_long] + b"*"
+            sids[self._inbox.subscribe(subject, partial(_flow_control, consumer))] = subject
         return sids
 
     def namesakes_changed(self, name: str) -> None:
@@ -385,7 +442,7 @@ class HostedStream:
 
     def remove_consumer(self, name: str, *, with_stream: bool = False) -> None:
         """Delete an existing consumer; see :meth:`Consumer.destroy`."""
-        _leave(self._inbox, self._sids.pop(name) + self._short_sids.pop(name))
+        _leave(self._inbox, self._sids.pop(name, {}) | self._short_sids.pop(name, {}))
         consumer = self.consumers.pop(name)
         self.counts[not consumer.config.direct] -= 1
         self._limited -= not consumer.config.is_for_copies
@@ -443,7 +500,7 @@ class HostedStream:
             _leave(self._inbox, sids)
 
 
-def _leave(client: IInternalClient, sids: list[bytes]) -> None:
+def _leave(client: IInternalClient, sids: list[bytes] | dict[bytes, bytes]) -> None:
     for sid in sids:
         client.unsubscribe(sid)
     sids.clear()

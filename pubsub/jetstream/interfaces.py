@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IStreamHook
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore
 
@@ -58,6 +59,15 @@ class CatalogParts(Protocol):
         """Those whose servers are expected to answer."""
 
 
+class Markers(Protocol):
+    """See :mod:`pubsub.cluster.routes.markers`."""
+
+    watchers: dict[bytes, Callable[[object], object]]
+
+    def send(self, token: bytes) -> None:
+        """Let each server of the cluster write a marker to all its routes."""
+
+
 class LinkFlush(Protocol):
     """Tells when other servers know the subscriptions that this one has made, or are too slow."""
 
@@ -66,6 +76,14 @@ class LinkFlush(Protocol):
 
     def gateways(self) -> Deferred[Any]:
         """Wait for the servers of other clusters that have a gateway to this one."""
+
+    def everywhere(self, *, is_far: bool = False) -> Deferred[bool]:
+        """Wait longer, and for all that choose a receiver in this cluster: its servers and hubs;
+        with ``is_far``, other clusters too. The result is false after a timeout."""
+
+    @property
+    def markers(self) -> Markers:
+        """Those of the routes."""
 
     def conceal(self, account: str, subject: bytes, queue: bytes) -> None:
         """Tell them already that a subscription of JetStream ends; it gets what is on its way."""
@@ -107,11 +125,17 @@ class IReplication(Interface):
 class IStreamService(Interface):
     """A part of the server that keeps its state in a stream, and runs wherever that runs."""
 
-    subjects = Attribute("Sequence[bytes]: its subscriptions for messages that it stores")
+    listens_later = Attribute("bool: it calls ``HostedStream.listening`` when it has subscribed")
     problem = Attribute("str: why it does not work, for the operator; '' if it does")
 
     def start() -> None:
         """Begin: the stream has started."""
+
+    def entrances() -> Sequence[Entrance]:
+        """Its subscriptions that move with the stream."""
+
+    def drained() -> Steps[None]:
+        """Finish the work that has arrived there, in steps."""
 
     def revert() -> None:
         """The store has lost changes, and has undone them."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import DeferredList, gatherResults, succeed
+from twisted.internet.defer import DeferredList, ensureDeferred, gatherResults, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -185,7 +185,7 @@ class JetStream:
 
     def retire(self) -> Deferred[Any]:
         """Hand the leadership of all streams to other servers, as this one will stop."""
-        return succeed(None) if self.cluster is None else self.cluster.homes.retire()
+        return succeed(None) if self.cluster is None else ensureDeferred(self.cluster.retire())
 
     def settled(self) -> Deferred[None]:
         """Fires when the accounts of the recovered streams were fetched, or after a short time."""

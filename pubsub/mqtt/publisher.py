@@ -97,6 +97,11 @@ class Publisher(InternalClient):
         # one subscription, since each has to be announced to other servers
         self.subscribe(self.prefix + b".r.*", self._answered)
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no :meth:`call` is in flight."""
+        return not self._requests
+
     def publish_long(self, subject: bytes, data: bytes, reply: bytes = b"") -> bool:
         """Publish for a receiver that joins :attr:`pieces`; return whether there is one."""
         account, most = self._accounts.find(self._account), self._max_payload()

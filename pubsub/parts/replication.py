@@ -9,7 +9,6 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import DeferredList, ensureDeferred
-from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -29,6 +28,7 @@ from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, pl
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.parts.interest_flush import InterestFlush
 from pubsub.parts.stores import encryption_keys
+from pubsub.steps import wait_until
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
@@ -44,9 +44,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Replication"]
 
-#: Seconds for which a stopping server waits until others have taken over its leaderships, and
-#: between two looks.
-_HANDOVER, _GLANCE = 2.0, 0.01
+#: Seconds for which a stopping server waits until others have taken over its leaderships.
+#: Kubernetes kills it after 30.
+_HANDOVER = 20
 #: The ticks after which a silent leader is replaced, on servers with gateways: twice the usual.
 _DISTANT_ELECTION = 30
 
@@ -233,7 +233,7 @@ class Replication:
     # the end
 
     def retire(self) -> Deferred[None]:
-        """Take no new streams, and hand the leaderships over; this takes a short time at most."""
+        """Take no new streams, and hand the leaderships over, within a timeout."""
         return ensureDeferred(self._retire())
 
     async def _retire(self) -> None:
@@ -241,14 +241,19 @@ class Replication:
         self.founding.consider()
         if not self._has_joined:
             return
-        clock = self._access.clock
-        end = clock.seconds() + _HANDOVER
         both = DeferredList([self.meta.retire(), self._service.retire()], consumeErrors=True)
-        # when all servers stop together, there is no successor
-        while not both.called and clock.seconds() < end:
-            if all(report.is_leaving for report in self.meta.reports.values()):
+
+        def is_over() -> bool:
+            # when all servers stop together, there is no successor
+            return both.called or all(each.is_leaving for each in self.meta.reports.values())
+
+        for _ in range(_HANDOVER):
+            if await wait_until(self._access.clock, is_over, 1.0):
                 return
-            await deferLater(clock, _GLANCE)
+            # a stopping server has no ticks, and must not seem offline
+            self.founding.tick()
+            self._log.info("JetStream: waiting for other servers to take over the leaderships")
+        self._log.warn("JetStream: not all leaderships were handed over; the others fail over")
 
     def close(self) -> Deferred[None]:
         """Hand the leaderships over, and close JetStream, the meta group and the log."""

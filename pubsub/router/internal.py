@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from pubsub.errors import ClientFault
     from pubsub.steps import Slices, Steps
 
-__all__ = ["BacklogPace", "BatchClient", "InternalClient", "MessageSink"]
+__all__ = ["BacklogPace", "BatchClient", "Entrance", "InternalClient", "MessageSink"]
 
 #: headers, and no limits on the size of messages or the number of subscriptions
 _OPTIONS = LinkOptions(
@@ -49,6 +49,15 @@ _OPTIONS = LinkOptions(
 )
 #: The number of random bytes in the inbox of a client.
 _SECRET = 8
+
+
+class Entrance(NamedTuple):
+    """A subscription of the server itself."""
+
+    client: InternalClient
+    sid: bytes
+    subject: bytes
+    queue: bytes = b""
 
 
 class BacklogPace:
@@ -207,6 +216,15 @@ class InternalClient:
 
         return answer.addTimeout(timeout, self._clock, onTimeoutCancel=late)
 
+    def entrances(self) -> list[Entrance]:
+        """All its subscriptions."""
+        return [Entrance(self, it.sid, it.subject, it.queue) for it in self.link.subscriptions()]
+
+    def replay(self, messages: list[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
+        """Process messages that were buffered for a new subscription, before its later ones."""
+        for each in messages:
+            self.message_received(*each)
+
     def close(self) -> None:
         """Stop publishing and receiving."""
         self._callbacks.clear()
@@ -314,6 +332,8 @@ class BatchClient(InternalClient, ABC):
         self._rest: Batch = deque()
         #: those that :meth:`collect` has taken from the router, in batches with their sizes
         self._later: deque[tuple[Batch, int]] = deque()
+        #: while the link is paused: each fires when it has been resumed
+        self._resumed: list[Deferred[None]] | None = None
 
     @property
     def has_backlog(self) -> bool:
@@ -341,7 +361,7 @@ class BatchClient(InternalClient, ABC):
                 work = self._process(batch, self._clock.seconds() + self._piece)
         finally:
             if batch or work is not None:
-                self._rest = batch
+                self._rest, self._resumed = batch, self._resumed or []
                 self.link.pause_output()
                 self._slices.run(self._process_rest(work))
 
@@ -358,7 +378,26 @@ class BatchClient(InternalClient, ABC):
             end = self._clock.seconds() + self._piece
             work = self._process_more(end) if self._rest else None
             yield
+        waiting, self._resumed = self._resumed, None
         self.link.resume_output()
+        for each in waiting or ():
+            each.callback(None)
+
+    def replay(self, messages: list[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
+        """See :meth:`InternalClient.replay`."""
+        if self._resumed is not None and not self._rest:
+            self._rest = deque(messages)
+        else:
+            self.batch_received(messages)
+
+    def drained(self) -> Steps[None]:
+        """Wait until the messages are processed that have arrived so far."""
+        self.flush()
+        # the present rest, then what the router has kept meanwhile
+        for _ in range(2):
+            if self._resumed is not None:
+                self._resumed.append(Deferred())
+                yield self._resumed[-1]
 
     def _process_more(self, end: float) -> Steps[None] | None:
         """Process a part of the rest. Log exceptions, so that the other messages are processed."""

@@ -14,10 +14,11 @@
 9. Memory and the Raft log are bounded, whatever a follower does.
 17. During a fault of one server, a healthy and connected quorum makes progress within 10 seconds.
 18. Without a fault, no election happens that was not planned, however slow links and disks are.
+19. Clients notice no step-down, scaling, lame duck mode or SIGTERM of a healthy cluster.
 
 No server may log an exception either. ``workloads`` and ``model`` check what clients see, and
-``watch`` what happens inside the servers; ``trials`` has the last two. ``mqtt.simulation`` has
-the invariants 10 to 16, for devices.
+``watch`` what happens inside the servers; ``trials`` has 17 and 18, and ``routine`` 19.
+``mqtt.simulation`` has the invariants 10 to 16, for devices.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ from tests.simulation.cluster import Cluster
 from tests.simulation.faults import Faults
 from tests.simulation.lifetimes import Lifetimes
 from tests.simulation.model import Violation, require
+from tests.simulation.routine import OPERATIONS, Routine
 from tests.simulation.sizes import use_small_sizes
 from tests.simulation.trials import FAULTS, STRAINS, Trial
 from tests.simulation.watch import Watch
@@ -94,7 +96,9 @@ class Simulation:
         self._details = details
         self._has_small_segments = True
         self._clients = [*self.workloads, *[self.lifetimes] * (chance.random() < 0.4)]
-        self.trial = Random(f"trial {seed}").choice((*FAULTS, *STRAINS, *[""] * 18))
+        self.trial = Random(f"trial {seed}").choice(
+            (*FAULTS, *STRAINS, *OPERATIONS * 2, *[""] * 10)
+        )
         self._connections: dict[tuple[Process, str], Connection] = {}
         self._subscriptions: dict[str, Callable[[Received], object]] = {}
 
@@ -177,6 +181,13 @@ class Simulation:
     def _try(self) -> None:
         self.totals[f"trial: {self.trial.replace('_', ' ')}"] += 1
         self.watch.wait_until_well()
+        if self.trial in OPERATIONS:
+            routine = Routine(self.cluster, self.chance, self.run, "B")
+            routine.start = self.faults.start
+            routine.perform(self.trial)
+            routine.end()
+            self.watch.wait_until_well()
+            return
         trial = Trial(self.cluster, self.chance, _NARROW, self.run)
         trial.meanwhile = lambda: self.chance.choice(self.chance.choice(self._clients).actions())()
         trial.hold(self.trial)

@@ -144,8 +144,7 @@ class Trial:
         self._terms = {}
         if findings:
             raise findings[0]
-        # during a planned hand-over, publishers are told that nobody listens
-        lost = sum(not (_succeeded(each) or (each and self._planned)) for each in self._owed)
+        lost = sum(not _succeeded(each) for each in self._owed)
         require(not lost, 17, f"{lost} publishes are not acknowledged, although nothing has failed")
         return longest
 

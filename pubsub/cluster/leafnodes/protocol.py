@@ -25,6 +25,7 @@ from pubsub.cluster.compression import CompressibleConnection
 from pubsub.cluster.interest_lines import interest_fields
 from pubsub.cluster.leafnodes.domains import extension_warning
 from pubsub.cluster.leafnodes.permissions import LOOP_PREFIX, LeafPermissions
+from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
 from pubsub.connection.kinds import LEAFNODE
 from pubsub.connection.request_info import brief_info, detailed_info
@@ -75,7 +76,7 @@ MIN_VERSION = "connection rejected since minimum version required is"
 
 
 @implementer(IAccountMember)
-class LeafProtocol(CompressibleConnection):
+class LeafProtocol(CompressibleConnection, SynchronizedConnection):
     """One end of a leaf node link.
 
     :ivar remote: the entry of ``remotes`` that the link was made for, ``None`` if it was accepted.

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from pubsub.cluster.routes.markers import RouteMarkers
 from pubsub.connection.table import ConnectionTable
 
 if TYPE_CHECKING:
@@ -90,6 +91,7 @@ class RouteTable(ConnectionTable["RouteProtocol"]):
         self.resolved: dict[RouteUrl, list[RouteUrl]] = {}
         self.reached: dict[RouteUrl, str] = {}
         self.listeners: list[Callable[[str, bool], object]] = []
+        self.markers = RouteMarkers(self.routes)
 
     def configured(self) -> list[RouteUrl]:
         """The servers of ``routes``; a host name stands for each of its addresses."""

@@ -179,6 +179,11 @@ class Dispatcher:
             self.account.client.unsubscribe(sid)
         self._sids.clear()
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether all requests have their answers."""
+        return not self._open
+
     def refuse_rest(self, problem: errors.Problem = errors.CLUSTER_NOT_AVAIL) -> None:
         """Refuse the requests that have no answer yet, as their work has ended with all streams."""
         for request, message in self._open.items():

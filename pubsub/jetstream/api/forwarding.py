@@ -7,12 +7,15 @@ forge it. So exactly one server has a request at any time, and only that one can
 The system account has its own connections. A request could overtake what its client has sent
 before: the subscription for the answer, messages, acknowledgements. So a server notes the *copies*
 that the router brings in the client's account, and a request waits until its copy is there.
+
+A hub sends a request to each server of a cluster of leaf nodes, so it enters several times. These
+servers all pass it to the same one, which drops the duplicates.
 """
 
 from __future__ import annotations
 
 import json
-from collections import deque
+from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -34,6 +37,8 @@ _COPY = 0.25
 _GLANCE = 0.002
 #: A copy is remembered until so many others have come, or twice as many.
 _COPIES = 8192
+#: Seconds for which duplicates of a hub's request are expected: as long as its client waits.
+_DUPLICATES = 5.0
 
 
 @dataclass
@@ -59,6 +64,8 @@ class Passage:
     is_refreshing: bool = False
     #: whether a creation may be tried before that
     may_be_stale: bool = True
+    #: the server that has received it from a hub, until duplicates are ruled out; else 0
+    from_hub_at: int = 0
 
 
 def _key(account: str, message: InternalMessage) -> int:
@@ -93,7 +100,14 @@ class Forwarding:
         #: by account: the requests behind one whose copy is missing, and until when they wait
         self._early: dict[str, deque[tuple[Passage, float]]] = {}
         self._timers: dict[str, IDelayedCall] = {}
+        #: by the hash of a hub's request: its time, and how often it has entered at each server
+        self._from_hubs: OrderedDict[int, tuple[float, Counter[int]]] = OrderedDict()
         client.subscribe(b"%b.%d" % (prefix(server), server), self._received)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no request waits for its copy."""
+        return not self._early
 
     def send(self, passage: Passage, server: int) -> bool:
         """Pass a request on; return False if this server still has it, as there is no route."""
@@ -107,6 +121,7 @@ class Forwarding:
             passage.hops + 1,
             [*map(len, parts)],
             passage.failed,
+            passage.from_hub_at,
         ]
         payload = b"".join([json.dumps(head).encode(), b"\n", *message])
         return bool(self._client.publish(b"%b.%d" % (self._prefix(server), server), payload))
@@ -115,17 +130,32 @@ class Forwarding:
         head, _, rest = carrier.payload.partition(b"\n")
         now = self._clock.seconds()
         try:
-            account, client, cluster, left, is_imported, hops, sizes, failed, *_ = json.loads(head)
+            fields = json.loads(head)
+            account, client, cluster, left, is_imported, hops, sizes, failed, *more = fields
             one, two, three = sizes
             two, three = one + two, one + two + three
             message = InternalMessage(rest[:one], rest[one:two], rest[two:three], rest[three:])
             passage = Passage(str(account), message, {**client}, cluster, now + left, is_imported)
             passage.hops, passage.failed = int(hops), [*map(int, failed)]
+            passage.from_hub_at = int(more[0]) if more else 0
         except (ValueError, TypeError, RecursionError):
             self._log.warn("Another server has passed on a request that is unreadable")
             return
         self._early.setdefault(passage.account, deque()).append((passage, now + _COPY))
         self._release(passage.account)
+
+    def is_duplicate(self, passage: Passage, server: int) -> bool:
+        """Whether a request that a server has received from a hub has come by another one, too.
+        A client may send an equal request again, so each server's are counted."""
+        known, now = self._from_hubs, self._clock.seconds()
+        while known and next(iter(known.values()))[0] < now - _DUPLICATES:
+            known.popitem(last=False)
+        subject, reply, _, payload = passage.message
+        key = hash((passage.account, subject, reply, payload))
+        counts = known.pop(key, (now, Counter()))[1]
+        known[key], taken = (now, counts), max(counts.values(), default=0)
+        counts[server] += 1
+        return counts[server] <= taken
 
     def copy_received(self, account: str, message: InternalMessage) -> None:
         """Note that everything has arrived that the client has sent before a request."""

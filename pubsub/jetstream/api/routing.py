@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
     from twisted.python.failure import Failure
 
-    from pubsub.interfaces import ILinkHandler, InternalMessage, IServerAccess
+    from pubsub.interfaces import ILink, ILinkHandler, InternalMessage, IServerAccess
     from pubsub.jetstream.api.dispatcher import Dispatcher
     from pubsub.jetstream.api.requests import Answer, ApiRequest, Row
     from pubsub.jetstream.catalog.records import StreamRecord
@@ -126,6 +126,12 @@ class RequestRouter:
         for subject in API_SUBJECTS if takes else ():
             self._sids.append(self._client.subscribe(subject.encode(), self._imported, self._queue))
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether this server has no request."""
+        is_routed = not self._held and self._forwarding.is_idle
+        return is_routed and all(each.is_idle for each in self._dispatchers.values())
+
     # where requests begin
 
     def received(
@@ -137,7 +143,19 @@ class RequestRouter:
         if has_entered(requester) and is_addressed(message.subject):
             client = describe_client(requester, message.headers, account, self._server.server_name)
             deadline = self._clock.seconds() + _PATIENCE
-            self.route(Passage(account, message, client, self._meta.cluster, deadline))
+            passage = Passage(account, message, client, self._meta.cluster, deadline)
+            if not self._passes_for_hub(passage, getattr(requester, "link", None)):
+                self.route(passage)
+
+    def _passes_for_hub(self, passage: Passage, link: ILink | None) -> bool:
+        """Pass a request from a hub to the server that drops duplicates, unless that is this."""
+        if link is None or link.kind != PeerKind.LEAF or not link.peer.spoke:
+            return False
+        meta = self._meta
+        passage.from_hub_at = meta.server
+        online = filter(meta.is_online, sorted(meta.catalog.servers))
+        first = min(online, key=self._is_avoided, default=meta.server)
+        return first != meta.server and self._forwarding.send(passage, first)
 
     def _imported(self, message: InternalMessage) -> None:
         """Take a request that a server without JetStream has imported into the system account. The
@@ -191,6 +209,9 @@ class RequestRouter:
         """Find the server for a request that this one has."""
         found = find_row(passage.message.subject)
         if found is None or self._is_closed:
+            return
+        server, passage.from_hub_at = passage.from_hub_at, 0
+        if server and self._forwarding.is_duplicate(passage, server):
             return
         key = passage.account, found[1][0] if found[1] else ""
         if key in self._held or not self._try(passage):
@@ -320,9 +341,13 @@ class RequestRouter:
             candidates = []
         else:
             staying = [server for server in record.wanted if server in record.present]
-            others = sorted((*staying, *record.present, *record.wanted), key=meta.is_impaired)
+            others = sorted((*staying, *record.present, *record.wanted), key=self._is_avoided)
             candidates = [server for server in others if server != meta.server]
         return next(filter(meta.is_online, candidates), 0)
+
+    def _is_avoided(self, server: int) -> tuple[bool, bool]:
+        report = self._meta.reports.get(server)
+        return self._meta.is_impaired(server), report is not None and report.is_leaving
 
     def _without_server(
         self, record: StreamRecord, row: Row, replica: Replica | None

@@ -10,6 +10,7 @@ from zope.interface import implementer
 
 from pubsub.jetstream.consumers.rules import consumer_tier
 from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
@@ -19,10 +20,19 @@ if TYPE_CHECKING:
 
 __all__ = ["OwnCatalog", "account_totals", "own_infos"]
 
+#: Seconds that a list waits for a stream between two leaders; its requester waits two.
+_ARRIVAL = 1.5
+
 
 def own_infos(account: JetStreamAccount, names: Sequence[str]) -> Steps[dict[str, dict[str, Any]]]:
     """Describe streams of this server in steps; leave out those that do not exist any more."""
     infos = {}
+
+    def have_arrived() -> bool:
+        return account.in_handover.intersection(names) <= account.streams.keys()
+
+    if account.in_handover:
+        yield wait_until(account.clock, have_arrived, _ARRIVAL)
     for name in names:
         hosted = account.streams.get(name)
         if hosted is not None:

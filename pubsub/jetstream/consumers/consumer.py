@@ -164,11 +164,6 @@ class Consumer:
             # a crash or a backup can come between a removal and its notice to the consumer
             yield from self.purged()
 
-    @property
-    def awaits_acks(self) -> bool:
-        """Whether some deliveries are not acknowledged yet."""
-        return bool(self._progress.pending)
-
     def wake(self) -> None:
         """Deliver all messages that can be delivered."""
         if not self.sender.is_busy:

@@ -6,10 +6,10 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub.config.durations import format_duration
-from pubsub.gojson import InvalidJson, decode_object
+from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.compiled import Run
 from pubsub.jetstream.consumers.config import (
@@ -390,6 +390,32 @@ class PullRequests:
         if self._is_searching or self._is_ending:
             return self._seconds()
         return self._waiting.next_time()
+
+    def save(self, since: float) -> Any:
+        """Remove all requests for the next leader, and return them as JSON.
+
+        :param since: the time from which the times of the result count.
+        """
+        saved, encode = [], lru_cache(lambda body: go_json(body.to_json()).decode())
+        for it in self._waiting.first(self._waiting.count or 1):
+            self._waiting.remove(it)
+            times = [time - since if time else None for time in (it.expires, it.heartbeat)]
+            requester = it.requester and (it.requester[0], it.requester[1].hex())
+            progress = it.left, it.size, it.delivered, it.pin
+            saved.append([it.reply.hex(), encode(it.body), requester, times, progress])
+        return saved
+
+    def restore(self, saved: Any, since: float) -> None:
+        """The inverse of :meth:`save`."""
+        for reply, body, requester, times, progress in saved:
+            it = WaitingPull(bytes.fromhex(reply), PullBody.read(body.encode())[0], since)
+            it.requester = requester and (requester[0], bytes.fromhex(requester[1]))
+            it.expires, it.heartbeat = (0.0 if time is None else since + time for time in times)
+            it.left, it.size, it.delivered, it.pin = progress
+            self._has_left(it)
+            self._waiting.add(it, self._rank(it))
+            if self.added is not None:
+                self.added(it)
 
     def end_all(self, code: int, text: str, *, at_shutdown: bool = False) -> None:
         """End all requests, as the consumer stops: some at once, the others in steps.

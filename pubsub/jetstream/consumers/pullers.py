@@ -6,8 +6,8 @@ request expires, which usually takes half a minute. So a record
 for a while, and of the clients that repeat theirs. It is written seldom, and no client waits for
 it; one that gets the status without a waiting request only asks again.
 
-A leader that steps down leaves the status to the next one, too: a client that got it earlier would
-ask again while the stream has no leader.
+A handover moves the requests instead. Where it cannot, it leaves the status to the next leader,
+too: a client that got it earlier would ask again while the stream has no leader.
 """
 
 from __future__ import annotations
@@ -53,6 +53,7 @@ class Pullers:
         self._stored: set[bytes] = set()
         self._record: IConsumerStore | None = None
         self._timer: IDelayedCall | None = None
+        self._is_final = False
 
     def add(self, pull: WaitingPull) -> None:
         """A request has begun to wait."""
@@ -87,22 +88,30 @@ class Pullers:
             OwnRecord.PULLS.update(stream.store, self._record, subjects)
         stream.commits.touched()
 
+    def store_waiting(self) -> list[WaitingPull]:
+        """Write the record a last time; return the requests that are the next leader's now."""
+        stream, was_final, self._is_final = self._stream, self._is_final, True
+        self._forget_ended()
+        if was_final or not (self._latest or OwnRecord.PULLS.get(stream.store)):
+            return []
+        self._store()
+        pulls = [latest.pull for latest in self._latest.values() if latest.pull.owner]
+        replies = [pull.reply for pull in pulls]
+        stream.commits.outcome().addErrback(lambda _: complete(self._end(replies)))
+        return pulls
+
     def hand_over(self) -> None:
         """Drop the waiting requests that the next leader will end."""
-        stream = self._stream
-        self._forget_ended()
-        if not self._latest and not OwnRecord.PULLS.get(stream.store):
-            return
-        self._store()
-        pulls = (latest.pull for latest in self._latest.values())
-        dropped = [pull.reply for pull in pulls if pull.owner and pull.owner.remove(pull)]
-        stream.commits.outcome().addErrback(lambda _: complete(self._end(dropped)))
+        for pull in self.store_waiting():
+            if pull.owner:
+                pull.owner.remove(pull)
 
     def notify(self) -> Steps[None]:
         """Tell the clients of the last leader, in steps. The consumers are subscribed by now."""
         stream = self._stream
         known = OwnRecord.PULLS.get(stream.store) if stream.replication is not None else None
-        replies = [each for each in known[0].split() if each not in self._latest] if known else ()
+        stored = known[0].split(b" ") if known else ()
+        replies = [each for each in stored if each and each not in self._latest]
         yield from self._end(replies)
 
     def _end(self, replies: Sequence[bytes]) -> Steps[None]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.compiled import Run
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ConsumerConfig
@@ -189,6 +189,14 @@ class PushSubject:
             self._send_heartbeat()
         if self._has_to_ask:
             self.request_flow_control()
+
+    def save(self, since: float) -> Any:
+        """For the next leader: the beginning of the heartbeat interval, counted from a time."""
+        return self._beat - since
+
+    def restore(self, saved: Any, since: float) -> None:
+        """The inverse of :meth:`save`."""
+        self._beat = since + saved
 
     def _send_heartbeat(self) -> None:
         consumer_seq, stream_seq = self._last()

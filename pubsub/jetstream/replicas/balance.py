@@ -3,29 +3,24 @@
 Each server reports its number, and only gives leaderships away: one at a time, to a follower that
 has at least two fewer. Each such step makes the numbers more even, so the steps come to an end.
 
-Nobody has asked for these hand-overs, so they must cost clients no more than a repeated request.
-A stream stays while a hand-over would lose or end something.
+Nobody has asked for these hand-overs, so clients must not notice them. A stream stays while a
+hand-over could lose or end something.
 """
 
 from __future__ import annotations
 
 import secrets
 from collections import OrderedDict, deque
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from twisted.internet.defer import Deferred, succeed
-from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from pubsub.jetstream.catalog.moves import fits
 from pubsub.jetstream.catalog.placement import EXCLUDED
-from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.replicas.room import has_room
 from pubsub.jetstream.streams.config import Placement
-from pubsub.steps import awaited
-from pubsub.values.levels import LEVEL_2
+from pubsub.values.levels import LEVEL_3
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -33,7 +28,6 @@ if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
-    from pubsub.steps import Steps
 
 __all__ = ["LeaderBalance"]
 
@@ -46,12 +40,8 @@ _LASTING = 60.0
 #: The least seconds between two hand-overs: by then, the successor has reported its new number. Up
 #: to a second more keeps servers from choosing the same one at the same time again and again.
 _PAUSE = 1.5
-#: Seconds that a stream waits for the acknowledgements of its deliveries, and between two looks.
-_RESTING, _GLANCE = 0.5, 0.005
-#: Seconds until a stream is tried again that has not come to rest, as that delays its deliveries.
-_AGAIN = 300.0
-#: Seconds after a message without a reply subject for which further ones are expected.
-_UNANSWERED = 600.0
+#: Seconds until a stream is tried again that has had to stay, as an attempt delays its requests.
+_AGAIN = 60.0
 #: The most streams that one check looks at. The next one goes on behind them.
 _LOOKS = 32
 #: Microseconds of a sync with which a hand-over would stop a stream for a second.
@@ -110,16 +100,16 @@ class LeaderBalance:
                 and replica.store is not None
                 and (server := self._successor(replica, counts))
             ):
-                found.append((counts[server], replica.store.last_time, replica))
+                found.append((counts[server], replica.store.last_time, replica, server))
         if found:
             # the stream that has been idle for longest disturbs least
-            self._hand_over(min(found, key=lambda each: each[:2])[2])
+            self._hand_over(*min(found, key=lambda each: each[:2])[2:])
 
     def _counts(self) -> dict[int, int]:
         """The numbers of the servers that take part; none unless this one does."""
         meta, servers = self._meta, self._meta.catalog.servers
-        # only then the choices of operators are known
-        if not meta.is_current or meta.level < LEVEL_2:
+        # only then the choices of operators are known, and a hand-over loses nothing
+        if not meta.is_current or meta.level < LEVEL_3:
             return {}
         counts = {
             key: report.leaders
@@ -159,54 +149,28 @@ class LeaderBalance:
                 return key
         return 0
 
-    def _hand_over(self, replica: Replica) -> None:
-        def step_down() -> Deferred[bool]:
-            server = self._successor(replica, self._lighter(self._counts()))
-            if not server:
-                return succeed(False)
+    def _hand_over(self, replica: Replica, server: int) -> None:
+        def may_begin() -> bool:
+            if replica.hosted is None or not _is_interruptible(replica.hosted):
+                return False
             self._log.info(
                 "Stream {account} > {stream} is handed over to {server}, which leads fewer streams",
                 account=replica.account_name,
                 stream=replica.name,
                 server=self._meta.name_of(server),
             )
-            return replica.step_down(server)
+            return True
 
         def ended(result: object) -> object:
             self._is_busy = False
             self._due = max(self._due, self._clock.seconds() + _PAUSE + secrets.randbits(10) / 1024)
             return result
 
-        assert replica.hosted is not None, "it has a successor"
         self._is_busy, self._leading[replica] = True, self._clock.seconds() + _AGAIN
-        replica.site.slices.begin(_when_at_rest(replica.hosted, step_down)).addBoth(ended)
+        replica.step_down(server, may_begin).addBoth(ended)
 
 
 def _is_interruptible(hosted: HostedStream) -> bool:
-    """False while a change of leader would end a backup or a batch, disturb a service, or lose
-    messages whose publishers wait for no answer."""
+    """False while a change of leader would end a backup or a batch, or disturb a service."""
     stream = hosted.stream
-    is_in_use = stream.context.backups or stream.has_fragile_input(_UNANSWERED)
-    return hosted.service is None and not is_in_use
-
-
-def _when_at_rest(hosted: HostedStream, step_down: Callable[[], Deferred[bool]]) -> Steps[None]:
-    """Deliver nothing more, and step down if all deliveries are acknowledged soon. An
-    acknowledgement between two leaders would be lost, and its message be delivered again."""
-    context, consumers = hosted.stream.context, [*hosted.consumers.values()]
-    end = context.clock.seconds() + _RESTING
-    for consumer in consumers:
-        consumer.sender.unanswered += 1
-    for consumer in consumers:
-        while consumer.awaits_acks and context.clock.seconds() < end:
-            yield deferLater(context.clock, _GLANCE)
-        yield
-    if context.clock.seconds() < end:
-        # after the requests that are under way
-        with suppress(ApiError):
-            yield from awaited(context.work.run_request(step_down))
-    for consumer in consumers:
-        consumer.sender.unanswered -= 1
-        if not context.closed:
-            consumer.wake()
-        yield
+    return hosted.service is None and not (stream.context.backups or stream.has_atomic_batch)

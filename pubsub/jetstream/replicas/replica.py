@@ -35,7 +35,7 @@ from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from twisted.internet.defer import Deferred, fail, inlineCallbacks, succeed
+from twisted.internet.defer import Deferred, ensureDeferred, fail, inlineCallbacks, succeed
 from twisted.logger import Logger, LogLevel
 from zope.interface import implementer
 
@@ -46,6 +46,7 @@ from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.replicas import info
 from pubsub.jetstream.replicas.catchup import Recovery
 from pubsub.jetstream.replicas.following import Following
+from pubsub.jetstream.replicas.handover import INVITATION, Handover
 from pubsub.jetstream.replicas.health import NO_QUORUM, ReplicaHealth
 from pubsub.jetstream.replicas.interfaces import IRecoveringReplica
 from pubsub.jetstream.replicas.leadership import Leadership
@@ -64,6 +65,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.interfaces import IAdvisories
+    from pubsub.jetstream.replicas.tap import TapSite
     from pubsub.jetstream.store.interfaces import Headed, IReplicatedStream, IReplicatingStore
     from pubsub.jetstream.usage import Usage
     from pubsub.steps import Slices, Steps
@@ -116,6 +118,7 @@ class ReplicaSite(NamedTuple):
     #: lets other servers send no more messages to a stream that is about to stop; fires when those
     #: on their way have arrived
     conceal: Callable[[JetStreamAccount, HostedStream], Deferred[Any]]
+    taps: TapSite
 
 
 @implementer(IStateMachine, IReplicaObserver, IRecoveringReplica)
@@ -163,6 +166,7 @@ class Replica:
         #: the store, once it has left the group
         self.single: IReplicatedStream | None = None
         self._following, self._reads = Following(site, storage), LocalReads(self)
+        self._handover = Handover(self)
         #: Own entries that were not applied yet. A stream must not start before them.
         self._proposed = 0
         #: the entries that wait until a new group has elected its founder; ``None`` after that
@@ -349,7 +353,7 @@ class Replica:
 
     def _update_reads(self) -> None:
         follows = self.state is FOLLOWING and self.group is not None and not self._is_unfit
-        self._reads.update(is_following=follows)
+        self._reads.update(is_following=follows and not self._is_retired)
 
     def headers_applied(
         self, messages: Sequence[Headed], added: Sequence[tuple[str, bytes]]
@@ -469,6 +473,7 @@ class Replica:
 
     def changed(self) -> None:
         """Notice another leader, or other members."""
+        self._handover.leader_changed()
         if self.health.note_leader():
             self._later(NO_QUORUM, self._lost_quorum)
         elif self.leader:
@@ -498,7 +503,9 @@ class Replica:
         self.recovery.catch_up()
 
     def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
-        """Answer a replica that catches up."""
+        """Answer a replica that catches up, or hands over."""
+        if request.startswith(INVITATION):
+            return ensureDeferred(self._handover.invited(server_of(replica), request))
         return self.recovery.answer(replica, request)
 
     def ended(self, reason: str) -> None:
@@ -531,12 +538,26 @@ class Replica:
     def _declines(self) -> bool:
         """Whether another replica should lead. The group then hands over by itself, so a stream has
         to be drained before."""
-        if self.state in _RUNNING:
+        # the group would not choose the successor that buffers the traffic
+        if self.state in _RUNNING or (self._handover.tap is not None and self._can_finish):
             return False
         if self._is_retired or self.health.unstartable or (self._is_unfit and not self.reopening):
             return True
         # If no server has the account, one leads all the same, so that the members can change.
         return self.account is None and self.leaderless < NO_QUORUM
+
+    @property
+    def _can_finish(self) -> bool:
+        return bool(self._transfers) or (self._may_run and not self._is_unfit)
+
+    @property
+    def can_lead(self) -> bool:
+        """Whether this follower would run the stream if it were elected."""
+        return self.state is FOLLOWING and self._may_run and not self._declines
+
+    def review(self) -> None:
+        """Reconsider the role in the next turn."""
+        self._later(0, self._update)
 
     @property
     def _may_run(self) -> bool:
@@ -666,6 +687,7 @@ class Replica:
                     self._log.failure("Stream {name} has failed to start", failure, name=self.name)
                 self._not_started(failure.getErrorMessage())
 
+        self._handover.promoted(hosted)
         # for what the recovery has changed
         hosted.stream.context.commits.touched()
         leadership.start(notes).addCallbacks(self._started, failed)
@@ -701,6 +723,8 @@ class Replica:
             return
         self.state, self._leadership, self._early = REOPENING, None, None
         self._releases += 1
+        if not self._transfers:
+            self._handover.end("" if self._is_forgotten else "this server has lost the stream")
 
         def released(_: None) -> None:
             self._releases -= 1
@@ -764,19 +788,30 @@ class Replica:
         self._update()
         return done
 
-    def step_down(self, server: int = 0) -> Deferred[bool]:
+    def able_followers(self) -> list[int]:
+        """The servers of the current voters; none unless this replica leads."""
+        followers = self.group.followers() if self.group is not None and self.leads else ()
+        return [server_of(each.replica) for each in followers if each.is_voter and each.is_current]
+
+    def step_down(
+        self, server: int = 0, may_begin: Callable[[], bool] | None = None
+    ) -> Deferred[bool]:
         """Hand the leadership to a current voter; the result tells whether that succeeded.
         Otherwise the stream goes on here.
 
         :param server: its key; by default the best one.
+        :param may_begin: asked last. With it, the stream also stays if anything could be lost.
         """
-        followers = self.group.followers() if self.group is not None and self.leads else ()
-        able = {server_of(each.replica) for each in followers if each.is_voter and each.is_current}
-        return self._transfer(server) if able and server in (0, *able) else succeed(False)
+        if not (able := self.able_followers()) or server not in (0, *able):
+            return succeed(False)
+        if self._is_closed:
+            return self.transfer(server)
+        return self._handover.step_down(server, may_begin)
 
     @inlineCallbacks
-    def _transfer(self, server: int) -> Generator[Any, Any, bool]:
-        if self._leadership is not None and self.hosted and not self._is_closed:
+    def transfer(self, server: int, *, conceal: bool = False) -> Generator[Any, Any, bool]:
+        """Stop the stream, and transfer the leadership: the end of :meth:`step_down`."""
+        if conceal and self._leadership is not None and self.hosted and not self._is_closed:
             yield self._leadership.conceal()
         self._transfers += 1
         try:
@@ -790,6 +825,8 @@ class Replica:
 
     def resign(self) -> None:
         """Hand the leadership over, as this server is not wanted any more."""
+        if self._handover.tap is not None:
+            return
         if self.hosted is not None:
             # after the request that has moved the stream
             self.hosted.stream.context.work.run(self.step_down)
@@ -807,7 +844,7 @@ class Replica:
 
     def _retire(self) -> Deferred[bool]:
         self._is_retired = True
-        done = self.step_down()
+        done = self.step_down() if self._is_closed else ensureDeferred(self._handover.retire())
         self._update()
         return done
 
@@ -875,6 +912,7 @@ class Replica:
 
     def _close_group(self) -> None:
         group, self.group, self._is_closed = self.group, None, True
+        self._handover.end()
         if group is not None:
             group.close(self._is_forgotten)
         for call in [*self._timers]:
@@ -887,6 +925,7 @@ class Replica:
 
         :raises StoreFailed: (by the Deferred) there is no usable store, or it cannot be written.
         """
+        yield self._handover.ended()
         if self.hosted is None:
             self._is_founding = True
             yield self._stopped()

@@ -128,6 +128,8 @@ class DirectGet:
     def __init__(self, stream: StreamView) -> None:
         self._stream = stream
         self._name = stream.config.name
+        #: the number of requests that are being answered in steps
+        self.running = 0
         self._reader = compiled_pages(stream)
         self._together = _TOGETHER if self._reader is None else _TOGETHER_COMPILED
 
@@ -145,7 +147,14 @@ class DirectGet:
             self._begin(subject, reply, body, _ATTEMPTS)
 
     def _begin(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> None:
-        self._stream.account.slices.begin(self._answer(subject, reply, body, attempts))
+        def counted() -> Steps[None]:
+            try:
+                yield from self._answer(subject, reply, body, attempts)
+            finally:
+                self.running -= 1
+
+        self.running += 1
+        self._stream.account.slices.begin(counted())
 
     def _answer_at_once(self, subject: bytes, reply: bytes, body: bytes) -> bool:
         """Answer the requests of key-value clients, for the last message of a subject or for a

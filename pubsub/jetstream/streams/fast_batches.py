@@ -12,6 +12,7 @@ refused message ends the batch.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import go_json
@@ -202,6 +203,24 @@ class FastBatches(BatchTable[_Batch]):
         timer = self._start_timer(first.batch_id)
         batch = self.open[first.batch_id] = _Batch(timer, now, first, alone=not self.open)
         return batch
+
+    # handovers
+
+    def save(self) -> dict[str, list[int]]:
+        """The open batches, as JSON."""
+        return {
+            name.hex(): [each.most, each.gaps, each.every, each.last, each.seq, each.acknowledged]
+            for name, each in self.open.items()
+        }
+
+    def restore(self, saved: Mapping[str, list[int]]) -> None:
+        """Go on with the batches of the previous leader."""
+        for name, (most, gaps, *progress) in saved.items():
+            first = FastReply(bytes.fromhex(name), most, bool(gaps), 1, _START)
+            # beyond the limits of this server, its next message gets an error
+            with suppress(ApiError):
+                batch = self._begin(first, self._stream.now())
+                batch.every, batch.last, batch.seq, batch.acknowledged = progress
 
     # answers
 

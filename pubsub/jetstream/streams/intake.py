@@ -83,13 +83,12 @@ class Intake:
         self.held: _Held | None = None
         #: the start of the answer for a stored message; the sequence and a brace follow
         self.ack = b""
-        #: when messages were last stored of which none gets an answer
-        self.unanswered_at = float("-inf")
         self.traces = StreamTraces()
         #: returns the waiting messages that exceed a number of bytes
         self.collect: Callable[[int], Batch] = lambda most: deque()
         self.checks = Checks(stream, self, retention)
         self._groups = Groups(stream, self, retention)
+        self.fast = self._groups.fast
         self.scheduler = Scheduler(stream, self.store_own)
         self.configure()
         self.recall()
@@ -191,7 +190,9 @@ class Intake:
         before = store.last_seq
         commits.hold()
         try:
-            answers = (self.compiled or self).store_all(batch, now, end)
+            # compiled code reads only the router's batches, not those of a replay
+            compiled = None if isinstance(batch, deque) else self.compiled
+            answers = (compiled or self).store_all(batch, now, end)
             if (last := store.last_seq) == before:
                 self._confirm(answers)
             else:
@@ -200,8 +201,6 @@ class Intake:
                 waiting = [(partial(stream.show, last, commits.begun), ignore)]
                 if answers and not stream.config.no_ack:
                     waiting.append((answers.send, partial(self._refuse, answers)))
-                else:
-                    self.unanswered_at = stream.clock.seconds()
         finally:
             commits.flush(waiting)
             if not stream.closed:

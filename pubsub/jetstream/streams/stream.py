@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.interfaces import IReplication, IStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.jetstream.streams.fast_batches import FastBatches
     from pubsub.jetstream.streams.traces import StreamTraces
     from pubsub.router_interfaces import Batch, IOutlet
     from pubsub.steps import Steps
@@ -117,11 +118,15 @@ class Stream:
         """Set the function that returns the waiting messages above a number of bytes."""
         self._intake.collect = collect
 
-    def has_fragile_input(self, seconds: float) -> bool:
-        """Whether a batch is open, or publishers that would not notice a loss were active within
-        so many seconds."""
-        intake, since = self._intake, self.context.clock.seconds() - seconds
-        return bool(intake.atomic_batches or intake.fast_batches or intake.unanswered_at > since)
+    @property
+    def has_atomic_batch(self) -> bool:
+        """Whether one is open."""
+        return bool(self._intake.atomic_batches)
+
+    @property
+    def fast_batches(self) -> FastBatches:
+        """Those that are open."""
+        return self._intake.fast
 
     @property
     def traces(self) -> StreamTraces:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.jetstream.host import HostedStream
+    from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoredMessage
 
@@ -34,6 +35,7 @@ class StreamService:
     """
 
     _log = Logger()
+    listens_later = False
 
     def __init__(self, hosted: HostedStream, expiry: Callable[[StoredMessage], float]) -> None:
         self.stream = stream = hosted.stream.context
@@ -55,6 +57,14 @@ class StreamService:
                 text=text,
             )
         self._ticks.start(1.0, now=False)
+
+    def entrances(self) -> Sequence[Entrance]:
+        """Return none: requests are retried."""
+        return ()
+
+    def drained(self) -> Steps[None]:
+        """Wait for nothing."""
+        yield from ()
 
     def tick(self) -> None:
         """Do the work of each second."""

@@ -39,7 +39,6 @@ class OldStreamService(StreamService):
     """Answers the requests of :class:`OldStream`."""
 
     problem = ""
-    subjects = ()
 
     def __init__(self, hosted: HostedStream, client: Publisher) -> None:
         super().__init__(hosted, lambda message: 0)

@@ -72,7 +72,6 @@ class RetainedService(StreamService):
     """The service of ``$MQTT_rmsgs``."""
 
     problem = ""
-    subjects = ()
 
     def __init__(self, hosted: HostedStream, client: Publisher) -> None:
         super().__init__(hosted, _expiry)

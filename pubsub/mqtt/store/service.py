@@ -40,9 +40,9 @@ from pubsub.mqtt.store.sessions import SessionStore
 from pubsub.mqtt.store.space import SpaceWatch
 from pubsub.mqtt.store.state import ClientServer
 from pubsub.mqtt.store.streams import StreamWatch
-from pubsub.router.internal import MessageSink
+from pubsub.router.internal import Entrance, MessageSink
 from pubsub.router.subjects import is_publishable
-from pubsub.steps import complete, for_each
+from pubsub.steps import complete, for_each, wait_until
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 from pubsub.wire.mqtt.headers import expires_at
@@ -65,6 +65,8 @@ __all__ = ["SessionService"]
 _LATER = 0.05
 #: Seconds between two looks at all streams, and between two attempts to read an unusable store.
 _REFRESH = 10
+#: Seconds that a handover waits for the answers to messages of the bridge.
+_LAST_CALLS = 1.0
 #: What an operation and a row count in a list, so that this takes about a millisecond to decode.
 _OPERATION_BYTES, _ROW_BYTES = 8192, 256
 
@@ -87,7 +89,7 @@ class SessionService(StreamService):
     ) -> None:
         super().__init__(hosted, lambda message: expires_at(message.headers))
         self.problem = ""
-        self.subjects: Sequence[bytes] = ()
+        self.listens_later, self._listening = True, hosted.listening
         self.state: SessionStore | None = None
         self._account, self._router, self._publisher = account, router, publisher
         self._options = options
@@ -139,12 +141,23 @@ class SessionService(StreamService):
             return
         self.state, self._intake, self.problem = state, SessionIntake(state), ""
         self._listen((names.MESSAGES + b">", self.address))
+        self._listening()
         # only now, since a will that is due needs the store
         self._run_change(state.limit_offline(self._options().mqtt))
 
     def _listen(self, subjects: Sequence[bytes]) -> None:
-        self.subjects = subjects
         complete(self._sink.listen(subjects))
+
+    def entrances(self) -> Sequence[Entrance]:
+        """The subscriptions for messages, operations and the bridge."""
+        return self._sink.entrances() + [it for it in self._publisher.entrances() if it.queue]
+
+    def drained(self) -> Steps[None]:
+        """Process what has arrived, and write the progress."""
+        yield from self._sink.drained()
+        yield wait_until(self.stream.clock, lambda: self._publisher.is_idle, _LAST_CALLS)
+        if self.state is not None:
+            yield from self.guarded(self.state.records.catch_up(), self.epoch)
 
     def revert(self) -> None:
         """Drop the state and the channels. The next :meth:`tick` reads the stream again."""
@@ -266,7 +279,8 @@ class SessionService(StreamService):
         intake.begin()
         try:
             while batch and work is None:
-                if not intake.receive_run(batch):
+                # compiled code reads only the router's batches, not those of a replay
+                if isinstance(batch, deque) or not intake.receive_run(batch):
                     _, subject, reply, headers, payload = batch.popleft()
                     if subject == address:
                         self._operate(state, payload)

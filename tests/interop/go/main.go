@@ -16,6 +16,10 @@ import (
 const patience = 10 * time.Second
 
 func main() {
+	if os.Args[1] == "load" {
+		load(os.Args[2], os.Args[3])
+		return
+	}
 	options := []nats.Option{nats.NoReconnect(), nats.Timeout(patience)}
 	if len(os.Args) > 2 {
 		options = append(options, nats.RootCAs(os.Args[2]))

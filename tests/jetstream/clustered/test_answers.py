@@ -79,9 +79,10 @@ def test_changes_of_consumers_are_announced_only_with_a_quorum(world: Failover) 
 
 
 @pytest.mark.parametrize("waited", [0.01, 1])
-def test_a_step_down_ends_a_request_once_and_when_it_can_be_repeated(
+def test_a_request_that_cannot_move_ends_once_and_when_it_can_be_repeated(
     world: Failover, waited: float
 ) -> None:
+    world.cluster.patch.setattr("pubsub.jetstream.replicas.handover._MOST_PULLS", -1)
     client, statuses, repeated = world.client, [], []
     client.consumer()
     world.wait_for_followers()

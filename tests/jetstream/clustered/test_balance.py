@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from typing import Any
 
 import pytest
 
-from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.replicas import balance
 from pubsub.jetstream.replicas.replica import Replica
 from tests.jetstream.catalog.kit import reload
 from tests.jetstream.clustered.looking import clustered
 from tests.jetstream.clustered.test_creating import prefer
 from tests.jetstream.replicas.failover import seq_of
-from tests.jetstream.world import Received
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.simulation.routine import Routine
 
 slow = pytest.mark.slow
 
@@ -66,49 +66,30 @@ def test_leaders_even_out_after_a_rolling_restart_and_then_stay() -> None:
         assert elections == cluster.failures == []
 
 
-@pytest.mark.parametrize("waits", [True, pytest.param(False, marks=slow)])
-def test_no_request_is_lost_as_a_stream_waits_for_acknowledgements(
-    cluster: Cluster, waits: bool
-) -> None:
-    if not waits:
-        cluster.patch.setattr(Consumer, "awaits_acks", False)
-    client = crowd(cluster, "ST")
-    without_replies(client, "T")
-    client.consumer(deliver_subject="work")
-    client.consumer("idle", filter_subject="S.none")
-    delivered, publishes, pulls = [], [], []
+def test_clients_do_not_notice(cluster: Cluster) -> None:
+    cluster.patch.setattr(balance, "_LOOKS", 0)
+    chosen(crowd(cluster, "T"), "T")
+    routine = Routine(cluster, Random(1))
+    for machine in cluster:
+        routine.add_user(machine)
+    assert routine.leader is cluster["n1"]
+    cluster.patch.setattr(balance, "_LOOKS", 32)
+    routine.during(lambda: cluster.until(lambda: not cluster.serving("R")))
+    assert routine.leader is not cluster["n1"]
 
-    def work(message: Received) -> None:
-        delivered.append(seq_of(message))
-        cluster.scheduler.after(0.02, client.connection.publish, message.reply)
 
-    client.connection.subscribe("work", work)
-    check, own = balance.LeaderBalance.check, clustered(cluster["n1"]).homes.balance
-    cluster.patch.setattr(balance.LeaderBalance, "check", lambda self: None)
-    check(own)
-    cluster.advance(2.5)
-    for number in range(200):
-        if number == 60:
-            cluster["n1"].process.arrive(check, own)
-        publishes.append(client.begin("S.a"))
-        pulls.append(client.begin("$JS.API.CONSUMER.MSG.NEXT.S.idle", b'{"no_wait":true}'))
-        cluster.advance(0.0005)
-    cluster.advance(1)
-    assert cluster.leader_of("S") is not cluster["n1"]
-    assert all(publishes)
-    assert all(pulls)
-    assert delivered == [each.json["seq"] for (each,) in publishes if each.payload]
-    assert (client.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 0) == waits
+def test_nothing_moves_below_level_3(monkeypatch) -> None:
+    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", 2)
+    with Cluster(3, jetstream="balance_leaders: true") as cluster:
+        crowd(cluster, "ST")
+        cluster.advance(8)
+        assert counts(cluster) == [2, 0, 0]
 
 
 def chosen(client: Client, name: str) -> None:
     for server in "n2", "n1":
         body = {"placement": {"preferred": server}}
         assert client.request(f"STREAM.LEADER.STEPDOWN.{name}", body)["success"]
-
-
-def without_replies(client: Client, name: str) -> None:
-    client.connection.publish(f"{name}.a")
 
 
 def in_a_batch(client: Client, name: str) -> None:
@@ -126,7 +107,7 @@ def in_a_backup(client: Client, name: str) -> None:
     "use",
     [
         chosen,
-        *(pytest.param(each, marks=slow) for each in (without_replies, in_a_batch, in_a_backup)),
+        *(pytest.param(each, marks=slow) for each in (in_a_batch, in_a_backup)),
     ],
 )
 def test_a_stream_stays(cluster: Cluster, use: Callable[[Client, str], None]) -> None:
@@ -139,15 +120,15 @@ def test_a_stream_stays(cluster: Cluster, use: Callable[[Client, str], None]) ->
 
 
 @slow
-def test_a_stream_whose_worker_takes_long_stays_and_goes_on(cluster: Cluster) -> None:
+def test_a_stream_whose_worker_takes_long_moves_and_goes_on(cluster: Cluster) -> None:
     client = crowd(cluster, "ST")
-    without_replies(client, "T")
+    chosen(client, "T")
     client.consumer()
     for seq in 1, 2:
         client.publish("S.a")
         assert [*map(seq_of, client.pull())] == [seq]
         cluster.advance(4)
-    assert counts(cluster) == [2, 0, 0]
+    assert sorted(counts(cluster)) == [0, 1, 1]
 
 
 @slow
@@ -197,7 +178,9 @@ def test_an_unsuitable_server_is_not_even_tried(cluster: Cluster, why: str) -> N
         cluster.client().publish("S.a")
         cluster.advance(10)
     cluster.advance(15)
-    assert sum("is handed over to n2" in line for line in cluster.log) == 2
+    # a frozen server may still have messages for the present leader
+    moves = 0 if why == "frozen" else 2
+    assert sum("is handed over to n2" in line for line in cluster.log) == moves
     assert not any("is handed over to n3" in line for line in cluster.log)
 
 

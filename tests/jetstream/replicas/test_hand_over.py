@@ -31,12 +31,15 @@ def unanswered(world: Failover, stop: bool) -> int:
 
 
 @pytest.mark.parametrize("stop", [False, True])
-def test_each_publish_and_direct_get_is_answered(stop: bool) -> None:
+@pytest.mark.parametrize("level", [2, 3])
+def test_each_publish_and_direct_get_is_answered(stop: bool, level: int, monkeypatch) -> None:
+    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", level)
     with failover() as world:
         assert unanswered(world, stop) == 0
 
 
 def test_they_are_not_if_the_leader_unsubscribes_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", 2)
     monkeypatch.setattr(Leadership, "conceal", lambda self: succeed(None))
     with failover() as world:
         assert unanswered(world, stop=False) > 0

@@ -78,9 +78,27 @@ def test_a_leader_that_steps_down_acknowledges_all_that_it_has_stored(
     assert seqs == [*range(1, world.state()["last_seq"] + 1)]
     assert len(seqs) > 50
     assert world.leader() is not old
-    assert waiting[0].headers == _CHANGE
+    world.client.publish("S.b")
+    assert [each.subject for each in world.cluster.until(waiting.copy)] == ["S.b"]
     if how == "request":
         assert world.replica(old).store is store
+
+
+def test_a_stream_does_not_start_again_before_its_own_entries_are_applied(files: Failover) -> None:
+    files.stream()
+    files.wait_for_followers()
+    cluster, leader = files.cluster, files.leader()
+    client, replica = cluster.client(leader), files.replica(leader)
+    client.publish("S.a")
+    cluster.partition(leader)
+    client.begin("S.a")
+    cluster.advance(0.05)
+    leader.process.arrive(replica._abandon)
+    cluster.advance(0.3)
+    assert (replica.leads, replica.reopening, cluster.serving()) == (True, False, [])
+    cluster.heal()
+    assert files.leader() is leader
+    assert client.publish("S.a")["seq"] == 3
 
 
 def test_a_leader_that_is_not_wanted_drains_its_stream(files: Failover) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from pubsub.mqtt.names import RETAINED_STREAM, STATE_STREAM
 from pubsub.mqtt.store import retained
+from pubsub.mqtt.store.intake import SessionIntake
 from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
 from tests.simulation.model import Violation, require
@@ -269,6 +270,23 @@ def the_streams_hand_over_their_leads(it: Situation) -> None:
         _publish_across(it, name, lambda _, name=name: it.insist(f"STREAM.LEADER.STEPDOWN.{name}"))
 
 
+def nothing_is_stored_twice_in_a_handover(it: Situation) -> None:
+    arrivals = []
+    it.watch.hooks.around(SessionIntake, "receive_run", lambda *_: False)
+    it.watch.hooks.before(SessionIntake, "receive", lambda *given: arrivals.append(given[-1]))
+    it.qualities = (1,)
+    for name in STATE_STREAM, STREAMED, STATE_STREAM:
+        answers, messages = [], []
+        it.ask(f"STREAM.LEADER.STEPDOWN.{name}", None, answers.append)
+        for step in range(80):
+            messages.append(it.device.publish(STREAMED))
+            it.run(0.0003 if step < 60 else 0.03)
+        it.settle()
+        assert answers[0]["success"]
+        assert {(m.attempts, bool(m.acknowledged)) for m in messages if m} == {(1, True)}
+    assert 0 < len({*arrivals}) == len(arrivals)
+
+
 def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation) -> None:
     it.move_to(it.leader)
     it.cluster.partition(it.leader)
@@ -284,6 +302,7 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
     [
         a_copy_arrives_after_its_repetition_was_released,
         a_clean_start_arrives_after_its_repetition,
+        nothing_is_stored_twice_in_a_handover,
         a_paused_server_reads_a_clean_start_late,
         a_late_clean_start_has_a_clock_that_is_ahead,
         only_its_closed_socket_shows_that_a_clean_start_is_late,

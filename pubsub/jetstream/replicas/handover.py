@@ -1,0 +1,320 @@
+"""A planned change of leader, which clients notice only as a delay.
+
+Theory of operation. Some server is subscribed to the subjects of the stream at all times, by a
+:class:`~pubsub.jetstream.replicas.tap.Tap`:
+
+=======  ===========================================  =========================================
+step     the old leader                               its successor
+=======  ===========================================  =========================================
+invite   holds API requests, and opens its tap        opens its tap, and flushes its interest
+mark     sends a marker, and awaits those of all      buffers
+cut      unsubscribes the stream, which drains
+commit   records what it has taken, and the requests
+         that wait; transfers the leadership
+replay   closes its tap                               deletes the record; takes the other
+                                                      messages, and subscribes the stream
+=======  ===========================================  =========================================
+
+The stream runs until the cut. The record is in its log, and is deleted before a replay commits, so
+at most one replay lasts. If the transfer fails, the old leader replays from its own tap. A leader
+that lacks the record or the tap replays nothing: that is an ordinary failover.
+
+Below level 3, the old leader only withdraws its interest, and drains.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred
+
+from pubsub.consensus.interfaces import NoAnswer, server_of
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.replicas.tap import Interest, Tap
+from pubsub.jetstream.store.server_records import OwnRecord
+from pubsub.jetstream.streams.direct import get_subjects
+from pubsub.steps import collect, complete, for_each, wait_until
+from pubsub.values.levels import LEVEL_3
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall
+
+    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.replicas.replica import Replica
+    from pubsub.router.internal import Entrance
+    from pubsub.steps import Steps
+
+__all__ = ["INVITATION", "Handover"]
+
+#: Begins the request to a successor. A token and one interest for each line follow; a token alone
+#: cancels. No request for a piece begins with a letter.
+INVITATION = b"handover "
+_READY, _DOUBTFUL, _REFUSED = b"ready", b"doubtful", b"refused"
+
+#: Seconds to wait for work in flight, or for a successor that is briefly behind; and the same with
+#: a slow disk, where waiting does more harm than a failover.
+_PATIENCE, _HURRY = 2.0, 0.3
+#: Seconds that a tap lasts: above the sum of the timeouts of all steps.
+_LIFETIME = 20.0
+#: The waiting pulls that move with a stream, in one turn. If there are more, all get a status.
+_MOST_PULLS = 20_000
+#: How often a stopping server tries to hand a stream over.
+_ATTEMPTS = 3
+
+
+class Handover:
+    """The handovers of one replica, from this server and to it.
+
+    :ivar tap: exactly during one.
+    """
+
+    def __init__(self, replica: Replica) -> None:
+        self.tap: Tap | None = None
+        self._replica, self._site = replica, replica.site
+        self._lock = DeferredLock()
+        #: of the tap: the server of the old leader, and the end of its lifetime
+        self._predecessor = 0
+        self._timer: IDelayedCall | None = None
+
+    def _warn(self, text: str) -> None:
+        self._replica.health.log(f"its handover may lose what is in flight, as a failover: {text}")
+
+    def _soon(self, condition: Callable[[], object]) -> Deferred[bool]:
+        seconds = _HURRY if self._site.host.is_slow else _PATIENCE
+        return wait_until(self._site.clock, condition, seconds)
+
+    # the tap
+
+    def _open(self, token: bytes, other: int, *, is_successor: bool) -> Tap:
+        site, account = self._site, self._replica.account
+        assert account is not None, "the stream runs here, or can"
+        self.end()
+        full = partial(self.end, "its buffer exceeds max_buffered_size")
+        is_far = site.taps.is_far(other)
+        self.tap = Tap(site.taps, account, token, full, is_far=is_far, is_buffering=is_successor)
+        self._predecessor = other if is_successor else site.host.server
+        self._timer = site.clock.callLater(_LIFETIME, self.end, f"it takes over {_LIFETIME:g} s")
+        account.in_handover.add(self._replica.name)
+        return self.tap
+
+    def end(self, failure: str = "", *, refuse: bool = False) -> None:
+        """Close the tap, if there is one. Log a failure."""
+        tap, self.tap = self.tap, None
+        if tap is None:
+            return
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        if failure:
+            self._warn(failure)
+        tap.account.in_handover.discard(self._replica.name)
+        self._site.slices.run(tap.close(refuse=refuse))
+        self._replica.review()
+
+    def ended(self) -> Deferred[bool]:
+        """Fires when no handover is in progress."""
+        return wait_until(self._site.clock, lambda: self.tap is None, _LIFETIME)
+
+    def leader_changed(self) -> None:
+        """A successor gives up when a third server leads."""
+        me = self._site.host.server
+        if self._predecessor != me and self._replica.leader not in (0, me, self._predecessor):
+            self.end("another server than the successor was elected")
+
+    # the old leader
+
+    def step_down(self, server: int, may_begin: Callable[[], bool] | None) -> Deferred[bool]:
+        """See :meth:`Replica.step_down <pubsub.jetstream.replicas.replica.Replica.step_down>`."""
+        return self._lock.run(lambda: ensureDeferred(self._step_down(server, may_begin)))
+
+    async def _step_down(self, server: int, may_begin: Callable[[], bool] | None) -> bool:
+        replica, hosted = self._replica, self._replica.hosted
+        if hosted is None or self._site.host.level < LEVEL_3:
+            return await replica.transfer(server, conceal=True)
+        # Requests could change the subjects. Those that wait here are routed again afterwards.
+        is_held: list[bool] = []
+        over: Deferred[None] = Deferred()
+
+        def hold() -> Steps[None]:
+            is_held.append(True)
+            yield over
+
+        hosted.stream.context.work.run_request(hold).addErrback(lambda it: it.trap(ApiError))
+        try:
+            # the stream may still be replaying the previous handover
+            if not await self._soon(lambda: (is_held and self.tap is None) or not replica.hosted):
+                if may_begin is not None or self.tap is not None:
+                    return False
+                self._warn("a request about the stream does not end")
+            others = [server] if server else [*replica.able_followers()]
+            while replica.hosted is hosted and (successor := self._successor(others)):
+                others.remove(successor)
+                if (result := await self._try(hosted, successor, may_begin)) is not None:
+                    return result
+            return replica.hosted is not hosted and await replica.transfer(server, conceal=True)
+        finally:
+            over.callback(None)
+
+    def _successor(self, servers: Sequence[int]) -> int:
+        group = self._replica.group
+        return server_of(group.successor(servers)) if group is not None and servers else 0
+
+    async def _try(
+        self, hosted: HostedStream, successor: int, may_begin: Callable[[], bool] | None
+    ) -> bool | None:
+        """Hand over to one server. Return ``None`` if the stream has not been interrupted."""
+        replica = self._replica
+        tap = self._open(secrets.token_hex(8).encode(), successor, is_successor=False)
+        try:
+            entrances = await self._site.slices.begin(collect(hosted.entrances()))
+            answer = await self._invite(tap, successor, entrances)
+            if answer == _REFUSED or replica.hosted is not hosted:
+                return None
+            is_safe = answer == _READY and not tap.is_closed
+            if may_begin is not None and not (is_safe and tap.is_exact and may_begin()):
+                return None
+            if tap.is_closed:
+                return await replica.transfer(successor, conceal=True)
+            if not is_safe:
+                self._warn("a connected server does not answer")
+            if tap.is_ambiguous:
+                self._warn("identical messages arrive from a hub, a nats-server or another cluster")
+            await self._drain(hosted, tap, entrances, successor)
+            return await replica.transfer(successor)
+        finally:
+            self._conclude(tap, successor)
+
+    async def _invite(self, tap: Tap, successor: int, entrances: Sequence[Entrance]) -> bytes:
+        """Let both taps begin at the same messages; return whether they do, as an answer."""
+        links, interests = self._site.taps.links, [each[2:] for each in entrances]
+        plain = (each for each in interests if not each[1])
+        await self._site.slices.begin(for_each(plain, tap.subscribe))
+        # a subscription may be new, and both servers should wait for a dead one at the same time
+        flushed = links.everywhere(is_far=tap.is_far)
+        lines = b"".join(b"\n%b %b" % each for each in interests) or b"\n"
+        answer = await self._ask(successor, tap.token + lines)
+        is_flushed = await flushed
+        if answer == _REFUSED:
+            return answer
+        links.markers.send(tap.token)
+        is_flushed &= await links.everywhere(is_far=tap.is_far)
+        return answer if is_flushed else _DOUBTFUL
+
+    async def _ask(self, server: int, text: bytes) -> bytes:
+        group = self._replica.group
+        try:
+            return _REFUSED if group is None else await group.request(server, INVITATION + text)
+        except NoAnswer:
+            return _REFUSED
+
+    async def _drain(
+        self, hosted: HostedStream, tap: Tap, entrances: Sequence[Entrance], successor: int
+    ) -> None:
+        """Let the stream finish what it has taken, and write the record. It has to stop next."""
+        replica, stream = self._replica, hosted.stream
+        digests = tap.cut(entrances)
+        drained = self._site.slices.run(hosted.drained())
+        await self._soon(
+            lambda: stream.context.closed or (drained.called and self._successor([successor]))
+        )
+        if replica.hosted is not hosted:
+            return
+        if not drained.called:
+            self._warn("the stream does not finish its work in time")
+        state = {"token": tap.token.decode(), "taken": digests.hex()}
+        senders = {name: each.sender for name, each in hosted.consumers.items()}
+        clients = None
+        if sum(len(each.pulls) for each in senders.values()) <= _MOST_PULLS:
+            hosted.pullers.store_waiting()
+            clients = {name: (it.push or it.pulls).save(tap.opened) for name, it in senders.items()}
+        record = {**state, "clients": clients, "batches": stream.fast_batches.save()}
+        OwnRecord.HANDOVER.put(stream.store, json.dumps(record).encode())
+        stream.context.commits.changed()
+
+    def _conclude(self, tap: Tap, successor: int) -> None:
+        leader, me = self._replica.leader, self._site.host.server
+        if leader == me or not tap.is_buffering:
+            ensureDeferred(self._ask(successor, tap.token))
+        if self.tap is not tap:
+            return
+        if leader == successor or not tap.is_buffering:
+            self.end()
+        elif leader != me:
+            self.end("the successor was not elected")
+
+    async def retire(self) -> bool:
+        """Hand the stream over, also one that is just arriving; return whether that is done."""
+        replica = self._replica
+        for _ in range(_ATTEMPTS):
+            await self.ended()
+            if not replica.leads:
+                break
+            await self._soon(lambda: replica.able_followers() or not self._hears_followers())
+            if await self._site.taps.retiring.run(replica.step_down):
+                return True
+        return False
+
+    def _hears_followers(self) -> bool:
+        group = self._replica.group
+        followers = group.followers() if group is not None and group.leads else ()
+        return any(each.silence is not None and each.silence < _PATIENCE for each in followers)
+
+    # the next leader
+
+    async def invited(self, leader: int, request: bytes) -> bytes:
+        """Answer the request of an old leader."""
+        token, *lines = request.removeprefix(INVITATION).split(b"\n")
+        if not lines and self.tap and self.tap.token == token and not self._replica.leads:
+            self.end()
+        if not lines or leader != self._replica.leader or not self._replica.can_lead:
+            return _REFUSED
+        tap = self._open(token, leader, is_successor=True)
+        interests: list[Interest] = [line.partition(b" ")[::2] for line in lines if line]
+        await self._site.slices.begin(for_each(interests, tap.subscribe))
+        is_flushed = await self._site.taps.links.everywhere(is_far=tap.is_far)
+        return _READY if is_flushed and not tap.is_closed else _DOUBTFUL
+
+    def promoted(self, hosted: HostedStream) -> None:
+        """Let a stream that is about to start go on from the record, if it can."""
+        tap, found = self.tap, OwnRecord.HANDOVER.get(hosted.stream.store)
+        record: dict[str, Any] = {}
+        if found is not None:
+            record = json.loads(found.data)
+            found.kept.destroy()
+        is_usable = tap is not None and tap.account is self._replica.account
+        if tap is not None and is_usable and record.get("token") == tap.token.decode():
+            hosted.take_over = self._take_over(hosted, tap, record)
+            hosted.on_listening = partial(self._finish, tap)
+        elif tap is not None:
+            self.end("the previous leader has not completed it")
+        elif found is not None:
+            self._warn("this server has not buffered the traffic")
+
+    def _take_over(self, hosted: HostedStream, tap: Tap, record: dict[str, Any]) -> Steps[None]:
+        stream, clients = hosted.stream, record["clients"]
+        if self._predecessor != self._site.host.server:
+            yield self._site.taps.links.everywhere(is_far=tap.is_far)
+            yield from tap.skip(bytes.fromhex(record["taken"]))
+        stream.fast_batches.restore(record["batches"])
+        # a get that is in flight names the queue group only if the tap is in it
+        complete(hosted.subscribe(alone=(get_subjects(stream.name)[0], b"") in tap.sids))
+        tap.replay(hosted.own_entrances())
+        for name, consumer in [*hosted.consumers.items()]:
+            if name in hosted.consumers:
+                if clients and name in clients:
+                    target = consumer.sender.push or consumer.sender.pulls
+                    target.restore(clients[name], tap.opened)
+                hosted.subscribe_consumer(consumer)
+                tap.replay(hosted.consumer_entrances(name))
+                consumer.wake()
+            yield
+        if clients is None or tap.is_closed:
+            yield from hosted.pullers.notify()
+
+    def _finish(self, tap: Tap, entrances: Sequence[Entrance]) -> None:
+        if self.tap is tap:
+            tap.replay(entrances)
+            self.end(refuse=True)

@@ -1,0 +1,242 @@
+"""Clients that never retry notice no planned change of leader, whichever way they come."""
+
+from __future__ import annotations
+
+from functools import partial
+from random import Random
+
+import pytest
+from twisted.internet.defer import succeed
+
+from pubsub.cluster.routes.markers import RouteMarkers
+from pubsub.consensus.group import RaftGroup
+from pubsub.jetstream.consumers.pull import PullRequests
+from pubsub.jetstream.replicas import handover
+from pubsub.jetstream.replicas.tap import Tap
+from pubsub.jetstream.streams.fast_batches import FastBatches
+from tests.consensus.kit import needs_engine
+from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
+from tests.jetstream.replicas.failover import SECOND, failover
+from tests.simulation.cluster import Cluster
+from tests.simulation.model import Violation
+from tests.simulation.routine import OPERATIONS, Routine
+
+pytestmark = needs_engine
+
+
+def warnings(cluster):
+    return [line.rpartition("failover: ")[2] for line in cluster.log if "its handover" in line]
+
+
+def assert_clean(cluster):
+    """No tap is left, and no server has logged an exception."""
+    cluster.advance(3)
+    services = [each.server.jetstream for each in cluster if each.is_up]
+    for site in [each.cluster.homes.site().taps for each in services if each and each.cluster]:
+        assert (site.size, site.links.markers.watchers) == (0, {})
+    assert cluster.failures == []
+
+
+@pytest.mark.parametrize("operation", OPERATIONS)
+@pytest.mark.parametrize(("storage", "more"), [("file", ""), ("memory", "router: python")])
+def test_clients_of_each_server(operation, storage, more):
+    with Cluster(4, more=more) as cluster:
+        Routine(cluster, Random(1), storage=storage).perform(operation)
+        assert warnings(cluster) == []
+        assert_clean(cluster)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        (Tap, "skip", lambda *_: iter(())),
+        (Tap, "replay", lambda *_: None),
+        (RouteMarkers, "send", lambda *_: None),
+        (PullRequests, "restore", lambda *_: None),
+        (FastBatches, "restore", lambda *_: None),
+    ],
+    ids=lambda fault: f"{fault[0].__name__}.{fault[1]}",
+)
+def test_they_notice_if_a_step_is_left_out(fault):
+    with Cluster(3) as cluster:
+        cluster.patch.setattr(*fault)
+        cluster.links(delay=0.001)
+        with pytest.raises(Violation, match="invariant 19"):
+            Routine(cluster, Random(1)).perform("step_down")
+
+
+def share(machine):
+    """Let B import the subjects of A, over another connection of the pool."""
+    services = ["R.>", "$JS.ACK.>"]
+    exports = [f'{{service: "{each}", response: stream}}' for each in ["$JS.API.>", *services]]
+    imports = [f'{{service: {{account: A, subject: "{each}"}}}}' for each in services]
+    imports += ['{service: {account: A, subject: "$JS.API.>"}, to: "JS.A.>"}']
+    imports += ['{stream: {account: A, subject: "to.>"}}']
+    _edit(machine, r"A \{", f'A {{ exports: [{", ".join(exports)}, {{stream: "to.>"}}],')
+    _edit(machine, r"B \{", f"B {{ imports: [{', '.join(imports)}],")
+    machine.config = machine.config.replace("pool_size: 1", "pool_size: 2")
+
+
+def leaf_of(hub):
+    return f'leafnodes {{ remotes: [{{url: "nats://A:secret@{hub.address}:7422", account: A}}] }}\n'
+
+
+def test_clients_behind_a_plain_server_a_gateway_a_leaf_node_and_an_import():
+    with Cluster(5, jetstream="domain: hub", start=False) as cluster:
+        _link_by_gateways(cluster, "EEEEW")
+        _edit(cluster["n4"], "domain: hub", "domain: hub, enabled: false")
+        for each in cluster:
+            share(each)
+        cluster["n1"].config += "leafnodes { host: 192.0.2.1, port: 7422 }"
+        leaf = cluster.add()
+        _edit(leaf, r"cluster \{.*", leaf_of(cluster["n1"]))
+        _turn_off(leaf)
+        _start(cluster)
+        cluster.links("n5", leaf, delay=0.005)
+        routine = Routine(cluster, Random(1))
+        for way in [("n4",), ("n5",), (leaf, "A", "$JS.hub.API")]:
+            routine.add_user(*way)
+        for name in "n1", "n4", "n5":
+            routine.add_user(name, "B", "JS.A")
+        routine.during(routine.step_down)
+        # a link ends with its server
+        victim = next(
+            each for each in cluster.machines[1:3] if not each.server.gateways.table.inbound
+        )
+        if routine.leader is not victim:
+            routine.during(partial(routine.step_down, victim.name))
+        routine.during(lambda: (victim.stop(), cluster.until(lambda: not victim.is_up)))
+        assert warnings(cluster) == []
+        assert_clean(cluster)
+
+
+def test_clients_of_the_hub_of_a_cluster():
+    with Cluster(3, jetstream="domain: edge", start=False) as cluster:
+        hub = cluster.add()
+        _edit(hub, r"cluster \{.*", f"leafnodes {{ host: {hub.address}, port: 7422 }}")
+        _turn_off(hub)
+        for each in cluster.others(hub):
+            each.config += leaf_of(hub)
+        _start(cluster)
+        cluster.network.latency = 0.005
+        routine = Routine(cluster, Random(1))
+        user = routine.add_user(hub, "A", "$JS.edge.API")
+        user.repeats, user.is_at_hub = False, True
+        routine.add_user("n2")
+        routine.during(routine.step_down)
+        assert warnings(cluster) == []
+        assert_clean(cluster)
+
+
+def test_a_move_to_another_cluster():
+    with Cluster(4, start=False) as cluster:
+        _link_by_gateways(cluster, "EEWW")
+        _start(cluster)
+        cluster.network.latency = 0.005
+        routine = Routine(cluster, Random(1), num_replicas=2)
+        for each in cluster:
+            routine.add_user(each).repeats = False
+        routine.during(partial(routine.update, placement={"cluster": "W"}))
+        assert routine.leader.name in ("n3", "n4")
+        assert_clean(cluster)
+
+
+def test_the_old_leader_replays_if_the_transfer_fails():
+    with Cluster(3) as cluster:
+        routine = Routine(cluster, Random(1))
+        leader = routine.leader
+        for each in cluster:
+            routine.add_user(each)
+        cluster.patch.setattr(RaftGroup, "transfer", lambda *_: succeed(False))
+        routine.during(lambda: routine.operator.refused("STREAM.LEADER.STEPDOWN.R"))
+        assert (routine.leader, warnings(cluster)) == (leader, [])
+        assert_clean(cluster)
+
+
+def until_cut(world):
+    """Begin a handover between the servers without the client; return both when it has cut."""
+    world.wait_for_followers()
+    old = world.leader()
+    (successor,) = world.cluster.others(old, world.client.machine)
+    world.cluster.links(delay=0.01)
+    world.begin_step_down(to=successor)
+    world.cluster.until(lambda: not world.cluster.serving())
+    return old, successor
+
+
+@pytest.mark.parametrize("dies", [0, 1], ids=["leader", "successor"])
+@pytest.mark.parametrize("delay", [0, 0.03, 0.06, 0.09])
+def test_a_crash_in_the_middle_is_a_failover_that_stores_nothing_twice(dies, delay):
+    with failover() as world:
+        world.stream()
+        victim, answers = until_cut(world)[dies], []
+        world.cluster.scheduler.after(delay, victim.crash)
+        for number in range(30):
+            answers.append(world.client.begin(f"S.{number}"))
+            world.cluster.advance(0.005)
+        world.cluster.advance(6)
+        world.client.publish("S.last")
+        stored = world.client.request("STREAM.INFO.S", {"subjects_filter": ">"})["state"]
+        acknowledged = {f"S.{n}" for n, each in enumerate(answers) if each and each[0].payload}
+        assert {*stored["subjects"].values()} == {1}
+        assert acknowledged <= stored["subjects"].keys()
+        assert len(acknowledged) == 30 or warnings(world.cluster)
+        assert_clean(world.cluster)
+
+
+@pytest.mark.parametrize("bound", ["exceeds max_buffered_size", "takes over 0.12 s"])
+def test_past_a_bound_it_is_a_failover_and_is_logged(bound):
+    with failover(jetstream="max_buffered_size: 10000") as world:
+        world.stream()
+        if "takes" in bound:
+            world.cluster.patch.setattr(handover, "_LIFETIME", 0.12)
+        _, successor = until_cut(world)
+        lost = world.client.send("S.a", bytes(1 if "takes" in bound else 10_000))
+        assert (lost, world.leader()) == ([], successor)
+        assert any(bound in each for each in warnings(world.cluster))
+        assert world.client.publish("S.a")["seq"] == 1
+        assert_clean(world.cluster)
+
+
+def test_a_server_that_pauses_is_waited_for_and_a_dead_one_is_logged():
+    with Cluster(4) as cluster:
+        routine = Routine(cluster, Random(1))
+        slow = cluster.others(routine.leader, "n1")[-1]
+        routine.add_user(slow)
+        cluster.network.latency = 0.005
+
+        def with_a_pause():
+            cluster.block([slow], cluster.others(slow))
+            cluster.scheduler.after(1, cluster.heal)
+            routine.step_down()
+
+        routine.during(with_a_pause)
+        assert warnings(cluster) == []
+        cluster.others(routine.leader, "n1")[-1].power_cut()
+        cluster.advance(2)
+        routine.step_down()
+        assert {*warnings(cluster)} == {"a connected server does not answer"}
+
+
+def test_an_open_atomic_batch_fails_as_a_whole():
+    with failover() as world:
+        world.stream(allow_atomic=True)
+        world.client.send("S.a", b"", ["Nats-Batch-Id: b", "Nats-Batch-Sequence: 1"])
+        until_cut(world)
+        last = "Nats-Batch-Id: b", "Nats-Batch-Sequence: 2", "Nats-Batch-Commit: 1"
+        assert world.client.publish("S.a", b"", *last)["error"]["err_code"] == 10176
+        assert world.state()["messages"] == 0
+
+
+def test_a_pull_keeps_its_expiry_its_heartbeats_and_its_count():
+    with failover() as world:
+        world.stream()
+        world.client.consumer()
+        world.client.publish("S.a")
+        got = world.client.pull({"batch": 5, "expires": 5 * SECOND, "idle_heartbeat": 2 * SECOND})
+        end = world.cluster.scheduler.now + 5.1
+        world.cluster.advance(1.5)
+        world.step_down()
+        world.cluster.advance(end - world.cluster.scheduler.now)
+        assert [each.headers[0].split()[1] for each in got[1:]] == ["100", "100", "408"]
+        assert "Nats-Pending-Messages: 4" in got[-1].headers
