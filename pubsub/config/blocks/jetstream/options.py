@@ -81,4 +81,4 @@ class JetStreamOptions:
     #: the bytes of messages that may wait for the replicas of a stream; 0 or less for the default
     max_buffered_size: int = 128 * 1024 * 1024
     #: whether this server gives and takes leaderships of streams to even out their numbers
-    balance_leaders: bool = False
+    balance_leaders: bool = True

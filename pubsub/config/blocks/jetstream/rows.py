@@ -110,7 +110,7 @@ ROWS = (
     _stream("unique_tag", K.STRING,
             "Prefix of a tag in which the servers of a stream's replicas have to differ"),
     _own("balance_leaders", K.BOOL,
-         "Even out the numbers of replicated streams that the servers lead", default=False),
+         "Even out the numbers of replicated streams that the servers lead", default=True),
     _stream("max_outstanding_catchup", K.SIZE, _TUNING),
     _stream("max_buffered_size", K.SIZE,
             "Bytes of messages that may wait for the replicas of a stream; more are refused",
