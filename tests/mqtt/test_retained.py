@@ -97,3 +97,36 @@ def test_subscribers_of_one_moment_each_get_their_own(site: Site) -> None:
         sender.publish(f"config/{number}", b"live", 0)
         expected = [b"%d" % number] * (number % 7 == 5) + [b"live"]
         assert device.payloads(len(expected)) == expected
+
+
+def test_reject_qos2_publish_lowers_the_qos_of_retained_messages(start: Start) -> None:
+    site = start(mqtt="reject_qos2_publish: true")
+    devices = [site.device(), site.session("a")]
+    site.nats().request("$MQTT.pub.t", 1, "Nmqtt-Pub:2\r\nNmqtt-Retain:1")
+    for device in devices:
+        assert device.subscribe("t", options=2) == [2]
+        assert device.receive()[:4] == ("t", b"1", 1, True)
+
+
+def test_a_message_that_a_source_replaces_during_the_reading_arrives(start: Start) -> None:
+    config = """accounts {
+      A { jetstream: on, users: [{user: a, password: secret}]
+          exports: [{service: "$JS.API.>", response_type: stream}, {stream: "to.>"}] }
+      B { jetstream: on, users: [{user: b, password: secret}]
+          imports: [{service: {account: A, subject: "$JS.API.>"}, to: "A.>"}
+                    {stream: {account: A, subject: "to.>"}}] } }"""
+    site = start(config, "max_ack_pending: 1")
+    far, near, device = (site.device(user=user, password="secret") for user in "abb")
+    for number in range(20):
+        near.publish(f"t/{number}", bytes(500_000), retain=True)
+    nats, api = site.nats("b"), "$JS.API.STREAM.{}.$MQTT_rmsgs".format
+    far.publish("t/far", b"old", retain=True)
+    sources = [{"name": "$MQTT_rmsgs", "external": {"api": "A", "deliver": "to"}}]
+    nats.request(api("UPDATE"), nats.request(api("INFO"))["config"] | {"sources": sources})
+    wait_for(lambda: nats.request(api("INFO"))["state"]["last_seq"] == 21)
+    # the reading waits for this client's acknowledgements
+    device.subscribe("t/#")
+    near.publish("t/near", b"live", retain=True)
+    far.publish("t/far", b"new", retain=True)
+    wait_for(lambda: nats.request(api("INFO"))["state"]["last_seq"] == 23)
+    assert [each for each in device.payloads(22) if len(each) < 9] == [b"live", b"new"]

@@ -2,7 +2,8 @@
 
 They are in an ordinary stream, in the layout of nats-server. A subscriber requests page after page,
 so the service keeps nothing for it. It gets no message that was stored after its first request:
-the subscription has received that one.
+the subscription has received that one. The exception is a message from a source of the stream,
+which replaces its predecessor without reaching any subscription.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.jetstream.streams.fetching import is_unavailable
+from pubsub.jetstream.streams.headers import SOURCE
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import NOTHING_RETAINED, TO_RETAINED
 from pubsub.mqtt.encoding import decode, encode, pack_texts
@@ -44,6 +46,9 @@ __all__ = ["RetainedService"]
 _PAGE, _SEARCHES = 256, 256
 #: The steps for which a request waits for messages that have arrived before it.
 _PATIENCE = 1024
+#: The sequences after its first request in which a subscriber gets messages from sources. Without
+#: a limit, one that is slower than a source would never get to its next filter.
+_SOURCED = 1_000_000
 #: begins the headers that this server has written
 _OURS = b"NATS/1.0\r\nNmqtt-Pub:"
 
@@ -131,6 +136,7 @@ class RetainedService(StreamService):
                 last = min(last, stream.store.last_seq)
         page: list[bytes] = []
         position = done = 0
+        end = last + _SOURCED * bool(stream.config.sources)
         pause = stream.clock.seconds() + TURN / 4
         for _ in range(_SEARCHES):
             if done == len(filters) or page:
@@ -138,8 +144,8 @@ class RetainedService(StreamService):
             position, wanted = done, Filter(filters[done], b"")
             selected = SubjectFilter([names.RETAINED + each for each in wanted.subjects])
             found, seq = stream.store.search(selected, max(seq, 1), _PAGE)
-            taken = 0
-            if older := found[: bisect(found, last)]:
+            taken, searched = 0, stream.store.last_seq
+            if older := found[: bisect(found, end)]:
                 try:
                     messages = yield from load_first(stream.store, older)
                 except StoreFailed as error:
@@ -149,11 +155,14 @@ class RetainedService(StreamService):
                     if is_unavailable(stream.store, older[0]):
                         # the subscriber tries again
                         return
-                self._add(page, wanted, messages)
+                owed = [m for m in messages if m.seq <= last or get_header(m.headers, SOURCE)]
+                self._add(page, wanted, owed)
                 taken = len(messages) or 1
             if taken < len(found):
                 seq = found[taken]
-            if not 0 < seq <= last:
+            elif not seq and searched < stream.store.last_seq:
+                seq = searched + 1
+            if not 0 < seq <= end:
                 done, seq = done + 1, 0
             # no step between reading and sending: a later message would arrive before its page
             if not page and done < len(filters) and stream.clock.seconds() >= pause:
