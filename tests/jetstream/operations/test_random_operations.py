@@ -14,10 +14,11 @@ from tests.consensus.kit import needs_engine
 from tests.jetstream.operations.kit import at_rest, filled, running, tagged
 from tests.jetstream.world import Received
 from tests.simulation.cluster import Cluster
+from tests.thorough import rounds
 
 pytestmark = [needs_engine, pytest.mark.slow]
 
-SEEDS = range(12)
+SEEDS = range(rounds(4, 12))
 
 
 def operation(chance: Random, config: Any) -> tuple[str, Any]:
