@@ -271,7 +271,9 @@ def _faults(options: HealthzOptions, code: int, errors: list[dict[str, str]]) ->
     if options.details:
         return Health(code, {"status": "error", "errors": errors})
     status = "error" if code in (BAD_REQUEST, INTERNAL_SERVER_ERROR) else "unavailable"
-    first = {key: errors[0][key] for key in ("error", "condition", "remedy") if key in errors[0]}
+    first = {
+        k: v for k, v in errors[0].items() if k not in ("type", "account", "stream", "consumer")
+    }
     return Health(code, {"status": status, **first})
 
 
