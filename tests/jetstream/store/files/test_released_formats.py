@@ -21,6 +21,7 @@ FORMATS = {
     "file-2": {"encrypted": True},
     "file-3": {},
     "file-4": {},
+    "file-5": {},
     "keys-1": {"encrypted": True, "archive": True},
     "journal-1": {},
     "archive-1": {"archive": True, "compressed": True},
@@ -116,7 +117,7 @@ def test_cut_is_noticed_from_the_first_start_on(tmp_path: Path) -> None:
 
 def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(tmp_path: Path) -> None:
     """Neither the tools nor a later start in a cluster lower the format again."""
-    store = unpack("file-3", tmp_path)
+    store = unpack("file-5", tmp_path)
     config = f'server_name: s, jetstream {{ store_dir: "{tmp_path}" }}\n'
     cluster = "cluster { name: c, listen: 127.0.0.1:-1 }"
     for more, version in ((cluster, 5), ("", 6), (cluster, 6)):
