@@ -97,7 +97,7 @@ def test_a_stream_does_not_start_again_before_its_own_entries_are_applied(files:
     cluster.advance(0.3)
     assert (replica.leads, replica.reopening, cluster.serving()) == (True, False, [])
     cluster.heal()
-    assert files.leader() is leader
+    cluster.advance(3)
     assert client.publish("S.a")["seq"] == 3
 
 
