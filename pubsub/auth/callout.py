@@ -169,7 +169,8 @@ class CalloutAuthenticator:
         """Return the ``no_auth_user`` if the client has sent no credentials."""
         if not self._no_auth_user or has_credentials(attempt.connect):
             return None
-        return self._users.users.find(self._no_auth_user)
+        users = self._users.users
+        return users.by_name(self._no_auth_user) or users.by_nkey(self._no_auth_user)
 
     def _refused(
         self, failure: Failure, attempt: ConnectionAttempt

@@ -1,7 +1,10 @@
 from __future__ import annotations
 
+from dataclasses import replace
+from types import SimpleNamespace
+
 import pytest
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from zope.interface.verify import verifyObject
 
 from pubsub.auth.jwt.operator import OperatorAuthenticator, OperatorPlugin
@@ -10,6 +13,7 @@ from pubsub.auth.jwt.resolvers.memory import MemoryResolver
 from pubsub.config.options import Options
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import (
+    AccountEnded,
     AuthenticationFailed,
     CredentialsError,
     InvalidOption,
@@ -291,3 +295,23 @@ def test_after_its_operator_has_expired_only_connected_clients_are_accepted(w):
     with pytest.raises(AuthenticationFailed, match="not signed by trusted operator"):
         authenticator.authenticate(w.attempt(w.user_jwt()))
     assert authenticator.authenticate(w.attempt(w.user_jwt(), connected=True)).user
+
+
+@pytest.mark.parametrize("obstacle", ["", "strict", "invalid", "deleted", "memory"])
+def test_only_a_system_account_that_never_had_a_jwt_works_without_one(w, obstacle):
+    answers = {"invalid": ["no JWT"], "deleted": [AccountEnded("deleted")] * 3}.get(obstacle, [])
+
+    def fetch(name):
+        answer = answers.pop() if answers else CredentialsError("not found")
+        return succeed(answer) if isinstance(answer, str) else fail(answer)
+
+    resolver = SimpleNamespace(start=lambda server, book: None, fetch=fetch)
+    trust, name = TrustedOperators([w.operator_jwt()]), w.account.public_key
+    trust.operators[0] = replace(trust.operators[0], strict_signing_keys=obstacle == "strict")
+    authenticator = OperatorAuthenticator(
+        trust, MemoryResolver({}) if obstacle == "memory" else resolver, name, wall=lambda: NOW
+    )
+    authenticator.use_server(FakeServer(name))
+    outcomes = []
+    maybeDeferred(authenticator.authenticate, w.attempt(w.user_jwt())).addBoth(outcomes.append)
+    assert outcomes[0].check(AuthenticationFailed) if obstacle else outcomes[0].account == name
