@@ -72,7 +72,7 @@ groups:
           summary: "{{ $value }} streams that {{ $labels.instance }} leads have a follower that is offline or behind"
 
       - alert: FrequentElections
-        expr: delta(pubsub_replica_term[15m]) > 10
+        expr: changes(pubsub_replica_term[15m]) > 10
         labels: { severity: warning }
         annotations:
           summary: "The leader of {{ $labels.stream_name }} keeps changing"

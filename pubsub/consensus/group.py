@@ -21,6 +21,7 @@ from zope.interface import implementer
 from pubsub.consensus.compaction import LogCompaction
 from pubsub.consensus.entries import ENTRY_COST, GroupLog
 from pubsub.consensus.interfaces import (
+    FORKED,
     Follower,
     IGroup,
     IStateMachine,
@@ -37,7 +38,7 @@ from pubsub.consensus.members import FollowerProgress, Members, Membership, deco
 if TYPE_CHECKING:
     from pubsub.consensus.host import RaftHost
 
-_STATE: Final = struct.Struct("<4Q")
+_STATE: Final = struct.Struct("<5Q")
 #: replica, and the fields of :class:`FollowerProgress`
 _PROGRESS: Final = struct.Struct("<QQ????B")
 #: the ticks after which a read, a handover or a call of ``catch_up`` is repeated
@@ -118,7 +119,8 @@ class RaftGroup:
         self._set_restoring(self._is_cut_off or self.is_paused)
         handle = self.handle = host.register(self)
         commit = max(min(entries.commit, entries.last), self.committed)
-        state = _STATE.pack(entries.term, entries.vote, entries.base, entries.term_at(entries.base))
+        base = entries.base, entries.term_at(entries.base)
+        state = _STATE.pack(entries.term, entries.vote, *base, host.started)
         host.command(Command.OPEN, handle, self.id, self.replica, commit, self.is_durable, state)
         for index, term, kind, data in entries.entries:
             host.command(Command.LOAD, handle, index, term, 0, kind, data)
@@ -426,6 +428,8 @@ class RaftGroup:
             self._set_leader(a, b)
         elif kind == Event.MEMBERS:
             self._changes[a] = data
+        elif kind == Event.FORKED:
+            self.end(FORKED, True)
         elif kind == Event.FAULT:
             reason = data.decode(errors="replace")
             self.end(reason if flag else f"Raft has failed: {reason}", bool(flag))

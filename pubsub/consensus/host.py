@@ -97,6 +97,7 @@ class RaftHost:
         self.server, self.clock, self.random = server, clock, random
         self.limits = limits or HostLimits()
         self.level: int = LEVEL
+        self.started = 0
         self._network, self._disk_log = network, log
         self._memory_log = MemoryRaftLog(log.identity)
         log.crowded = self._crowded

@@ -16,6 +16,12 @@ from zope.interface import Attribute, Interface
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
+#: The reason for the end of a replica whose machine has to drop its state before it joins again.
+FORKED = (
+    "it has committed changes that its group lacks, as the other servers were restored from older "
+    "snapshots"
+)
+
 
 class ConsensusError(Exception):
     """The base class of the errors of this package."""
@@ -293,6 +299,9 @@ class IGroup(Interface):
         """Sync the machine, and overwrite the applied entries in the log. Those that a leader
         still has to send follow after the result, within a bounded time."""
 
+    def end(reason: str, forget: bool) -> None:
+        """Like :meth:`close`, and call the machine's ``ended`` in a later turn."""
+
     def close(forget: bool = False) -> None:
         """Stop; the machine is not called any more.
 
@@ -305,6 +314,10 @@ class IHost(Interface):
 
     server = Attribute("int: the key of this server")
     level = Attribute("int: that of the cluster, which the owner sets; see pubsub.values.levels")
+    started = Attribute(
+        "int: the time of the start in milliseconds since 1970, which the owner sets. It orders "
+        "the terms of servers that are restored from snapshots; nothing else depends on it"
+    )
     groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
     problem = Attribute("str | None: why the log cannot be written at present")
     is_slow = Attribute("bool: as set by ``rate_disk``")

@@ -20,7 +20,7 @@ from typing import Final
 from pubsub.consensus.interfaces import ConsensusError
 
 #: ``version`` in ``engine/main.go``
-_VERSION: Final = 4
+_VERSION: Final = 5
 _PATH: Final = Path(__file__).parent / "engine" / "libraft.so"
 _ADVICE: Final = "install Go (https://go.dev/dl/) and a C compiler, then install pubsub again"
 #: operations of ``prctl``, and nanoseconds: about the time from one entry to the next
@@ -35,7 +35,8 @@ RECORD: Final = struct.Struct("<BBIQQQQ")
 class Command:
     """The kinds of records that the engine takes."""
 
-    #: flag: durable; a: group; b: replica; c: commit index; data: term, vote, base index and term
+    #: flag: durable; a: group; b: replica; c: commit index; data: term, vote, base index and term,
+    #: and the start of the server in milliseconds since 1970
     OPEN: Final = 1
     #: an entry of the log; flag: kind; a: index; b: term; data
     LOAD: Final = 2
@@ -114,6 +115,8 @@ class Event:
     REFUSED: Final = 15
     #: all groups sleep, so ticks are needless until the next command
     IDLE: Final = 16
+    #: the group is closed, as it has committed other entries than its leader
+    FORKED: Final = 17
 
 
 class Condition:

@@ -153,6 +153,7 @@ class Replication:
             sync_micros=round(disk.pace * 1e6),
             leaders=len(cluster.homes.balance) if cluster is not None else 0,
             balances=options.jetstream.balance_leaders,
+            is_full=cluster is not None and cluster.room.is_disk_full,
         )
 
     def unreached(self) -> Sequence[str]:

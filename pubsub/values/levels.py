@@ -23,6 +23,8 @@ LEVEL_1: Final = 1
 #: Records of streams have ``founder``, ``reserved`` and ``chosen_term``.
 LEVEL_2: Final = 2
 #: The successor of a leader buffers the traffic of its stream during a handover.
+#: A stream goes on without removed servers: ``copies`` can mark one as gone, and the standing of a
+#: replica has its last term.
 LEVEL_3: Final = 3
 #: That of this release.
 LEVEL: Final = LEVEL_3

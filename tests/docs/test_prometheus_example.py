@@ -149,7 +149,7 @@ SERIES = {
     "pubsub_meta_has_leader": ("0x60", "1x50 0 1x9"),
     "pubsub_replicas_without_leader": ("2x60", "0x50 2 0x9"),
     "pubsub_streams_degraded": ("2x60", "0x50 2x9"),
-    "pubsub_replica_term": ("2+1x60", "2x50 4x9"),
+    "pubsub_replica_term": ("2+1x60", "2x50 1e12x9"),
     "pubsub_raft_log_lost": ("1x60", "0x60"),
     "pubsub_store_disk_slow": ("1x60", "0x60"),
     "pubsub_uptime_seconds": ("0+60x60", "0+60x60"),

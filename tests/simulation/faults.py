@@ -15,6 +15,8 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from pubsub.consensus.interfaces import server_key
+
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
     from tests.simulation.simulation import Simulation
@@ -373,4 +375,8 @@ class Faults:
         """Without a spare server, the group becomes smaller."""
         workload = self._chance.choice(self._simulation.workloads)
         workload.model.was_single = True
-        self._operate(f"STREAM.PEER.REMOVE.{workload.name}", {"peer": machine.name})
+        # to remove an offline server is to give up the messages that only it has
+        metas = [each.meta for each in self._cluster if each.is_ready and each.meta]
+        is_online = all(meta.is_online(server_key(machine.name)) for meta in metas)
+        verb = "REMOVE" if is_online else "EVACUATE"
+        self._operate(f"STREAM.PEER.{verb}.{workload.name}", {"peer": machine.name})

@@ -67,6 +67,10 @@ type group struct {
 	// The members are unknown, as the state machine does not connect to the log. Such a replica
 	// stores entries and votes, but cannot campaign.
 	blind bool
+	// It was loaded from a disk, and has had no leader since; see forks.go.
+	restarted bool
+	// when the server started, in milliseconds since 1970
+	started uint64
 	// the condition that the caller has set
 	stated byte
 
@@ -101,7 +105,7 @@ type group struct {
 }
 
 func (h *host) open(r record) {
-	if len(r.data) < 32 {
+	if len(r.data) < 40 {
 		h.refuse(0, "a group has no state")
 		return
 	}
@@ -111,7 +115,7 @@ func (h *host) open(r record) {
 		}
 	}
 	word := func(i int) uint64 { return le.Uint64(r.data[8*i:]) }
-	g := &group{host: h, id: r.a, self: r.b, handle: r.handle, durable: r.flag != 0}
+	g := &group{host: h, id: r.a, self: r.b, handle: r.handle, durable: r.flag != 0, started: word(4)}
 	g.store = &storage{
 		MemoryStorage: raft.NewMemoryStorage(),
 		state:         &pb.HardState{Term: new(word(0)), Vote: new(word(1)), Commit: new(r.c)},
@@ -134,6 +138,7 @@ func (g *group) load(r record) {
 func (g *group) start(r record) {
 	g.blind, g.stated = r.flag != 0, byte(r.c)
 	g.applied, g.reported, g.appliedChange, g.loggedCommit = r.a, r.a, r.a, g.commit()
+	g.restarted = g.durable && r.b == 0 && g.term() > 1
 	g.setMembers(decodeMembers(r.data))
 	node, err := raft.NewRawNode(&raft.Config{
 		ID: g.self, Storage: g.store, Applied: g.applied, Logger: silent,
@@ -237,6 +242,9 @@ func (g *group) settle() {
 			g.report()
 			g.emit(record{kind: eventRead, a: le.Uint64(read.RequestCtx), b: g.readIndex(read.Index)})
 		}
+		if g.restarted && g.node.BasicStatus().RaftState == raft.StateCandidate && !g.node.HasReady() {
+			g.skipTerms()
+		}
 	}
 }
 
@@ -252,6 +260,7 @@ func (g *group) changeRole() {
 	led, before := g.leads, g.leader
 	g.leader, g.leads = status.Lead, status.RaftState == raft.StateLeader
 	g.proposals, g.successor, g.transferring, g.termStart = nil, 0, false, 0
+	g.restarted = g.restarted && g.leader == 0
 	g.dropAppends()
 	if g.leads {
 		g.termStart = g.last()

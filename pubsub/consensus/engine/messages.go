@@ -256,6 +256,8 @@ func (g *group) receive(kind, condition byte, m *pb.Message) {
 		g.receiveCandidate(m)
 	case m.GetType() == pb.MsgAppResp && g.leadsIn(m.GetTerm()) && m.GetIndex() > g.last():
 		g.host.refuse(serverOf(from), "a follower confirms entries that do not exist")
+	case m.GetType() == pb.MsgReadIndexResp && g.contradicts(m.GetIndex(), m.GetTerm()):
+		// A leader names an entry of its own term. Its next append ends this replica.
 	case m.GetType() == pb.MsgReadIndex:
 		// A follower would forward it in the name of the sender, which asks again anyway.
 		if g.leads {
@@ -283,6 +285,9 @@ func (g *group) receiveFromLeader(kind byte, m *pb.Message) {
 		}
 		g.noteCommit(m.GetIndex())
 	case pb.MsgApp:
+		if g.isForked(m) {
+			return
+		}
 		g.noteCommit(m.GetCommit())
 		if term, _ := g.store.Term(m.GetIndex()); kind == earliest && m.GetIndex() > g.commit() && term != m.GetLogTerm() {
 			g.emit(record{kind: eventBehind})

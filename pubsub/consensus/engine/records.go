@@ -54,6 +54,7 @@ const (
 	eventFault
 	eventRefused
 	eventIdle
+	eventForked
 )
 
 // The flag of commandServer.

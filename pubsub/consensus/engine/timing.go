@@ -330,7 +330,7 @@ func (g *group) turn(empty int) int {
 
 // postpone gives the election that is under way its time.
 func (g *group) postpone() {
-	failed := int(min(g.term()-g.ledTerm, quickCampaigns+mostDoublings))
+	failed := int(min((g.term()-g.ledTerm)%termGap, quickCampaigns+mostDoublings))
 	if g.campaigns < quickCampaigns && failed < quickCampaigns {
 		g.countdown = g.turn(2)
 	} else {

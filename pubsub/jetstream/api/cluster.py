@@ -24,6 +24,7 @@ from pubsub.jetstream.fields import JsonFields, is_empty
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.streams.config import Placement
 from pubsub.steps import awaited
+from pubsub.values.levels import LEVEL_3
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -171,8 +172,8 @@ def _can_move(request: ApiRequest) -> bool:
 def _replace_peer(request: ApiRequest, *, may_wait: bool) -> Steps[dict[str, Any]]:
     """Replace a server of a stream. It stays a member until its successor has everything.
 
-    :param may_wait: accept that the stream has no quorum. Then the servers that are offline may be
-        the only ones with some messages, and nothing changes before they return.
+    :param may_wait: whether a stream without a quorum waits for its offline servers, which may be
+        the only ones with some messages. Otherwise it gives this one up, if it has a survivor.
     """
     from pubsub.jetstream.catalog import moves
 
@@ -184,6 +185,10 @@ def _replace_peer(request: ApiRequest, *, may_wait: bool) -> Steps[dict[str, Any
         server = _member(meta, record, peer)
         holders = record.origin.servers if record.origin is not None else record.present
         has_quorum = 2 * sum(map(meta.is_online, holders)) > len(holders)
+        has_survivor = record.group and any(map(meta.is_online, holders))
+        is_gone = not (may_wait or has_quorum or meta.is_online(server))
+        if is_gone and has_survivor and meta.level >= LEVEL_3:
+            return moves.given_up(meta, record, server, account.now())
         if not (may_wait or has_quorum or record.name in account.streams) or not _can_move(request):
             raise ApiError(errors.PEER_REMAP)
         if server in record.wanted:

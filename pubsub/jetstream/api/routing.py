@@ -355,7 +355,9 @@ class RequestRouter:
         """Decide about a stream that exists, and runs nowhere at present."""
         home = self._homes.find(record.account, record.name)
         offline = record.offline or (home.offline if home is not None else "")
-        if not offline and self._target(record, replica):
+        # replicas without a store pass requests to each other, even if no server has a copy
+        is_stuck = replica is not None and replica.leaderless >= NO_QUORUM and row.is_of_catalog
+        if not offline and not is_stuck and self._target(record, replica):
             # it is about to start here
             return 0
         if row.is_of_catalog:

@@ -310,7 +310,7 @@ class Founding:
                 self._inability = _UNABLE.format(error=error)
             else:
                 self.meta.host, self.presence.received, self._inability = host, host.received, ""
-                host.level = self.meta.level
+                host.level, host.started = self.meta.level, max(self._now(), 0) // 10**6
         return not self._inability
 
     def _choose(self, own: Hello) -> None:

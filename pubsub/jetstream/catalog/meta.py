@@ -35,6 +35,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.consensus.interfaces import (
+    FORKED,
     ConsensusError,
     IStateMachine,
     NotLeader,
@@ -98,6 +99,8 @@ class Report(NamedTuple):
     #: the number of replicated streams that it leads, and whether it evens that out with others
     leaders: int = 0
     balances: bool = False
+    #: whether its disk is full, so that it refuses messages for streams in files
+    is_full: bool = False
 
 
 class Stored(NamedTuple):
@@ -120,6 +123,7 @@ class MetaGroup:
     :ivar host: has all groups of this server; ``None`` until the first one is needed.
     :ivar log: that of ``host``, for monitoring.
     :ivar is_stopped: whether an entry could not be applied, so that no later one is.
+    :ivar was_forked: whether this server has had a later catalog than the one that the group uses.
     :ivar catalog: for reading. A snapshot replaces it, so keep no reference to it.
     :ivar group: ``None`` while this server is no member.
     :ivar reports: of the online servers, this one included.
@@ -153,6 +157,7 @@ class MetaGroup:
         self._stream_listeners: list[Callable[[str, str], object]] = []
         self._listeners: list[Callable[[], object]] = []
         self.problem = ""
+        self.was_forked = False
         self._contacts: Collection[int] = ()
         #: that of ``catalog``, and of the file; ``None`` while it is unknown
         self.position: Position | None = None
@@ -242,6 +247,10 @@ class MetaGroup:
     def is_slow(self, server: int) -> bool:
         """Whether the disk of a server hangs, or is far slower than the others."""
         return server in self.reports and self.reports[server].is_slow
+
+    def is_full(self, server: int, storage: str) -> bool:
+        """Whether a full disk makes a server refuse messages for this kind of storage."""
+        return storage != MEMORY and server in self.reports and self.reports[server].is_full
 
     def is_in_reach(self, server: int) -> bool:
         """Whether it is online, and its heartbeats arrive. Those show a frozen server sooner."""
@@ -403,7 +412,8 @@ class MetaGroup:
             most, used = server.max_memory, report.memory
         available = UNLIMITED if most < 0 else most - max(used, reserved)
         is_online = self.is_in_reach(key) and not report.is_leaving
-        return Candidate(server, is_online, available, streams, replicated, report.is_slow)
+        is_full = self.is_full(key, config.storage)
+        return Candidate(server, is_online, available, streams, replicated, report.is_slow, is_full)
 
     def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:
         """Return the record with another wanted server in the place of one.
@@ -544,7 +554,7 @@ class MetaGroup:
             return
         catalog, servers, level = self.catalog, {**self.catalog.servers}, self.catalog.level
         outcomes = entry and (yield from catalog.apply_entry(entry, position.index))
-        if membership == self.membership:
+        if membership == self.membership and self.is_known:
             self.position = position
         if level != catalog.level:
             self._log.info("JetStream: the cluster has level {new} now", new=catalog.level)
@@ -636,6 +646,8 @@ class MetaGroup:
         """Become no member; founding decides whether this server joins again."""
         if reason:
             self._log.error("JetStream has left the meta group: {reason}", reason=reason)
+        if reason == FORKED:
+            self.position, self._stored, self.was_forked = None, None, True
         self.leave(forget=not reason)
         self.changed()
 

@@ -1,7 +1,7 @@
 """Gives a stream other servers: the rules for scaling, moving, and replacing one of them.
 
 Each function returns the record to write. It changes only which servers are *wanted*. The group
-keeps its voters until the new ones have everything, so no record can cost a stream its data.
+keeps its voters until the new ones have everything, so only :func:`given_up` can lose data.
 
 Changes of the number of replicas may follow each other at once, and a server may be replaced at any
 time. A move needs a stream at rest, and allows no other move and no scaling until it has ended.
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog.records import FormerPlacement
+from pubsub.jetstream.catalog.records import GONE, FormerPlacement
 from pubsub.jetstream.catalog.state import share_of
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY, Placement, StreamConfig
@@ -32,6 +32,7 @@ __all__ = [
     "check_change",
     "check_room",
     "fits",
+    "given_up",
     "is_unmovable",
     "moved",
     "replaced",
@@ -188,6 +189,16 @@ def replaced(meta: MetaGroup, record: StreamRecord, server: int, now: int) -> St
         former = tuple(added if key == server else key for key in origin.servers)
         origin = origin._replace(servers=former)
     return changed._replace(origin=origin)
+
+
+def given_up(meta: MetaGroup, record: StreamRecord, server: int, now: int) -> StreamRecord:
+    """Return the record of a stream without a quorum, which does not wait for an offline server any
+    more. That stays wanted if no other one can take its place."""
+    if server in record.wanted:
+        with suppress(ApiError):
+            record = replaced(meta, record, server, now)
+    others = (each for each in record.copies if each[0] != server)
+    return record._replace(copies=(*others, (server, record.created, GONE)))
 
 
 def cancelled(

@@ -44,6 +44,8 @@ class Candidate(NamedTuple):
     replicated: int
     #: whether its disk hangs, or is far slower than the others
     is_slow: bool = False
+    #: whether the stream needs its disk, and that is full
+    is_full: bool = False
 
 
 def choose_servers(
@@ -55,7 +57,8 @@ def choose_servers(
     *,
     moves: bool = False,
 ) -> tuple[int, ...]:
-    """Return ``num_replicas`` servers of one cluster, the best first. A minority may be offline.
+    """Return ``num_replicas`` servers of one cluster, the best first. A minority may be offline,
+    or have a full disk.
 
     :param clusters: those to try, in this order, unless the configuration names one.
     :param unique_tag: the prefix of a tag in which the servers have to differ.
@@ -109,8 +112,9 @@ class _Choice:
                 chosen.append(best)
         if len(chosen) < count:
             return []
-        if len(kept) + sum(each.is_online for each in chosen) <= (self._config.num_replicas // 2):
-            self._exclude(_OFFLINE)
+        unable = [each for each in chosen if each.is_full or not each.is_online]
+        if len(kept) + len(chosen) - len(unable) <= self._config.num_replicas // 2:
+            self._exclude(_STORAGE if any(each.is_full for each in unable) else _OFFLINE)
             return []
         return [each.record.key for each in chosen]
 
@@ -139,6 +143,7 @@ class _Choice:
 
     def _best(self, candidates: Sequence[Candidate]) -> Candidate:
         present = [each for each in candidates if each.is_online] or candidates
+        present = [each for each in present if not each.is_full] or present
         present = [each for each in present if not each.is_slow] or present
         if self._is_replicated:
             fewest = min(each.replicated for each in present)

@@ -78,7 +78,8 @@ class Hello(NamedTuple):
     @property
     def essence(self) -> Hello:
         """The same without what changes all the time, and can wait for the next second."""
-        return self._replace(report=Report(is_leaving=self.report.is_leaving), progress=(0, 0))
+        report = Report(is_leaving=self.report.is_leaving, is_full=self.report.is_full)
+        return self._replace(report=report, progress=(0, 0))
 
     def encode(self) -> bytes:
         """Return JSON."""

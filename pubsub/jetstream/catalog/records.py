@@ -15,6 +15,7 @@ from pubsub.consensus.interfaces import server_key
 from pubsub.values.levels import LEVEL_1
 
 __all__ = [
+    "GONE",
     "Adopted",
     "Change",
     "ClusterLevel",
@@ -29,6 +30,10 @@ __all__ = [
     "decode_change",
     "encode_change",
 ]
+
+#: In place of the summary of a copy, from level 3 on: an operator has removed this offline server
+#: from a stream without a quorum. The server deletes the item if it returns in time.
+GONE = "--"
 
 
 class FormerPlacement(NamedTuple):

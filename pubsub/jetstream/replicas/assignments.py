@@ -90,6 +90,10 @@ class Assignments:
         self._later: dict[Home, None] = {}
         #: the streams that are being created, and since when this server knows that
         self._founding: dict[tuple[str, str], tuple[int, float]] = {}
+        #: The identity of the Raft log that the stored catalog names, and the groups of which this
+        #: server has had a replica according to that catalog.
+        self._identity = 0
+        self._known_groups: set[int] = set()
         self._creating = DeferredSemaphore(_CREATIONS)
         self._ticks = LoopingCall(self._tick)
         self._ticks.clock = site.clock
@@ -98,6 +102,9 @@ class Assignments:
     def start(self) -> None:
         """Begin, when the stores are recovered."""
         self._scrub = Scrub(self.clock, self.replicas)
+        catalog, me = self.meta.catalog, self.meta.server
+        self._identity = catalog.servers[me].identity if me in catalog.servers else 0
+        self._known_groups = {each.group for each in catalog.streams() if me in each.servers}
         self.meta.listen(self._record_changed)
         self.meta.watch(self._meta_changed)
         self._ticks.start(_RETRY, now=False)
@@ -162,6 +169,12 @@ class Assignments:
     def later(self, home: Home) -> None:
         """Wake a home after a short time."""
         self._later[home] = None
+
+    def predates(self, group: int) -> bool:
+        """Whether this server has started from an intact disk that is older than its place in a
+        group. If the group has counted on it all the same, that disk is a restored snapshot."""
+        log = self.meta.log
+        return bool(log and log.identity == self._identity) and group not in self._known_groups
 
     def _may_run(self, account: str, name: str) -> bool:
         home = self.find(account, name)
@@ -265,7 +278,7 @@ class Assignments:
         if cluster is None:
             return self.meta.place(config, keep=[me])
         servers = self.meta.place(config, cluster)
-        first = self._first(servers) or servers[0]
+        first = self._first(servers, config.storage) or servers[0]
         if first != me:
             raise Misdirected(first)
         return me, *(server for server in servers if server != me)
@@ -276,11 +289,12 @@ class Assignments:
         shares = self.meta.catalog.account(account.name).shares
         shares.check(Quota.of(account.limits, config), None, share)
 
-    def _first(self, servers: Sequence[int]) -> int:
+    def _first(self, servers: Sequence[int], storage: str) -> int:
         """Choose the server that creates a stream; 0 if none can. This one saves two round trips,
         but a burst of new streams must not have one leader."""
         meta, reports = self.meta, self.meta.reports
         able = [key for key in servers if meta.is_in_reach(key) and not reports[key].is_leaving]
+        able = [key for key in able if not meta.is_full(key, storage)] or able
         able = [key for key in able if not reports[key].is_slow] or able
         if meta.server in able:
             own = len(self.balance) + _CREATIONS - self._creating.tokens
@@ -333,7 +347,9 @@ class Assignments:
                 others = servers
                 with suppress(ApiError):
                     others = self.meta.place(config, avoid=failed)
-                if first := self._first([key for key in others if key not in failed]):
+                if first := self._first(
+                    [key for key in others if key not in failed], config.storage
+                ):
                     raise Misdirected(first)
             return failure
 

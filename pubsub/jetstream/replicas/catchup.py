@@ -26,12 +26,13 @@ from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks, succ
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.consensus.interfaces import LogFailed, Position
+from pubsub.consensus.interfaces import FORKED, LogFailed, Position
 from pubsub.jetstream.replicas import pieces, survivors
 from pubsub.jetstream.replicas.peers import Interrupted, Peers
 from pubsub.jetstream.replicas.repair import choose_donor, is_outgrown
 from pubsub.jetstream.replicas.source import DOUBTED, PieceSource
-from pubsub.jetstream.replicas.transfer import MustRebuild, Transfer
+from pubsub.jetstream.replicas.transfer import Forked, MustRebuild, Transfer
+from pubsub.jetstream.store.changes import parse_entry
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import Diverged
 from pubsub.jetstream.store.progress import from_ack_floor
@@ -224,20 +225,27 @@ class Recovery:
             consumers[name][1].destroy()
 
     def inherits(
-        self, servers: Collection[int], *, is_stable: bool, may_lose: bool = True
+        self,
+        servers: Collection[int],
+        *,
+        is_stable: bool,
+        may_lose: bool = True,
+        gone: Collection[int] | None = None,
     ) -> Deferred[bool]:
         """Find out whether the group has ended, and this replica should begin the next one. That
         takes two calls; see :mod:`~pubsub.jetstream.replicas.survivors`.
 
         :param servers: all that may have a replica.
         :param may_lose: whether the next group may lack committed changes.
+        :param gone: the servers that an operator has removed; ``None`` if the level of the cluster
+            does not allow to go on without them.
         """
 
         def is_able() -> bool:
             group = self._replica.group
             if group is None or self._stopped:
                 return False
-            return may_lose or (not self.busy and survivors.has_all_entries(group))
+            return may_lose or not self.busy
 
         def compare(later: survivors.Census) -> bool:
             earlier, self._census, now = self._census, later, self._clock.seconds()
@@ -253,11 +261,36 @@ class Recovery:
                 or (is_late and former and survivors.is_stranded(later, group, former))
             ):
                 return False
-            return not may_lose or survivors.most_advanced(later) == self._peers.here
+            if gone is not None and survivors.is_abandoned(later, gone):
+                return survivors.most_current(later, may_lose=may_lose) == self._peers.here
+            if may_lose:
+                return survivors.most_advanced(later) == self._peers.here
+            return survivors.has_all_entries(group)
 
         if not is_able():
             return succeed(False)
         return survivors.take_census(self._peers, servers).addCallback(compare)
+
+    def note_older_disk(self) -> None:
+        """Tell the other replicas that this server's disk is older than its place in the group."""
+        self._source.predates = True
+
+    def final_seq(self) -> int:
+        """The last sequence that the store will have after :meth:`apply_log`.
+
+        :raises StoreFailed: an entry is damaged.
+        """
+        group, store = self._replica.group, self._replica.store
+        if store is None:
+            return 0
+        last_seq: int = (store.former or store).last_seq
+        try:
+            for entry in reversed(group.unapplied() if group and not self.busy else ()):
+                if body := group.body(entry.index):
+                    return max(last_seq, parse_entry(body)[1].last_seq)
+        except (Diverged, LogFailed) as error:
+            raise StoreFailed(f"the rest of its Raft log cannot be read: {error}") from None
+        return last_seq
 
     def apply_log(self) -> None:
         """Apply the rest of the log of a group that the catalog has ended: this replica may not
@@ -377,6 +410,9 @@ class Recovery:
             return
         try:
             yield from self._copy()
+        except Forked:
+            self._replica.group.end(FORKED, True)
+            raise Interrupted(FORKED) from None
         except MustRebuild as error:
             self.rebuild(str(error), keep=error.keep)
             yield self._replacing.run(self._drop_copy)

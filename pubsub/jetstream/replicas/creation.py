@@ -141,14 +141,15 @@ class StreamCreation:
         """The wanted servers that are in reach, and have been so far.
 
         :param slow: a replica whose followers had enough time. Those that are not current are left
-            out, if the others are a majority. Before that time, those with slow disks are.
+            out, if the others are a majority. Before that time, those with slow or full disks are.
         """
         meta, wanted, away = self._meta, record.wanted, reservations(record)
         online = tuple(key for key in wanted if meta.is_in_reach(key) and key not in away)
         followers = slow.group.followers() if slow is not None and slow.group is not None else ()
         current = {meta.server, *(server_of(each.replica) for each in followers if each.is_current)}
         if slow is None:
-            current.update(key for key in online if not meta.reports[key].is_slow)
+            storage = stored_fields(record.config)[0]
+            current.update(k for k in online if not (meta.is_slow(k) or meta.is_full(k, storage)))
         able = tuple(key for key in online if key in current)
         return able if 2 * len(able) > len(wanted) else online
 

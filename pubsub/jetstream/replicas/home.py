@@ -11,6 +11,7 @@ the catalog has                            this server
 a tombstone for the copy                   deletes the copy, and confirms that
 no record for the copy                     offers it, once; later it goes to ``lost+found``
 the copy's group, on other servers         deletes the copy
+the copy's group, with another history     sets the copy aside, and joins again
 ``founding`` by this server, and no        deletes the record: the stream was never served
 creation is under way
 no group, and other servers are wanted     founds a group on its single stream, and records that
@@ -44,11 +45,12 @@ from twisted.logger import Logger
 from pubsub.consensus.interfaces import ConsensusError, server_of
 from pubsub.consensus.members import first_position
 from pubsub.gojson import decode_object
-from pubsub.jetstream.catalog.records import Confirm, Delete
+from pubsub.jetstream.catalog.records import GONE, Confirm, Delete
 from pubsub.jetstream.catalog.replicated import Misdirected, ReplicatedCatalog
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.replicas.comparison import CopySummary
 from pubsub.jetstream.replicas.durables import DurableConsumers, restore_consumers
 from pubsub.jetstream.replicas.info import advise
 from pubsub.jetstream.replicas.replica import Replica
@@ -58,7 +60,7 @@ from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingSto
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.unserved import UnservedStream
 from pubsub.store_interfaces import StoreFailed
-from pubsub.values.levels import LEVEL_2
+from pubsub.values.levels import LEVEL_2, LEVEL_3
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -134,6 +136,8 @@ class Home:
         self.is_released = self.is_lost = False
         self.trouble = self.leftover = ""
         self.former_group = 0
+        #: that of the last replica in this process
+        self._last_group = 0
         self.durables = DurableConsumers(self, homes.meta, homes.clock, homes.slices)
         self._homes = homes
         self._meta = homes.meta
@@ -307,9 +311,15 @@ class Home:
 
     # copies that the catalog does not have
 
+    @property
+    def _is_forked(self) -> bool:
+        return self.replica is not None and self.replica.is_forked
+
     def is_stale(self, copy: Copy, record: StreamRecord | None) -> bool:
         """Whether the catalog has no use for a copy."""
         if record is None or self._me not in record.servers:
+            return True
+        if self._is_forked and record.group:
             return True
         if not copy.created:
             return False
@@ -322,8 +332,8 @@ class Home:
 
     async def _dispose(self, copy: Copy) -> bool:
         """Delete a replica that its group does not need; keep any other copy in ``lost+found``."""
-        # A catalog that was rescued may be older than the stream's last move.
-        self._is_in_doubt |= not self._homes.adoption.has_offered
+        # A catalog that was rescued or restored may be older than the stream's last move.
+        self._is_in_doubt |= not self._homes.adoption.has_offered or self._meta.was_forked
         await self._meta.refresh()
         record = self.record
         if copy != self.copy or not self.is_stale(copy, record):
@@ -332,7 +342,7 @@ class Home:
             return True
         # a group drops a replica only when the others have all that was acknowledged
         was_rival = record is not None and any(each[0] == self._me for each in record.copies)
-        may_have_more = not copy.group or was_rival or self._is_in_doubt
+        may_have_more = not copy.group or was_rival or self._is_in_doubt or self._is_forked
         is_same = record and record.created == copy.created and record.group in (0, copy.group)
         if is_same and not may_have_more:
             await self._destroy(deleted=False)
@@ -402,6 +412,7 @@ class Home:
     def _new_replica(self, storage: str, created: int, group: int) -> Replica:
         site = self._homes.site()
         self.replica = Replica(site, self.account, self.name, storage, created, group)
+        self._last_group = group
         self.steer()
         return self.replica
 
@@ -462,6 +473,11 @@ class Home:
         if self._me in reservations(record) and self._me in record.wanted:
             # only its founder changes the record of a new stream
             return not record.founding and await self._take_id(record)
+        others = tuple(each for each in record.copies if each[0] != self._me)
+        if others != record.copies and self.copy is None:
+            # its copy is set aside
+            await self._meta.write(record._replace(copies=others))
+            return True
         if replica is None:
             return self._me in record.wanted and await self._join(record)
         group, term = self._choice
@@ -528,22 +544,50 @@ class Home:
                 raise
             return True
         unopened = (await self._singles.take(self.account, self.name)).reason if single else ""
-        self._new_replica(storage, record.created, record.group).open(None, unopened)
+        is_first = single is None and record.group != self._last_group
+        replica = self._new_replica(storage, record.created, record.group)
+        if is_first and storage == FILE and self._homes.predates(record.group):
+            replica.recovery.note_older_disk()
+        replica.open(None, unopened)
         return True
 
     async def _inherit(self, replica: Replica, record: StreamRecord) -> bool:
         """Become the holder of a stream whose group has ended, if that falls to this server."""
         self.wake_later()
-        if (replica.leaderless < _ELECTION and not replica.leader) or record.founding:
+        patience = _ALONE if replica.storage == FILE else _ELECTION
+        if (replica.leaderless < patience and not replica.leader) or record.founding:
             return False
-        servers = [server for server in record.servers if server in self._meta.catalog.servers]
+        meta, holders = self._meta, record._replace(copies=()).servers
+        gone = {key for key, _, text in record.copies if text == GONE and not meta.is_online(key)}
+        gone.update(meta.catalog.removed)
+        servers = [key for key in holders if key in meta.catalog.servers and key not in gone]
         is_stable = sorted(record.wanted) == sorted(record.present) and not record.origin
         may_lose = replica.storage == MEMORY
-        if not await replica.recovery.inherits(servers, is_stable=is_stable, may_lose=may_lose):
+        # thousands of streams may wait for a server, and must not ask the others all the time
+        if not may_lose and not all(map(meta.is_online, servers)):
             return False
-        await self._meta.write(record._replace(group=0, present=(self._me,)))
-        self.warn("its other replicas have lost their data, so a new group begins with this one")
-        advise(replica, "QUORUM_LOST")
+        if not await replica.recovery.inherits(
+            servers,
+            is_stable=is_stable,
+            may_lose=may_lose,
+            gone=gone if meta.level >= LEVEL_3 else None,
+        ):
+            return False
+        last_seq, is_removal = replica.recovery.final_seq(), not gone.isdisjoint(holders)
+        record = record._replace(group=0, present=(self._me,))
+        if meta.level >= LEVEL_3 and (is_removal or not may_lose):
+            # so the others set their copies aside, with a notice if they have later messages
+            copies = {each[0]: each for each in record.copies}
+            summary = CopySummary(last_seq).encode()
+            copies.update((key, (key, record.created, summary)) for key in holders)
+            copies.pop(self._me, None)
+            record = record._replace(copies=(*copies.values(),))
+        await meta.write(record)
+        self.warn(
+            f"its other replicas {'were removed' if is_removal else 'have lost their data'}, so a "
+            f"new group begins with this one, at last sequence {last_seq}; later messages are lost"
+        )
+        advise(replica, "QUORUM_LOST", last_seq=last_seq)
         return True
 
     # single streams

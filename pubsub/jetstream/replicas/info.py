@@ -210,10 +210,11 @@ def consumer_info(replica: Replica, name: str) -> dict[str, Any] | None:
 # advisories
 
 
-def advise(replica: Replica, event: str, consumer: str = "") -> None:
+def advise(replica: Replica, event: str, consumer: str = "", **more: int) -> None:
     """Publish an event of a stream or one of its consumers, in its account and the system's.
 
     :param event: ``"LEADER_ELECTED"`` or ``"QUORUM_LOST"``.
+    :param more: further fields.
     """
     site, kind = replica.site, "consumer" if consumer else "stream"
     subject = ".".join(filter(None, (kind.upper(), event, replica.name, consumer)))
@@ -228,6 +229,7 @@ def advise(replica: Replica, event: str, consumer: str = "") -> None:
                 "stream": replica.name,
                 **omit_empty(consumer=consumer, leader=leader),
                 "replicas": _by_name(_members(replica).values()),
+                **more,
             }
             advisories.publish(f"{kind}_{event.lower()}", subject, fields)
 

@@ -51,7 +51,8 @@ def choose_donor(peers: Peers, last_seq: int, log_range: tuple[int, int]) -> Ste
         if is_sound and State.decode(answer.body).position.index >= base:
             return Donor(leader, answer)
     if not last_index:
-        raise Interrupted("no leader has added it to the group")
+        hint = "" if peers.leader else "; if no server has a copy any more, delete the stream"
+        raise Interrupted(f"no leader has added it to the group{hint}")
     servers = peers.servers
     found = yield from awaited(
         gatherResults([peers.send(each, PieceKind.STATE) for each in servers])

@@ -39,7 +39,7 @@ from twisted.internet.defer import Deferred, ensureDeferred, fail, inlineCallbac
 from twisted.logger import Logger, LogLevel
 from zope.interface import implementer
 
-from pubsub.consensus.interfaces import IStateMachine, NotLeader, server_of
+from pubsub.consensus.interfaces import FORKED, IStateMachine, NotLeader, server_of
 from pubsub.gojson import InvalidJson
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
@@ -131,6 +131,8 @@ class Replica:
     :ivar servers: the keys of the servers that should have the replicas.
     :ivar reserved: the ids that some of them are still to take.
     :ivar is_removed: whether the group has removed this replica.
+    :ivar is_forked: whether its store has another history than the group, and must be set aside.
+    :ivar gives_way: see :meth:`give_way`.
     """
 
     _log = Logger()
@@ -154,6 +156,7 @@ class Replica:
         self.reserved: Collection[int] = ()
         self.desired: Mapping[str, Any] | None = None
         self.state, self.is_removed = FOLLOWING, False
+        self.is_forked = self.gives_way = False
         self.health = ReplicaHealth(self)
         stores = cast("IReplicatingStore", site.stores[storage])
         self.recovery = Recovery(
@@ -335,6 +338,12 @@ class Replica:
         elif self.is_removed:
             self._later(_RETRY, self._begin_again)
 
+    def give_way(self, gives_way: bool) -> None:
+        """Set whether other replicas should be elected first. If this one is elected, it leads."""
+        if gives_way != self.gives_way:
+            self.gives_way = gives_way
+            self._update()
+
     # the store
 
     def _adopt(self, store: IReplicatedStream | None, notes: MessageNotes | None = None) -> None:
@@ -511,6 +520,7 @@ class Replica:
     def ended(self, reason: str) -> None:
         """Stop the stream. The store has only committed changes, so it can join again."""
         self.group, self._early, self.is_removed = None, None, not reason
+        self.is_forked |= reason == FORKED
         if reason:
             self.health.group_ended(reason)
         if self.state in _RUNNING:
@@ -519,6 +529,8 @@ class Replica:
         self.changed()
 
     def _begin_again(self) -> None:
+        if self.is_forked:
+            return
         if self.reopening:
             self._later(_RETRY, self._begin_again)
         elif self.group is None and (not self.is_removed or self.site.host.server in self.servers):
@@ -542,6 +554,8 @@ class Replica:
         if self.state in _RUNNING or (self._handover.tap is not None and self._can_finish):
             return False
         if self._is_retired or self.health.unstartable or (self._is_unfit and not self.reopening):
+            return True
+        if self.gives_way and self.leader != self.site.host.server:
             return True
         # If no server has the account, one leads all the same, so that the members can change.
         return self.account is None and self.leaderless < NO_QUORUM

@@ -1,19 +1,24 @@
-"""What a server does when its replicas have taken it beyond its own limits.
+"""What a server does when its disk is full, or its replicas have taken it beyond its own limits.
 
 A leader refuses messages that exceed the limit of its server. A follower cannot: the group has
 committed them. So it stores them, and says that it is above its limit. If it is elected, it would
 refuse all messages, so it hands over to a follower that has room. Far above, it is not healthy.
+
+A leader with a full disk hands over if the servers with room are a quorum. Otherwise it stays: it
+refuses messages with an error and accepts purges, while a successor would use up the reserves of
+its followers, and then commit nothing at all.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import server_of
 from pubsub.jetstream.streams.config import FILE, MEMORY
-from pubsub.store_interfaces import StoreProblem
+from pubsub.store_interfaces import IReservingStore, StoreProblem
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup
@@ -42,9 +47,17 @@ class Room:
         self._homes = homes
         self._usage = usage
         self._reported: set[str] = set()
+        self._was_full = False
+
+    @property
+    def is_disk_full(self) -> bool:
+        """Whether the store of files refuses messages."""
+        store = self._homes.stores.get(FILE)
+        return bool(IReservingStore.providedBy(store) and store.is_full())
 
     def check(self) -> None:
         """Report a limit that is exceeded, once, and hand leaderships over."""
+        self._check_disk()
         for storage in FILE, MEMORY:
             if self._usage.free_space(storage) >= 0:
                 self._reported.discard(storage)
@@ -53,11 +66,29 @@ class Room:
             if replicas and storage not in self._reported:
                 self._reported.add(storage)
                 self._log.warn("{text}", text=self._describe(storage))
-            handed = 0
-            for replica in replicas:
-                if handed < _AT_ONCE and (successor := self._successor(replica)):
-                    handed += 1
-                    replica.step_down(successor)
+            self._hand_over(replicas, _ROOMY)
+
+    def _check_disk(self) -> None:
+        was_full, is_full = self._was_full, self.is_disk_full
+        self._was_full = is_full
+        # Equal disks fill up together, and the others have reported that by the second check.
+        if not was_full:
+            return
+        meta = self._homes.meta
+        able = {key for key in meta.reports if key != meta.server and has_room(meta, key, FILE, 1)}
+        replicas = [each for each in self._homes.replicas() if each.storage == FILE]
+        for each in replicas:
+            each.give_way(is_full and 2 * len(able.intersection(each.servers)) > len(each.servers))
+        self._hand_over([each for each in replicas if each.gives_way], 1)
+
+    def _hand_over(self, replicas: Iterable[Replica], share: float) -> None:
+        handed = 0
+        for replica in replicas:
+            if handed < _AT_ONCE and (successor := self._successor(replica, share)):
+                handed += 1
+                name = replica.server_name(successor)
+                replica.health.log(f"it is handed over to {name}, as this server has no room")
+                replica.step_down(successor)
 
     def problems(self) -> list[StoreProblem]:
         """Return the limits that replicas have left far behind."""
@@ -75,22 +106,24 @@ class Room:
             "on storing those of their leaders: raise the limit, or move streams to other servers"
         )
 
-    def _successor(self, replica: Replica) -> int:
+    def _successor(self, replica: Replica, share: float) -> int:
         """A server with room that can lead instead of this one; 0 if there is none."""
         meta = self._homes.meta
-        for each in replica.group.followers() if replica.group and replica.hosted else ():
-            key = server_of(each.replica)
-            if each.is_voter and each.is_current and has_room(meta, key, replica.storage):
-                return key
-        return 0
+        if replica.group is None or replica.hosted is None:
+            return 0
+        roomy = [key for key in replica.servers if has_room(meta, key, replica.storage, share)]
+        return server_of(replica.group.successor(roomy)) if roomy else 0
 
 
-def has_room(meta: MetaGroup, key: int, storage: str) -> bool:
-    """Whether a server stays, and could take new messages as a leader."""
+def has_room(meta: MetaGroup, key: int, storage: str, share: float = _ROOMY) -> bool:
+    """Whether a server stays, and could take new messages as a leader.
+
+    :param share: the part of its limit that it may have used.
+    """
     server, report = meta.catalog.servers.get(key), meta.reports.get(key)
-    if server is None or report is None or report.is_leaving:
+    if server is None or report is None or report.is_leaving or meta.is_full(key, storage):
         return False
     most, used = server.max_file, report.file
     if storage == MEMORY:
         most, used = server.max_memory, report.memory
-    return most < 0 or used < most * _ROOMY
+    return most < 0 or used < most * share

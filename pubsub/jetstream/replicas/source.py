@@ -121,6 +121,7 @@ class PieceSource:
         its uncommitted changes.
     :ivar has_diverged: whether the store is known to differ from that of a leader.
     :ivar is_absent: whether the replica has files with messages, but no store at present.
+    :ivar predates: whether the server's disk is older than its place in the group.
     """
 
     def __init__(
@@ -136,7 +137,7 @@ class PieceSource:
         self._clock = clock
         self._slices = slices
         self._stuck = stuck
-        self.has_diverged = self.is_absent = False
+        self.has_diverged = self.is_absent = self.predates = False
         self._sessions: dict[int, _Session] = {}
         self._requests = 0
         #: the answers that wait for a commit, their bytes, and those that have got one so far
@@ -166,7 +167,11 @@ class PieceSource:
             raise NoAnswer("the replica is another one, or busy")
         if request.kind == PieceKind.STANDING:
             body = _standing(group, store).encode()
-            return Piece(Supply.FOUND, last_index=group.log_range[1], body=body)
+            piece = Piece(Supply.FOUND, last_index=group.log_range[1], body=body)
+            # a full disk pauses a replica, too, but takes nothing from it
+            is_unsound = group.is_paused and not (store is not None and store.write_error)
+            predates = self.predates and not piece.last_index
+            return piece._replace(is_doubtful=is_unsound, until=group.last_term, end=predates)
         is_own = store is not None and store.group == group.id
         if (
             store is None

@@ -14,17 +14,23 @@ ends. If all others are behind its log, it is *stranded*: the group has a quorum
 
 A stream in memory goes on with the most advanced replica. One in files must lose nothing, so it
 only goes on with a replica that was part of each quorum; otherwise the operator chooses.
+
+The operator has chosen if the group is *abandoned*: a voter's server was removed, or all lost
+voters' servers were restored from snapshots that predate them. Then the stream goes on with the
+replica that Raft would elect among the survivors.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
+from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.internet.defer import Deferred, gatherResults
 
 from pubsub.consensus.entries import body_size
+from pubsub.consensus.interfaces import server_of
 from pubsub.consensus.members import decode_members
 from pubsub.jetstream.replicas.pieces import PieceKind, Standing
 
@@ -33,18 +39,31 @@ if TYPE_CHECKING:
     from pubsub.jetstream.replicas.peers import Peers
     from pubsub.jetstream.replicas.pieces import Piece
 
-__all__ = ["Census", "has_all_entries", "has_ended", "is_stranded", "most_advanced", "take_census"]
+__all__ = [
+    "Census",
+    "has_all_entries",
+    "has_ended",
+    "is_abandoned",
+    "is_stranded",
+    "most_advanced",
+    "most_current",
+    "take_census",
+]
 
 
 class Census(NamedTuple):
     """The answers of the servers of a group.
 
     :ivar last_indexes: the ends of their logs; 0 for a replica that has never had an entry.
+    :ivar last_terms: the terms at those ends, of the replicas whose stores can apply their logs.
+    :ivar predating: the servers whose disks are older than their places in the group.
     """
 
     servers: frozenset[int]
     standings: dict[int, Standing]
     last_indexes: dict[int, int]
+    last_terms: Mapping[int, int] = MappingProxyType({})
+    predating: frozenset[int] = frozenset()
 
     @property
     def is_complete(self) -> bool:
@@ -56,7 +75,7 @@ def take_census(peers: Peers, servers: Collection[int]) -> Deferred[Census]:
     """Ask all servers that may have a replica."""
 
     def count(found: list[Piece | None]) -> Census:
-        standings, last_indexes = {}, {}
+        standings, last_indexes, last_terms, predating = {}, {}, {}, set()
         for server, piece in zip(servers, found, strict=True):
             # a malformed answer is like none
             with suppress(ValueError):
@@ -64,7 +83,11 @@ def take_census(peers: Peers, servers: Collection[int]) -> Deferred[Census]:
                 decode_members(standing.members)
                 standings[server] = standing
                 last_indexes[server] = piece.last_index if piece else 0
-        return Census(frozenset(servers), standings, last_indexes)
+                if piece and standing.members and not piece.is_doubtful:
+                    last_terms[server] = piece.until
+                if piece and piece.end:
+                    predating.add(server)
+        return Census(frozenset(servers), standings, last_indexes, last_terms, frozenset(predating))
 
     return gatherResults([peers.send(each, PieceKind.STANDING) for each in servers]).addCallback(
         count
@@ -116,6 +139,30 @@ def most_advanced(census: Census) -> int:
     return max(
         found, key=lambda s: (found[s].applied, found[s].last_seq, bool(found[s].replica), s)
     )
+
+
+def is_abandoned(census: Census, gone: Collection[int]) -> bool:
+    """Whether an operator has given up the voters that an ended group lacks.
+
+    :param gone: the servers that were removed.
+    """
+    standings = census.standings.values()
+    known = [decode_members(each.members) for each in standings]
+    voters = {voter for members in known for voter in (*members.voters, *members.outgoing)}
+    lost = {*map(server_of, voters - {each.replica for each in standings})}
+    return bool(lost) and (not lost.isdisjoint(gone) or lost <= census.predating)
+
+
+def most_current(census: Census, *, may_lose: bool) -> int:
+    """The server with the latest log: it has all committed entries that any survivor has. 0 if no
+    replica is sound.
+
+    :param may_lose: whether the remains of a leader in memory count, or an incomplete copy.
+    """
+    terms = census.last_terms
+    if may_lose and (newest := most_advanced(census)) not in terms:
+        return newest
+    return max(terms, key=lambda s: (terms[s], census.last_indexes[s], s), default=0)
 
 
 def has_all_entries(group: IGroup) -> bool:

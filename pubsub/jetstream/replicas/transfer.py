@@ -19,6 +19,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -43,7 +44,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.steps import Steps
 
-__all__ = ["MustRebuild", "Transfer"]
+__all__ = ["Forked", "MustRebuild", "Transfer"]
 
 #: The most ranges in the record of lost messages: a record has up to 128 kB.
 _MOST_LOST = 8000
@@ -56,6 +57,10 @@ _TOGETHER = 1024
 #: The number of messages that are overwritten one by one. With more, a new store is cheaper.
 _MOST_ERASED = 16_384
 _RUN = re.compile("1+")
+
+
+class Forked(Exception):
+    """The store has messages from another history than the donor's."""
 
 
 class MustRebuild(Exception):
@@ -95,6 +100,8 @@ class Transfer:
         self.size = self._synced = self._erased = 0
         #: no message in the store was erased by an entry up to this index
         self._erased_at: int = store.erased_at
+        #: whether the messages that the store has had before are known to be those of the group
+        self._is_compared = False
         self._syncing: Deferred[object] | None = None
 
     def run(self, donor: int, answer: Piece, others: Collection[int] = ()) -> Steps[State]:
@@ -103,6 +110,7 @@ class Transfer:
         :param answer: its answer to a request for the state.
         :param others: replicas that complete the state of a damaged donor.
         :raises Interrupted: a source is missing.
+        :raises Forked: the store must not be used any more.
         :raises MustRebuild: the store has to be replaced.
         :raises StoreFailed: the store cannot be written.
         """
@@ -112,6 +120,9 @@ class Transfer:
             is_exact = state.position.index >= store.ahead_until
             self._describe(state, answer, 0)
             yield from self._trim(donor, answer, is_exact=is_exact)
+            if not (self._is_compared or answer.is_doubtful):
+                yield from self._compare(donor, answer, is_exact=is_exact)
+                self._is_compared = True
             before, left = left, state.last_seq - store.last_seq
             if (yield from self._messages(donor, state)):
                 # another source may not have removed all that the donor has
@@ -130,6 +141,41 @@ class Transfer:
         self._note_losses()
         self._describe(state, answer, state.last_time)
         return state
+
+    def _compare(self, donor: int, answer: Piece, *, is_exact: bool) -> Steps[None]:
+        """Check the last message that both have. A group that was restored from older snapshots
+        uses sequences again, and its log may not reach back far enough to show that."""
+        store, end = self.store, State.decode(answer.body).last_seq + 1
+        if store.next_seq(None, end):
+            if is_exact:
+                raise Forked
+            if donor == self._peers.leader and answer.last_index < store.ahead_until:
+                raise MustRebuild("it has later messages than its leader", keep=True)
+        while seq := self._last_before(end):
+            piece = yield from awaited(self._peers.send(donor, PieceKind.MESSAGES, seq, seq + 1))
+            if piece is None:
+                raise Interrupted(f"{self._peers.name(donor)} does not answer")
+            if piece.outcome != Supply.FOUND:
+                return
+            if theirs := records.read_record(piece.body):
+                # the store reports damage by itself
+                with suppress(StoreFailed):
+                    own = records.read_record(store.read_messages(seq, 1, seq + 1)[0])
+                    if own and own.seq == theirs.seq and own.time != theirs.time:
+                        raise Forked
+                return
+            # it was removed a moment ago
+            end = seq if seq > piece.first_seq else 0
+
+    def _last_before(self, end: int) -> int:
+        """The last sequence below this one that has a message; 0 if there is none."""
+        low, high = 0, end
+        while high - low > 1:
+            middle = (low + high) // 2
+            low, high = (
+                (middle, high) if 0 < self.store.next_seq(None, middle) < end else (low, middle)
+            )
+        return low
 
     def _describe(self, state: State, answer: Piece, last_time: int) -> None:
         """Store the configuration."""

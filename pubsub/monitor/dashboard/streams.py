@@ -89,7 +89,9 @@ def _stranded(state: IServerState) -> Iterator[StreamKey | None]:
     if missing and meta.server == min(meta.catalog.servers.keys() - missing, default=0):
         for account in [*meta.catalog.accounts]:
             for record in [*meta.catalog.account(account).records.values()]:
-                yield (account, record.name) if missing.issuperset(record.servers) else None
+                # a removed server stays listed for the copy that it may bring back
+                servers = {*record.servers} - meta.catalog.removed.keys()
+                yield (account, record.name) if missing.issuperset(servers) else None
 
 
 def _stranded_row(state: IServerState, key: StreamKey) -> Row:

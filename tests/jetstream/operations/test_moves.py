@@ -100,17 +100,18 @@ def test_the_only_server_of_a_stream_is_replaced_only_with_its_data(cluster: Clu
     assert second not in at_rest(cluster)
 
 
-def test_the_peers_of_a_stream_without_a_quorum_are_not_removed() -> None:
+def test_a_stream_without_a_quorum_keeps_its_survivor_and_waits_for_other_peers() -> None:
     with tagged(5) as cluster:
         filled(cluster, placement={"tags": ["any"]})
         one, two, three = sorted(servers(cluster))
         cluster[one].crash()
         cluster[two].crash()
         cluster.advance(4)
-        assert cluster.client(three).refused(REMOVE, {"peer": one}) == 10075
-        cluster[two].start()
-        cluster.leader_of("S")
+        assert cluster.client(three).refused(REMOVE, {"peer": three}) == 10075
         assert cluster.client(three).request(REMOVE, {"peer": one})["success"]
+        cluster.advance(5)
+        assert cluster.serving("S") == []
+        cluster[two].start()
         assert at_rest(cluster) > {two, three}
 
 

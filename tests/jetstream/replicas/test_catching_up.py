@@ -206,7 +206,8 @@ def test_store_whose_raft_log_is_lost_keeps_its_messages(
     requests.clear()
     behind.start()
     assert payloads(converge(cluster)) == published(120)
-    assert min(each.start for each in requests if each.kind == PieceKind.MESSAGES) == 21
+    # its last message is compared
+    assert min(each.start for each in requests if each.kind == PieceKind.MESSAGES) == 20
     assert replica_of(behind).group.replica not in before.replicas
 
 

@@ -274,7 +274,8 @@ def test_replica_keeps_the_messages_that_it_has() -> None:
     world.fill(10)
     world.stream.remove(77)
     world.copy_all()
-    assert [each.start for each in world.requests if each.kind == PieceKind.MESSAGES] == [501]
+    # its last message is compared
+    assert [each.start for each in world.requests if each.kind == PieceKind.MESSAGES] == [500, 501]
 
 
 def test_holes_cost_no_requests() -> None:
@@ -284,7 +285,7 @@ def test_holes_cost_no_requests() -> None:
         world.stream.skip(10**12)
     assert world.copy_all()[PieceKind.MESSAGES] < 50
     world.stream.remove(world.stream.first_seq + 1)
-    assert world.copy_all() == {PieceKind.STATE: 1, PieceKind.PRESENT: 1}
+    assert world.copy_all() == {PieceKind.STATE: 1, PieceKind.PRESENT: 1, PieceKind.MESSAGES: 1}
 
 
 def test_message_larger_than_a_piece_is_copied() -> None:
