@@ -8,6 +8,7 @@ from functools import cached_property
 from twisted.internet.defer import Deferred
 
 from pubsub.connection.base import Connection
+from pubsub.connection.keepalive import NEVER
 
 __all__ = ["SynchronizedConnection"]
 
@@ -16,7 +17,7 @@ class SynchronizedConnection(Connection):
     """A connection that matches each PONG with its PING."""
 
     #: ``ping_sent`` at the last call of :meth:`_count_keepalive`
-    _counted = 0.0
+    _counted = NEVER
 
     @cached_property
     def unanswered(self) -> deque[Deferred[None]]:
