@@ -269,6 +269,9 @@ class Handover:
         token, *lines = request.removeprefix(INVITATION).split(b"\n")
         if not lines and self.tap and self.tap.token == token and not self._replica.leads:
             self.end()
+        if lines and not self._replica.can_lead:
+            # this server's catalog may not show yet that a new stream is complete
+            await wait_until(self._site.clock, lambda: self._replica.can_lead, _HURRY)
         if not lines or leader != self._replica.leader or not self._replica.can_lead:
             return _REFUSED
         tap = self._open(token, leader, is_successor=True)
