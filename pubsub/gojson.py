@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NoReturn, TypeVar
 
@@ -156,6 +157,24 @@ _NOT_UTF8 = dict.fromkeys(range(0xDC80, 0xDD00), "\ufffd")
 _ESCAPE = re.compile(
     r"\\[^u]|\\u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|(\\u[dD][89a-fA-F][\da-fA-F]{2})"
 )
+#: Go's limit of nested objects and arrays
+_MAX_DEPTH = 10_000
+#: Earlier parsers raise RecursionError before that limit; this one goes as deep as the C stack.
+_HAS_DEEP_STACK = sys.version_info >= (3, 14)
+
+
+def _check_depth(raw: bytes, value: Any) -> None:
+    if raw.count(b"[") + raw.count(b"{") <= _MAX_DEPTH:
+        return
+    level = [value]
+    for _ in range(_MAX_DEPTH + 1):
+        nested = [each for each in level if isinstance(each, (dict, list))]
+        if not nested:
+            return
+        level = [
+            it for each in nested for it in (each.values() if isinstance(each, dict) else each)
+        ]
+    raise InvalidJson("invalid JSON: nested too deeply")
 
 
 def _whole(escape: re.Match[str]) -> str:
@@ -178,11 +197,14 @@ def decode(raw: bytes) -> Any:
     """
     text = _text_of(raw)
     try:
-        return _decoder.decode(text)
+        value = _decoder.decode(text)
     except json.JSONDecodeError as error:
         raise InvalidJson(f"invalid JSON: {error.msg}") from None
     except RecursionError:
         raise InvalidJson("invalid JSON: nested too deeply") from None
+    if _HAS_DEEP_STACK and len(raw) > 2 * _MAX_DEPTH:
+        _check_depth(raw, value)
+    return value
 
 
 def decode_plain(raw: bytes) -> Any:
@@ -197,6 +219,8 @@ def decode_plain(raw: bytes) -> Any:
         except (ValueError, RecursionError):
             return decode(raw)
         if end == len(text):
+            if _HAS_DEEP_STACK and len(raw) > 2 * _MAX_DEPTH:
+                _check_depth(raw, value)
             return value
     return decode(raw)
 
