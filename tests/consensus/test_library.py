@@ -15,6 +15,11 @@ from pubsub.consensus.library import EngineUnavailable, RaftEngine
 from tests.consensus.kit import needs_engine
 
 
+def _output(script: str) -> str:
+    """Run it outside the checkout, which would hide the package that tox has installed."""
+    return subprocess.check_output([sys.executable, "-c", script], cwd="/", text=True)
+
+
 @pytest.fixture
 def unloaded() -> Iterator[None]:
     library._load.cache_clear()
@@ -75,8 +80,7 @@ try_in_child()
 @needs_engine
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 def test_the_first_group_loads_the_library_and_a_later_child_is_told_instead_of_hanging() -> None:
-    ran = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True)
-    assert ran.stdout.splitlines() == [
+    assert _output(SCRIPT).splitlines() == [
         "works",
         "the Raft engine was loaded before this process was forked",
     ]
@@ -90,5 +94,4 @@ atexit.register(lambda: print(engine.call(b"")))
 from pubsub.consensus.library import RaftEngine
 engine = RaftEngine(1, 10)
 """
-    ran = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert ran.stdout == "b''\n"
+    assert _output(script) == "b''\n"

@@ -148,6 +148,8 @@ def test_service_run_is_a_server(free_port) -> None:
                 assert client.recv(5) == b"INFO "
         finally:
             server.terminate()
+            # Python exits with 120 if it cannot flush the last lines of the log
+            server.communicate(timeout=PATIENCE)
     assert server.returncode == 0
 
 

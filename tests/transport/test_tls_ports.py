@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import ssl
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -39,6 +40,8 @@ def test_plain_http_gets_400_and_a_bare_fin_loses_no_output(tmp_path: Path, is_o
         with socket.create_connection(("127.0.0.1", server.port), PATIENCE) as plain:
             assert plain.recv(65536).endswith(b"\r\n")
             context = client_context(ca.cert_file)
+            # or OpenSSL sends an alert at the end of input, which fails after the shutdown
+            context.options |= getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
             with context.wrap_socket(plain, server_hostname="localhost") as secure:
                 secure.sendall(b'CONNECT {"verbose":false}\r\nSUB a 1\r\nPUB a 2\r\nhi\r\nPING\r\n')
                 socket.socket.shutdown(secure, socket.SHUT_WR)
