@@ -15,7 +15,7 @@ _ROUND_TRIP = 0.08
 def prefer(cluster: Cluster, founder: Machine) -> None:
     """Let one server create the streams for as long as it seems to run."""
 
-    def first(homes: Assignments, servers: tuple[int, ...]) -> int:
+    def first(homes: Assignments, servers: tuple[int, ...], storage: str) -> int:
         key: int = founder.meta.server
         return key if homes.meta.is_in_reach(key) else servers[0]
 
