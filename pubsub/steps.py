@@ -45,6 +45,7 @@ __all__ = [
     "result_of",
     "sort",
     "sort_sequences",
+    "urgently",
     "wait_until",
 ]
 
@@ -206,6 +207,21 @@ def awaited(waiting: Deferred[Result]) -> Steps[Result]:
     if isinstance(result, Failure):
         result.raiseException()
     return result
+
+
+def urgently(clock: IReactorTime, steps: Steps[Result]) -> Steps[Result]:
+    """Join short steps to ones of a whole turn. Generators take turns step by step, so beside
+    busy ones, work in thousands of short steps would take thousands of turns."""
+    end = clock.seconds() + TURN
+    while True:
+        try:
+            waiting = next(steps)
+        except StopIteration as stop:
+            result: Result = stop.value
+            return result
+        if waiting is not None or clock.seconds() >= end:
+            yield waiting
+            end = clock.seconds() + TURN
 
 
 def wait_until(

@@ -25,6 +25,7 @@ from pubsub.steps import (
     result_of,
     sort,
     sort_sequences,
+    urgently,
 )
 from pubsub.values.links import TURN
 from tests.finished import finished
@@ -309,3 +310,15 @@ def test_spare_time_is_renewed_in_the_turn_after_much_of_it_was_spent() -> None:
     assert (slices.spare < 0, len(clock.getDelayedCalls())) == (True, 1)
     clock.advance(0)
     assert slices.spare == whole
+
+
+def test_urgent_work_pauses_only_after_a_turn_or_to_wait(clock: Clock) -> None:
+    waiting: Deferred[None] = Deferred()
+
+    def work() -> Steps[str]:
+        yield from [None] * 100
+        yield waiting
+        return (yield from slow(clock, [], "done", 2))
+
+    assert [*urgently(clock, work())] == [waiting, None, None]
+    assert complete(urgently(clock, slow(clock, [], "done", 2))) == "done"

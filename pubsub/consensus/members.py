@@ -45,7 +45,7 @@ _LEARNER: Final = 3
 #: group that is not settled, beside all events.
 _RETRY_TICKS: Final = 10
 #: the ticks that a machine gets to resign
-_RESIGN_TICKS: Final = 10 * _RETRY_TICKS
+_RESIGN_TICKS: Final = 30 * _RETRY_TICKS
 #: An announcement is forgotten when it is not repeated.
 _APPLICANT_TICKS: Final = 3 * _RETRY_TICKS
 #: the ticks that the first announcement in a new group waits for the others

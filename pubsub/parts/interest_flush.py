@@ -25,7 +25,7 @@ __all__ = ["InterestFlush"]
 _PATIENCE = 0.5
 #: Where messages depend on it: seconds to wait for a silent server, and how many times as long for
 #: one whose answer is behind its other messages.
-_SILENCE, _ROUNDS = 2.0, 3
+_SILENCE, _ROUNDS = 2.0, 10
 #: Seconds for a hub or another cluster to reach its own servers, which this one cannot ask.
 _ONWARD = 0.1
 

@@ -84,7 +84,7 @@ def test_a_leader_that_is_not_wanted_is_asked_to_resign_before_it_is_replaced(
     if not obeys:
         monkeypatch.setattr(leader, "resign", lambda: leader.calls.append("resign"))
     want(cluster, "bc")
-    assert (cluster.until(lambda: not leader.leads, 12) < 0.1) == obeys
+    assert (cluster.until(lambda: not leader.leads, 32) < 0.1) == obeys
     assert "resign" in leader.calls
 
 

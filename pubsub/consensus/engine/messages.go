@@ -243,6 +243,7 @@ func (g *group) receive(kind, condition byte, m *pb.Message) {
 			f.received(kind, condition, m)
 		}
 	}
+	g.notePlanned(m)
 	switch {
 	case kind == noticeAbsent && from == g.leader:
 		g.loseLeader(0)

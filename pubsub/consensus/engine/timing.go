@@ -64,6 +64,8 @@ type timers struct {
 	ledTerm, lost        uint64
 	// the ticks for which its vote has waited for the disk, since its last campaign or leader
 	voteTicks int
+	// the term of the last election that a leader has ordered for its successor
+	plannedTerm uint64
 }
 
 func (h *host) tick() {
@@ -328,10 +330,22 @@ func (g *group) turn(empty int) int {
 	return (empty + rank) * max(2, g.host.election/7)
 }
 
-// postpone gives the election that is under way its time.
+// notePlanned recognizes the election of a successor. Only its requests for votes have a context.
+func (g *group) notePlanned(m *pb.Message) {
+	if m.GetType() == pb.MsgTimeoutNow {
+		g.plannedTerm = max(g.plannedTerm, m.GetTerm()+1)
+	} else if m.GetType() == pb.MsgVote && len(m.Context) > 0 {
+		g.plannedTerm = max(g.plannedTerm, m.GetTerm())
+	}
+}
+
+// postpone gives the election that is under way its time. A successor may be silent for as long as
+// a leader: it alone has buffered the stream's traffic, which another winner would lose.
 func (g *group) postpone() {
 	failed := int(min((g.term()-g.ledTerm)%termGap, quickCampaigns+mostDoublings))
-	if g.campaigns < quickCampaigns && failed < quickCampaigns {
+	if g.campaigns == 0 && g.term() == g.plannedTerm && g.term() > g.ledTerm {
+		g.countdown = g.host.election + g.turn(2)
+	} else if g.campaigns < quickCampaigns && failed < quickCampaigns {
 		g.countdown = g.turn(2)
 	} else {
 		election := g.host.election

@@ -37,7 +37,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.replicas.tap import Interest, Tap
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.direct import get_subjects
-from pubsub.steps import collect, complete, for_each, wait_until
+from pubsub.steps import collect, complete, for_each, urgently, wait_until
 from pubsub.values.levels import LEVEL_3
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.router.internal import Entrance
-    from pubsub.steps import Steps
+    from pubsub.steps import Result, Steps
 
 __all__ = ["INVITATION", "Handover"]
 
@@ -58,12 +58,16 @@ _READY, _DOUBTFUL, _REFUSED = b"ready", b"doubtful", b"refused"
 #: Seconds to wait for work in flight, or for a successor that is briefly behind; and the same with
 #: a slow disk, where waiting does more harm than a failover.
 _PATIENCE, _HURRY = 2.0, 0.3
-#: Seconds that a tap lasts: above the sum of the timeouts of all steps.
-_LIFETIME = 20.0
+#: Seconds to wait where giving up loses messages: for the stream's backlog, and for the election.
+_BACKLOG = 10.0
+#: Seconds that a tap lasts: enough for all steps on overloaded servers.
+_LIFETIME = 60.0
 #: The waiting pulls that move with a stream, in one turn. If there are more, all get a status.
 _MOST_PULLS = 20_000
 #: How often a stopping server tries to hand a stream over.
 _ATTEMPTS = 3
+#: How often a successor is asked. Behind a backlog, its flush outlasts the timeout of a request.
+_INVITATIONS = 5
 
 
 class Handover:
@@ -79,13 +83,18 @@ class Handover:
         #: of the tap: the server of the old leader, and the end of its lifetime
         self._predecessor = 0
         self._timer: IDelayedCall | None = None
+        #: of a successor's tap: the answer to the invitation, once there is one
+        self._answer = b""
 
     def _warn(self, text: str) -> None:
         self._replica.health.log(f"its handover may lose what is in flight, as a failover: {text}")
 
-    def _soon(self, condition: Callable[[], object]) -> Deferred[bool]:
-        seconds = _HURRY if self._site.host.is_slow else _PATIENCE
+    def _soon(self, condition: Callable[[], object], seconds: float = _PATIENCE) -> Deferred[bool]:
+        seconds = _HURRY if self._site.host.is_slow else seconds
         return wait_until(self._site.clock, condition, seconds)
+
+    def _begin(self, steps: Steps[Result]) -> Deferred[Result]:
+        return self._site.slices.begin(urgently(self._site.clock, steps))
 
     # the tap
 
@@ -169,7 +178,7 @@ class Handover:
         replica = self._replica
         tap = self._open(secrets.token_hex(8).encode(), successor, is_successor=False)
         try:
-            entrances = await self._site.slices.begin(collect(hosted.entrances()))
+            entrances = await self._begin(collect(hosted.entrances()))
             answer = await self._invite(tap, successor, entrances)
             if answer == _REFUSED or replica.hosted is not hosted:
                 return None
@@ -183,7 +192,11 @@ class Handover:
             if tap.is_ambiguous:
                 self._warn("identical messages arrive from a hub, a nats-server or another cluster")
             await self._drain(hosted, tap, entrances, successor)
-            return await replica.transfer(successor)
+            if await replica.transfer(successor):
+                return True
+            # slow disks prolong the election, which may need the vote of this server
+            await self._soon(lambda: replica.leader or tap.is_closed, _BACKLOG)
+            return replica.leader == successor
         finally:
             self._conclude(tap, successor)
 
@@ -191,14 +204,17 @@ class Handover:
         """Let both taps begin at the same messages; return whether they do, as an answer."""
         links, interests = self._site.taps.links, [each[2:] for each in entrances]
         plain = (each for each in interests if not each[1])
-        await self._site.slices.begin(for_each(plain, tap.subscribe))
+        await self._begin(for_each(plain, tap.subscribe))
         # a subscription may be new, and both servers should wait for a dead one at the same time
         flushed = links.everywhere(is_far=tap.is_far)
         lines = b"".join(b"\n%b %b" % each for each in interests) or b"\n"
-        answer = await self._ask(successor, tap.token + lines)
+        for _ in range(_INVITATIONS):
+            answer = await self._ask(successor, tap.token + lines)
+            if answer or tap.is_closed or not self._successor([successor]):
+                break
         is_flushed = await flushed
-        if answer == _REFUSED:
-            return answer
+        if answer in (b"", _REFUSED):
+            return _REFUSED
         links.markers.send(tap.token)
         is_flushed &= await links.everywhere(is_far=tap.is_far)
         return answer if is_flushed else _DOUBTFUL
@@ -208,7 +224,7 @@ class Handover:
         try:
             return _REFUSED if group is None else await group.request(server, INVITATION + text)
         except NoAnswer:
-            return _REFUSED
+            return b""
 
     async def _drain(
         self, hosted: HostedStream, tap: Tap, entrances: Sequence[Entrance], successor: int
@@ -217,9 +233,9 @@ class Handover:
         replica, stream = self._replica, hosted.stream
         digests = tap.cut(entrances)
         drained = self._site.slices.run(hosted.drained())
-        await self._soon(
-            lambda: stream.context.closed or (drained.called and self._successor([successor]))
-        )
+        await self._soon(lambda: stream.context.closed or drained.called, _BACKLOG)
+        if drained.called:
+            await self._soon(lambda: stream.context.closed or self._successor([successor]))
         if replica.hosted is not hosted:
             return
         if not drained.called:
@@ -274,11 +290,17 @@ class Handover:
             await wait_until(self._site.clock, lambda: self._replica.can_lead, _HURRY)
         if not lines or leader != self._replica.leader or not self._replica.can_lead:
             return _REFUSED
-        tap = self._open(token, leader, is_successor=True)
+        if (tap := self.tap) is not None and tap.token == token:
+            await wait_until(self._site.clock, lambda: self._answer or not self.tap, _LIFETIME)
+            return self._answer if self.tap is tap else _DOUBTFUL
+        tap, self._answer = self._open(token, leader, is_successor=True), b""
         interests: list[Interest] = [line.partition(b" ")[::2] for line in lines if line]
-        await self._site.slices.begin(for_each(interests, tap.subscribe))
+        await self._begin(for_each(interests, tap.subscribe))
         is_flushed = await self._site.taps.links.everywhere(is_far=tap.is_far)
-        return _READY if is_flushed and not tap.is_closed else _DOUBTFUL
+        if tap.is_closed:
+            return _DOUBTFUL
+        self._answer = _READY if is_flushed else _DOUBTFUL
+        return self._answer
 
     def promoted(self, hosted: HostedStream) -> None:
         """Let a stream that is about to start go on from the record, if it can."""
@@ -289,7 +311,7 @@ class Handover:
             found.kept.destroy()
         is_usable = tap is not None and tap.account is self._replica.account
         if tap is not None and is_usable and record.get("token") == tap.token.decode():
-            hosted.take_over = self._take_over(hosted, tap, record)
+            hosted.take_over = urgently(self._site.clock, self._take_over(hosted, tap, record))
             hosted.on_listening = partial(self._finish, tap)
         elif tap is not None:
             self.end("the previous leader has not completed it")

@@ -218,6 +218,44 @@ def test_a_server_that_pauses_is_waited_for_and_a_dead_one_is_logged():
         assert {*warnings(cluster)} == {"a connected server does not answer"}
 
 
+@pytest.mark.parametrize("cause", ["disks", "distance", "pause", "to leader", "to successor"])
+def test_a_slow_handover_loses_nothing(cause):
+    with Cluster(3, jetstream="sync_interval: always") as cluster:
+        cluster.client().stream()
+        old = cluster.leader_of()
+        successor, third = cluster.others(old)
+        client, answers = cluster.client(third), []
+        cluster.advance(1)
+        if cause == "disks":
+            for each in cluster:
+                each.slow_syncs(1.5)
+        elif cause.startswith("to"):
+            # a backlog of 12 s on one route
+            target = old if cause == "to leader" else successor
+            cluster.client(target).listen("bulk")
+            cluster.network.shape(third.address, target.address, 0, 100_000)
+            for _ in range(120):
+                client.connection.publish("bulk", bytes(10_000))
+        else:
+            cluster.links(delay=0.3 if cause == "distance" else 0.01)
+        group = successor.server.jetstream.cluster.homes.replica("A", "S").group
+        body = b'{"placement":{"preferred":"%b"}}' % successor.name.encode()
+        done = cluster.client(old).begin("$JS.API.STREAM.LEADER.STEPDOWN.S", body)
+        if cause == "pause":
+            cluster.until(lambda: not group.leader)
+            cluster.advance(0.01)
+            successor.pause()
+            cluster.scheduler.after(1.2, successor.pause, False)
+        for _ in range(50):
+            answers.append(client.begin("S.a"))
+            cluster.advance(0.2)
+        cluster.until(lambda: done and all(answers))
+        assert [each.json["seq"] for (each,) in answers] == [*range(1, 51)]
+        assert done[0].json.get("success")
+        assert (cluster.leader_of(), warnings(cluster)) == (successor, [])
+        assert_clean(cluster)
+
+
 def test_an_open_atomic_batch_fails_as_a_whole():
     with failover() as world:
         world.stream(allow_atomic=True)
