@@ -137,6 +137,16 @@ def logged_failures() -> Iterator[LoggedFailures]:
         pytest.fail("logged during this test:\n" + "\n".join(map(_describe, left)), pytrace=False)
 
 
+@pytest.fixture(autouse=True)
+def unblocked_reactor() -> Iterator[None]:
+    """Fail a test in which a running server has waited for a disk in the reactor's thread."""
+    from tests import blocking
+
+    yield
+    if calls := blocking.take():
+        pytest.fail(calls, pytrace=False)
+
+
 @pytest.fixture(scope="session", autouse=True)
 def patient_clients() -> None:
     """Increase the timeouts of nats-py."""

@@ -163,12 +163,12 @@ class World:
         self._inboxes = 0
         self.limits = limits
         self.hook: IStreamHook | None = None
+        store = shards.store if shards else (files or self.files)(self.clock)
+        if isinstance(store, FileStore) and isinstance(store._disk, TestDisk):
+            store._disk.is_guarded = True
         self.jetstream = JetStream(
             self,
-            {
-                MEMORY: MemoryStore(),
-                FILE: shards.store if shards else (files or self.files)(self.clock),
-            },
+            {MEMORY: MemoryStore(), FILE: store},
             Usage({FILE: -1, MEMORY: -1}),
             server_limits or ServerLimits(),
             lambda name: self.limits,

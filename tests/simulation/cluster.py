@@ -22,6 +22,7 @@ import pytest
 from twisted.internet.defer import DebugInfo
 from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogPublisher
 
+from tests import blocking
 from tests.simulation.client import Client
 from tests.simulation.machine import Machine
 from tests.simulation.network import Network
@@ -124,6 +125,8 @@ class Cluster:
         self.patch.undo()
         if kind is not None:
             sys.stdout.writelines(f"{line}\n" for line in self.log[-200:])
+        elif calls := blocking.take():
+            raise AssertionError(calls)
 
     def _observe(self, event: LogEvent) -> None:
         process, failure = running(), event.get("log_failure")

@@ -37,7 +37,8 @@ class _Disk(TestDisk):
             raise OSError(errno.ENOSPC, "No space left on device")
 
     def free_bytes(self, path: str) -> int:
-        return 0 if self.is_full else self.free
+        free = super().free_bytes(path)
+        return 0 if self.is_full else free
 
 
 class Process(Reactor):
@@ -154,11 +155,15 @@ class Machine:
                     Logger().failure("The server has not started", failure)
                 self.crash()
 
+        def opened(_: object) -> None:
+            self.disk.is_guarded = True
+
+        self.disk.is_guarded = False
         with process.entered():
             process.server = PubSubServer(options, process, on_stopped=self.crash)
             # the budget of the router's turns is measured in real time
             process.server.router.share_turns(None)
-            process.server.open().addErrback(refused)
+            process.server.open().addCallbacks(opened, refused)
         return "".join(reasons)
 
     def stop(self, *, gently: bool = False) -> None:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from random import Random
 
 from pubsub.jetstream.store.files.disk import Disk
+from tests import blocking
 
 #: the number of bytes that a disk writes completely or not at all
 SECTOR = 512
@@ -112,9 +113,11 @@ class TestDisk(Disk):
         error, or return the number of bytes that a write stores before the disk is full.
     :ivar calls: the number of operations so far.
     :ivar last_call: the number of the operation at which the machine stops.
+    :ivar is_guarded: whether a server runs on it, see :mod:`tests.blocking`.
     """
 
     __test__ = False
+    is_guarded = False
 
     def __init__(self) -> None:
         self.tree: Tree = {"/store": None}
@@ -129,7 +132,12 @@ class TestDisk(Disk):
         self.free = 2**40
         self.on_call: Callable[[str, str], int | None] = lambda name, path: None
 
+    def _guard(self, name: str) -> None:
+        if self.is_guarded:
+            blocking.check(name)
+
     def _call(self, name: str, path: str) -> int | None:
+        self._guard(name)
         self.calls += 1
         if self.calls >= self.last_call:
             raise Crash(name, path)
@@ -302,12 +310,14 @@ class TestDisk(Disk):
         pass
 
     def list(self, path: str) -> list[str]:
+        self._guard("list")
         self._find(path)
         return sorted(
             name[len(path) + 1 :] for name in self.tree if name.rpartition("/")[0] == path
         )
 
     def is_directory(self, path: str) -> bool:
+        self._guard("is_directory")
         return path in self.tree and self.tree[path] is None
 
     def make_directory(self, path: str) -> None:
@@ -335,6 +345,7 @@ class TestDisk(Disk):
         self._change("remove", path)
 
     def free_bytes(self, path: str) -> int:
+        self._guard("free_bytes")
         return self.free
 
     def lock(self, descriptor: int) -> None:

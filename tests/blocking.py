@@ -1,0 +1,105 @@
+"""Fails a test in which the reactor's thread of a running server waits for a disk.
+
+The call itself succeeds, and the test fails at its end, so that no ``except`` clause can hide it.
+Most tests run "threads" in the only thread, so the stack tells them from the reactor.
+"""
+
+from __future__ import annotations
+
+import sys
+from functools import cache
+from types import CodeType, FrameType
+
+__all__ = ["BLOCKING", "check", "take"]
+
+#: the methods of ``Disk`` that can wait for the device, or for a frozen file system
+BLOCKING = frozenset(
+    {"open", "read", "map", "write", "allocate", "truncate", "sync", "sync_directory", "sync_all"}
+    | {"list", "is_directory", "make_directory", "rename", "remove", "remove_directory"}
+    | {"free_bytes"}
+)
+#: the names of the functions that stand for a thread in tests
+_THREADS = ("in_thread", "_in_thread", "defer_to_thread")
+#: These run before the server accepts clients, or after it has closed their connections.
+_NOT_RUNNING = {
+    "files/store.py:__init__",
+    "files/store.py:recover",
+    "files/store.py:_close",
+    "jetstream/service.py:open",
+}
+#: The calls that still have to leave the reactor, by the file that makes them.
+_TOLERATED = {
+    # writes of streams
+    "files/commit.py",
+    "files/committers.py",
+    "files/held.py",
+    "files/journal.py",
+    "files/reserve.py",
+    "files/log.py",
+    "files/stream.py",
+    "files/consumers.py",
+    "files/checkpoint.py",
+    "files/upkeep.py",
+    "files/store.py:_create",
+    "files/store.py:free_bytes",
+    #
+    # reads
+    "read",
+    "open",
+    #
+    # hints
+    "files/hints.py",
+    "files/hint_writer.py",
+    "files/placed.py",
+    "files/recovery.py",
+    #
+    # the rest
+    "consensus/log.py",
+    "consensus/log_files.py",
+    "consensus/compaction.py",
+    "consensus/replay.py",
+    "catalog/snapshot.py",
+    "files/reclaim.py",
+    "files/pack.py",
+    "files/erase.py",
+    "files/manifest.py",
+    "files/marker.py",
+    "files/directories.py",
+    "files/keys.py",
+}
+_found: dict[str, None] = {}
+
+
+@cache
+def _place(filename: str, function: str, module: str) -> str | None:
+    """Name a function of the server; ``""`` for others; ``None`` if all below it may block."""
+    place = f"{'/'.join(filename.split('/')[-2:])}:{function}"
+    if module.startswith("pubsub."):
+        return None if place in _NOT_RUNNING else place
+    is_thread = function in _THREADS or place == "store/stores.py:run" or module == "threading"
+    return None if is_thread else ""
+
+
+def check(operation: str) -> None:
+    """Note a call of a disk, if the server makes it in the reactor's thread."""
+    if operation not in BLOCKING:
+        return
+    places = []
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None and not frame.f_code.co_name.startswith("test_"):
+        code: CodeType = frame.f_code
+        place = _place(code.co_filename, code.co_name, frame.f_globals.get("__name__", ""))
+        if place is None:
+            return
+        if place and not place.startswith(("files/disk.py", "files/framed")):
+            places.append(place)
+        frame = frame.f_back
+    if places and _TOLERATED.isdisjoint((operation, places[0], places[0].partition(":")[0])):
+        _found[f"{operation} in {' < '.join(places[:6])}"] = None
+
+
+def take() -> str:
+    """Describe the calls that were noted, and forget them; ``""`` if there were none."""
+    calls = "\n".join(_found)
+    _found.clear()
+    return calls and f"the reactor's thread has waited for the disk:\n{calls}"
