@@ -244,19 +244,19 @@ class SyncFailed(OSError):
     """Data was lost, and later syncs of the file cannot be trusted; ``filename`` is its path."""
 
 
-def open_patiently(disk: Disk, path: str) -> int:
+def open_patiently(disk: Disk, path: str, *, create: bool = False) -> int:
     """Open a file; wait a second if too many files are open. Runs in a thread.
 
     :raises OSError: there were still too many, or the file cannot be opened.
     """
     for _ in range(_ATTEMPTS):
         try:
-            return disk.open(path)
+            return disk.open(path, create)
         except OSError as error:
             if error.errno not in _SCARCE:
                 raise
         disk.rest()
-    return disk.open(path)
+    return disk.open(path, create)
 
 
 def sync_file(disk: Disk, descriptor: int, path: str) -> None:
