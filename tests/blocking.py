@@ -47,12 +47,6 @@ _TOLERATED = {
     "read",
     "open",
     #
-    # hints
-    "files/hints.py",
-    "files/hint_writer.py",
-    "files/placed.py",
-    "files/recovery.py",
-    #
     # the rest
     "consensus/log.py",
     "consensus/log_files.py",

@@ -4,7 +4,7 @@
 from array import array as make_array
 
 from cpython.array cimport array, clone
-from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_CheckBuffer, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
@@ -21,6 +21,9 @@ cdef int open_column(Column* column, object numbers) except -1:
         column.start = numbers.start
         column.step = numbers.step
         return 0
+    if not PyObject_CheckBuffer(numbers):
+        # a CompressedColumn; the view keeps its numbers alive
+        numbers = numbers.load()
     width = numbers.itemsize
     PyObject_GetBuffer(numbers, &column.view, PyBUF_SIMPLE)
     if column.view.len != column.length * width:
@@ -64,6 +67,8 @@ def expand(column not None, uint64_t base, bint wide):
     cdef array made
     if type(column) is range:
         return expand_range(column, base, wide)
+    if not PyObject_CheckBuffer(column):
+        column = column.decode()
     width = column.itemsize
     made = clone(WIDE if wide else NARROW, count, False)
     PyObject_GetBuffer(column, &view, PyBUF_SIMPLE)
@@ -77,6 +82,24 @@ def expand(column not None, uint64_t base, bint wide):
                 made.data.as_uints[i] = <uint32_t>(base + number_at(<char*>view.buf, i, width))
     finally:
         PyBuffer_Release(&view)
+    return made
+
+
+def differences(array numbers not None):
+    """Each number minus the one before it, modulo 2**32."""
+    cdef array made = expand(numbers, 0, False)
+    cdef Py_ssize_t i
+    for i in range(len(made) - 1, 0, -1):
+        made.data.as_uints[i] -= made.data.as_uints[i - 1]
+    return made
+
+
+def running_sums(array numbers not None):
+    """The inverse of :func:`differences`."""
+    cdef array made = expand(numbers, 0, False)
+    cdef Py_ssize_t i
+    for i in range(1, len(made)):
+        made.data.as_uints[i] += made.data.as_uints[i - 1]
     return made
 
 

@@ -1,12 +1,19 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Reads one header of many messages in a log: compiled ``streams/stored_headers.py``."""
+"""Reads headers of many messages in a log: compiled ``streams/stored_headers.py`` and
+``store/files/header_pages.py``."""
 
 from cpython.array cimport array
-from libc.stdint cimport uint64_t
-from libc.string cimport memchr, memcmp
+from cpython.bytearray cimport PyByteArray_AS_STRING
+from libc.stdint cimport uint16_t, uint32_t, uint64_t
+from libc.string cimport memchr, memcmp, memcpy
 
 from pubsub.jetstream.native.reader cimport RecordReader, give_back, take_reader
-from pubsub.jetstream.native.records cimport UNCOUNTED, Record
+from pubsub.jetstream.native.records cimport (
+    FIXED, HAS_HEADERS, MESSAGE, UNCOUNTED, Record, read_record
+)
+
+cdef extern from "Python.h":
+    int PyByteArray_Resize(object, Py_ssize_t) except -1
 
 cdef enum:
     # The number of messages and of bytes after which a call ends: about half a millisecond.
@@ -26,8 +33,10 @@ cdef inline const char* end_of_line(const char* at, const char* end) noexcept:
     return end
 
 
-cdef bytes value_of(Record* record, const char* name, Py_ssize_t length):
-    """The value of the first header with a name; None if there is none."""
+cdef Py_ssize_t value_of(
+    Record* record, const char* name, Py_ssize_t length, const char** value
+) noexcept:
+    """Find the value of the first header with a name; return its length, 0 if there is none."""
     cdef const char* end = record.headers + record.hlen
     cdef const char* stop = end_of_line(record.headers, end)
     cdef const char* line
@@ -43,13 +52,63 @@ cdef bytes value_of(Record* record, const char* name, Py_ssize_t length):
                 line += 1
             while line < stop and is_space((stop - 1)[0]):
                 stop -= 1
-            return line[:stop - line]
-    return None
+            value[0] = line
+            return stop - line
+    return 0
 
 
 cdef inline bint is_space(char c) noexcept:
     """Whether ``bytes.strip`` removes the character."""
     return c == c' ' or 9 <= c <= 13
+
+
+cdef int append(bytearray out, const void* data, Py_ssize_t size) except -1:
+    cdef Py_ssize_t end = len(out)
+    PyByteArray_Resize(out, end + size)
+    memcpy(PyByteArray_AS_STRING(out) + end, data, size)
+    return 0
+
+
+def copy_headers(
+    bytes data not None, uint64_t offset, uint32_t salt, columns, uint64_t start, Py_ssize_t at,
+    tuple names not None, list out not None,
+):
+    """See ``_copy_headers``. Messages without headers are not checked for damage."""
+    cdef array subjects, sizes, places
+    cdef const char* text
+    cdef const char* value = NULL
+    cdef uint64_t place, size
+    cdef uint16_t distance
+    cdef Py_ssize_t end, number, length
+    cdef Record record
+    cdef bytes name
+    subjects, sizes, places = columns
+    if at < 0 or (subjects.itemsize, sizes.itemsize, places.itemsize) != (4, 4, 4):
+        raise ValueError("the columns have another size")
+    if len(out) != 3 * len(names):
+        raise ValueError("each name needs three buffers")
+    end = min(len(subjects), len(sizes), len(places))
+    for at in range(at, end):
+        if not subjects.data.as_uints[at]:
+            continue
+        place, size = places.data.as_uints[at], <uint64_t>sizes.data.as_uints[at] + UNCOUNTED
+        if place < offset or size < FIXED or place - offset + size > <uint64_t>len(data):
+            return at
+        text = <const char*>data + (place - offset)
+        if text[8] == MESSAGE and not text[9] & HAS_HEADERS:
+            continue
+        if not read_record(text, size, salt, &record) or record.seq != start + at:
+            return at
+        distance = <uint16_t>at
+        for number in range(len(names)):
+            name = names[number]
+            length = value_of(&record, name, len(name), &value)
+            if length:
+                append(out[3 * number], &distance, 2)
+                append(out[3 * number + 1], &record.time, 8)
+                append(out[3 * number + 2], value, length)
+                append(out[3 * number + 2], <const char*>b"\r\n", 2)
+    return end
 
 
 def read_header(log, block, uint64_t start, Py_ssize_t at, uint64_t below, bytes name not None):
@@ -69,7 +128,8 @@ def read_header(log, block, uint64_t start, Py_ssize_t at, uint64_t below, bytes
     cdef size_t size, left = 0
     cdef RecordReader reader
     cdef Record record
-    cdef bytes value
+    cdef const char* value = NULL
+    cdef Py_ssize_t length
     if at < 0 or (subjects.itemsize, sizes.itemsize, places.itemsize) != (4, 4, 8):
         raise ValueError("the columns have another size")
     end = min(len(subjects), len(sizes), len(places))
@@ -90,11 +150,11 @@ def read_header(log, block, uint64_t start, Py_ssize_t at, uint64_t below, bytes
                 ):
                     break
                 left -= size
-                value = value_of(&record, name, len(name))
-                if value:
+                length = value_of(&record, name, len(name), &value)
+                if length:
                     seqs.append(record.seq)
                     times.append(record.time)
-                    values.append(value)
+                    values.append(value[:length])
             at += 1
     finally:
         give_back(reader)

@@ -8,8 +8,8 @@ A message uses 20 bytes in a block, in four columns::
     place      the location of the message in the store
 
 The columns grow with the block, as many streams have only a few messages. A store that has written
-them to a file can *freeze* a block: its columns are then parts of that file, or formulas, and use
-almost no memory. The first change converts them to arrays again.
+them to a file can *freeze* a block: its columns are then compressed, or formulas, and use
+little memory. The first change converts them to arrays again.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.columns import Column, expand
+from pubsub.jetstream.store.compressed import CompressedColumn
 
 __all__ = ["BLOCK", "Block", "Removed", "RemovedPart", "constant"]
 
@@ -82,6 +83,7 @@ class Block(_Fields):
     :ivar live: the number of messages.
     :ivar base: a number to add to each ``place``.
     :ivar frozen: whether the columns are read-only.
+    :ivar compressed: keeps the compressed columns while their numbers stand in for them.
     :ivar version: changes with each modification, except for new messages.
     :ivar counts: the messages of each subject, if a search has counted them, and they have few
         subjects. ``counted`` is the state of the block at that time.
@@ -89,7 +91,7 @@ class Block(_Fields):
     :ivar serial: tells the block from others that were made for the same sequences.
     """
 
-    __slots__ = ("counted", "counts", "group", "serial")
+    __slots__ = ("__weakref__", "compressed", "counted", "counts", "group", "serial")
 
     def __init__(self) -> None:
         self.subject = array("I")
@@ -98,6 +100,7 @@ class Block(_Fields):
         self.place = array("Q")
         self.room = self.live = self.base = self.version = 0
         self.frozen = False
+        self.compressed: tuple[CompressedColumn, ...] = ()
         self.counts: array[int] | None = None
         self.counted = -1
         self.group: tuple[list[tuple[int, int, int]], array[int] | None] | None = None
@@ -118,9 +121,13 @@ class Block(_Fields):
         """The number of the subject at a position, 0 if there is no message."""
         return self.subject[at] if at < self.room else 0
 
+    def _subjects(self) -> array[int] | memoryview | range:
+        subject = cast("Column", self.subject)
+        return subject.load() if isinstance(subject, CompressedColumn) else subject
+
     def next_of(self, number: int, at: int) -> int:
         """The position of the next message of a subject, from ``at`` on; -1 if there is none."""
-        subject: Column = self.subject
+        subject = self._subjects()
         if isinstance(subject, range):
             return found if (found := _position(subject, number)) >= at else -1
         if isinstance(subject, array):
@@ -146,7 +153,7 @@ class Block(_Fields):
 
     def last_of(self, number: int, end: int) -> int:
         """The position of the last message of a subject before ``end``; -1 if there is none."""
-        subject: Column = self.subject
+        subject = self._subjects()
         if isinstance(subject, range):
             return found if (found := _position(subject, number)) < end else -1
         data, width = subject[:end].tobytes(), subject.itemsize
@@ -166,7 +173,7 @@ class Block(_Fields):
 
     def _few_subjects(self) -> Sequence[tuple[int, bytes]]:
         """The subjects of a frozen block with few of them, and the column to search for them."""
-        subject: Column = self.subject
+        subject = self._subjects()
         if isinstance(subject, array) and self.frozen:
             # all messages have the same subject
             return [(subject[0], b"")]
@@ -205,7 +212,7 @@ class Block(_Fields):
         self.subject, self.preceding, self.size, self.place = subject, preceding, size, place
         self.base = base
         self.room = BLOCK
-        self.frozen = True
+        self.frozen, self.compressed = True, ()
 
     def copy(self) -> Block:
         """A copy whose columns are arrays."""
@@ -222,7 +229,7 @@ class Block(_Fields):
         self.size = expand(self.size, 0, False)
         self.place = expand(self.place, self.base, True)
         self.base = 0
-        self.frozen = False
+        self.frozen, self.compressed = False, ()
 
 
 def _position(numbers: range, number: int) -> int:

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from array import array
+from itertools import accumulate, chain
+from operator import sub
 from typing import TYPE_CHECKING, TypeAlias
 
 from pubsub.jetstream.extensions import COMPILED
 
-__all__ = ["Column", "expand", "is_even", "pack", "sum_live"]
+if TYPE_CHECKING:
+    from pubsub.jetstream.store.compressed import CompressedColumn
 
-#: A column: an array, or if it is frozen a part of a file, a shared array, or a formula.
-Column: TypeAlias = "array[int] | memoryview | range"
+__all__ = ["Column", "differences", "expand", "is_even", "pack", "running_sums", "sum_live"]
+
+#: A column: an array, or if it is frozen compact or compressed data, a shared array, or a formula.
+Column: TypeAlias = "array[int] | memoryview | CompressedColumn | range"
 
 
 def expand(column: Column, base: int, wide: bool) -> array[int]:
@@ -48,5 +53,22 @@ def pack(numbers: array[int]) -> tuple[str, bytes]:
     return width, array(width, numbers).tobytes()
 
 
+def differences(numbers: array[int]) -> array[int]:
+    """Each number minus the one before it, modulo 2**32."""
+    return array("I", map(0xFFFFFFFF.__and__, map(sub, numbers, chain((0,), numbers))))
+
+
+def running_sums(numbers: array[int]) -> array[int]:
+    """The inverse of :func:`differences`."""
+    return array("I", map(0xFFFFFFFF.__and__, accumulate(numbers)))
+
+
 if COMPILED and not TYPE_CHECKING:
-    from pubsub.jetstream.native.columns import expand, is_even, pack, sum_live
+    from pubsub.jetstream.native.columns import (
+        differences,
+        expand,
+        is_even,
+        pack,
+        running_sums,
+        sum_live,
+    )

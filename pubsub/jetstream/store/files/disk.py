@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import mmap
 import os
 import time
 from collections import OrderedDict
@@ -150,19 +149,12 @@ class Disk:
         return 0
 
     def map(self, path: str) -> memoryview:
-        """Map a file that is never modified into memory."""
+        """Read a whole file. A real mapping would wait for the disk with the interpreter's lock."""
         descriptor = self.open(path)
         try:
-            return memoryview(mmap.mmap(descriptor, 0, access=mmap.ACCESS_READ))
-        except ValueError:
-            return memoryview(b"")
+            return memoryview(self.read(descriptor, self.size(descriptor), 0))
         finally:
             self.close(descriptor)
-
-    def unload(self, mapped: memoryview) -> None:
-        """Free the memory of a mapped file; the system reads it again on the next access."""
-        if isinstance(mapped.obj, mmap.mmap) and hasattr(mmap, "MADV_DONTNEED"):
-            mapped.obj.madvise(mmap.MADV_DONTNEED)
 
     def replace(self, path: str, data: bytes) -> None:
         """Write a new file, or replace an existing one."""

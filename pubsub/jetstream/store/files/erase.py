@@ -13,7 +13,7 @@ lists these entries meanwhile (frames have their own protection, see ``framed``)
     4   the CRC-32 of all this
 
 The other copies of a message go, too: the journals are overwritten, a segment in the archive is
-brought back, and the hint of the segment, which may have the subject, is written again.
+brought back, and the hint of the segment, which may have the subject and the id, is written again.
 """
 
 from __future__ import annotations
@@ -157,7 +157,7 @@ class Eraser:
 
     :param mark: makes the log say durably how much of it is on disk.
     :param make_local: brings a segment back if it is in the archive.
-    :param erased: called with a segment whose messages were overwritten.
+    :param erased: removes overwritten messages from the hint of their segment.
     :ivar stuck: the keys of segments whose messages cannot be overwritten in place.
     :ivar torn: the keys of segments in which a write has failed. Until the next attempt, an entry
         may be overwritten in part, which a copy would take for damage.
@@ -170,7 +170,7 @@ class Eraser:
         upkeep: SegmentUpkeep,
         mark: Callable[[], Deferred[None]],
         make_local: Callable[[Segment], Deferred[None]],
-        erased: Callable[[Segment], object],
+        erased: Callable[[Segment, Iterable[int]], Deferred[None]],
     ) -> None:
         self._log = log
         self._group = group
@@ -238,6 +238,6 @@ class Eraser:
         path = log.owned_path(segment)
         reasons = yield self._upkeep.change(overwrite, log.files.disk, path, messages, log.salt)
         log.files.changed(path)
-        self._erased(segment)
+        yield self._erased(segment, [each.seq for each in messages])
         if reasons:
             raise OSError(None, reasons[0])

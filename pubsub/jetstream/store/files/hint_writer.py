@@ -11,7 +11,17 @@ from twisted.internet.defer import inlineCallbacks
 
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import records
-from pubsub.jetstream.store.files.hints import Hint, Slice, hint_path, write_hint
+from pubsub.jetstream.store.files.header_pages import collect_pages, without
+from pubsub.jetstream.store.files.hints import (
+    Hint,
+    Slice,
+    hint_path,
+    list_pages,
+    read_hint,
+    read_pages,
+    store_hint,
+    write_hint,
+)
 from pubsub.jetstream.store.files.upkeep import Job
 from pubsub.jetstream.store.subjects import PackedSubjects
 
@@ -19,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from pubsub.jetstream.store.files.disk import Disk
+    from pubsub.jetstream.store.files.framed import FramedDisk
     from pubsub.jetstream.store.files.log import Segment, StreamLog
     from pubsub.jetstream.store.files.placed import PlacedIndex
     from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
@@ -47,14 +58,50 @@ def _find_removals(disk: Disk, path: str, salt: int) -> list[int]:
     return found
 
 
-def _write_or_remove(disk: Disk, path: str, *arguments: Any) -> Hint | None:
+def _write_or_remove(
+    write: Callable[..., Hint | None], disk: Disk, path: str, *arguments: Any
+) -> Hint | None:
     """Write a hint, and leave no part of it if that fails. Runs in a thread."""
     try:
-        return write_hint(disk, path, *arguments)
+        return write(disk, path, *arguments)
     except OSError:
         with contextlib.suppress(OSError):
             disk.remove(hint_path(path))
         raise
+
+
+def _find_pages(
+    disk: Disk, path: str, listed: bytes | None, salt: int, slices: Iterable[Slice]
+) -> list[bytes] | None:
+    """The headers of a segment, from its present hint if possible. Runs in a thread."""
+    pages = None if listed is None else read_pages(disk, path, list_pages(listed))
+    return collect_pages(disk, path, salt, slices) if pages is None else pages
+
+
+def _erase_headers(disk: FramedDisk, path: str, size: int, seqs: set[int]) -> Hint | None:
+    """Overwrite a hint that may have headers of these messages, and write it again without them.
+    Runs in a thread."""
+    hint, kept = read_hint(disk, path), None
+    if hint is not None:
+        pages = read_pages(disk, path, list_pages(hint.pages or b""))
+        if pages is not None:
+            kept = [left for page in pages if (left := without(page, seqs))]
+            if kept == pages:
+                return hint
+    try:
+        descriptor = disk.inner.open(hint_path(path))
+    except FileNotFoundError:
+        return None
+    try:
+        disk.inner.write(descriptor, bytes(disk.inner.size(descriptor)), 0)
+        disk.inner.sync(descriptor)
+    finally:
+        disk.inner.close(descriptor)
+    disk.remove(hint_path(path))
+    # erasing has to succeed on a full disk; the hint is renewed anyway, which reports a failure
+    with contextlib.suppress(OSError):
+        return hint and _write_or_remove(store_hint, disk, path, size, hint, kept)
+    return None
 
 
 class HintWriter:
@@ -80,19 +127,63 @@ class HintWriter:
         self._erasing = erasing
         #: the keys of segments that the start has not read, so that their ``removals`` are unknown
         self._unread = {key for key, each in log.segments.items() if each.hinted}
+        #: the keys of segments whose hints lacked headers that were needed
+        self._needed: frozenset[int] = frozenset()
 
     def renew(self, segment: Segment) -> None:
         """Write the hint of a segment again, with only the subjects of its remaining messages."""
         segment.hinted, segment.subjects = False, None
+
+    @inlineCallbacks
+    def erase(self, segment: Segment, seqs: Iterable[int]) -> Generator[Any, Any, None]:
+        """Remove erased messages from a hint: their headers as a part of the present job, which
+        also runs while the stream closes, and their subjects later."""
+        log = self._log
+        self.renew(segment)
+        if segment is not log.active:
+            arguments = log.files.disk, log.owned_path(segment), segment.size, {*seqs}
+            segment.pages = None
+            written = yield self._upkeep.change(_erase_headers, *arguments)
+            segment.pages = written and written.pages
+
+    def add_headers(self, segment: Segment) -> None:
+        """Let the next start find the headers of a segment in its hint. That is done on demand,
+        since an upgrade must not read all messages of a store, nor all of its archive."""
+        if segment.hinted and segment.key not in self._needed:
+            self._needed |= {segment.key}
+            segment.has_old_hint = True
+            self._upkeep.wake()
 
     def choose(self) -> Job | None:
         """The job that writes the oldest missing hint."""
         # a start that finds a hint does not read the state of the consumers in the segment
         erasing = self._erasing()
         for each in self._log.closed():
-            if not each.hinted and each.key not in erasing:
-                return Job("write the index of a segment", [each], partial(self._write, each))
+            if (not each.hinted or each.has_old_hint) and each.key not in erasing:
+                write = self._upgrade if each.hinted else self._write
+                return Job("write the index of a segment", [each], partial(write, each))
         return None
+
+    @inlineCallbacks
+    def _upgrade(self, segment: Segment) -> Generator[Any, Any, None]:
+        """Give an existing hint a new appendix."""
+        log, upkeep, pages = self._log, self._upkeep, None
+        disk, path = log.files.disk, log.owned_path(segment)
+        hint = yield upkeep.read(read_hint, disk, path)
+        segment.has_old_hint = False
+        try:
+            if hint is not None and segment.key in self._needed:
+                pages = yield upkeep.read(collect_pages, disk, path, log.salt, hint.slices)
+            if hint is not None:
+                arguments = disk, path, segment.size, hint, pages
+                hint = yield upkeep.change(_write_or_remove, store_hint, *arguments)
+        except OSError:
+            self.renew(segment)
+            raise
+        if hint is None:
+            self.renew(segment)
+        else:
+            segment.pages = hint.pages
 
     @inlineCallbacks
     def _write(self, segment: Segment) -> Generator[Any, Any, None]:
@@ -124,7 +215,10 @@ class HintWriter:
         arguments = segment.size, hint, segment.subjects, index.pack_subjects, segment.removals
         # removals in the hint must be durable before the hint itself
         yield upkeep.sync()
-        written = yield upkeep.change(_write_or_remove, disk, path, *arguments)
-        segment.hinted = True
+        pages = yield upkeep.read(_find_pages, disk, path, segment.pages, log.salt, slices)
+        segment.pages = None
+        written = yield upkeep.change(_write_or_remove, write_hint, disk, path, *arguments, pages)
+        segment.hinted, segment.has_old_hint = True, False
         if written is not None:
+            segment.pages = written.pages
             index.adopt(written.slices, [each.version for each in slices], segment.key)

@@ -69,6 +69,8 @@ class Segment:
     :ivar last_seq: the last sequence when the next segment was started.
     :ivar removals: the offsets of entries that remove messages.
     :ivar hinted: whether the segment has a hint.
+    :ivar has_old_hint: whether that hint needs a new appendix.
+    :ivar pages: where the hint has the headers of the messages, see ``Hint.pages``.
     :ivar subjects: the numbers of the subjects that are new in the segment, if known.
     """
 
@@ -76,11 +78,13 @@ class Segment:
         "base",
         "first_entry",
         "fixed",
+        "has_old_hint",
         "hinted",
         "key",
         "last_number",
         "last_seq",
         "number",
+        "pages",
         "path",
         "removals",
         "size",
@@ -98,7 +102,8 @@ class Segment:
         self.base = self.last_seq = 0
         self.subjects: range | None = None
         self.removals: list[int] = []
-        self.hinted = False
+        self.hinted = self.has_old_hint = False
+        self.pages: bytes | None = None
 
 
 class SegmentDamaged(ValueError):

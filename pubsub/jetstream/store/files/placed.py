@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from array import array
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import compress, islice, takewhile
 from typing import TYPE_CHECKING
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.columns import Column, expand
+from pubsub.jetstream.store.compressed import ColumnCache
 from pubsub.jetstream.store.files.hints import Slice
 from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.subjects import PackedSubjects
@@ -71,6 +71,7 @@ class PlacedIndex(RevocableIndex):
         super().__init__(first_seq)
         self.live: dict[int, int] = {}
         self.freed = 0
+        self._decoded = ColumnCache()
 
     def seal(self, segment: int) -> None:
         """Close a segment: new messages are in another one from now on."""
@@ -141,8 +142,8 @@ class PlacedIndex(RevocableIndex):
     def liveness(self, after: int, last: int) -> Liveness:
         """Return a function that tells whether a sequence in a range has a message at that time."""
         subjects = {
-            # a change of a frozen block replaces its columns
-            number: block.subject if block.frozen else block.subject[:]
+            # a copy or a read-only view, which a thread can use
+            number: block.subject[:]
             for number in takewhile(
                 lambda number: number <= last // BLOCK, self._numbers_from(after + 1)
             )
@@ -195,6 +196,7 @@ class PlacedIndex(RevocableIndex):
             whole = not each.start % BLOCK and len(each.columns[0]) == BLOCK
             if block is not None and whole and block.version == version:
                 block.freeze(each.columns, segment << 32)
+                self._decoded.manage(block)
 
     @property
     def has_old_numbers(self) -> bool:
@@ -226,12 +228,13 @@ class PlacedIndex(RevocableIndex):
         end = at + len(subject)
         if end - at == BLOCK:
             block.freeze(each.columns, segment << 32)
+            self._decoded.manage(block)
         else:
             if end > block.room:
                 block.grow(end - 1)
-            block.subject[at:end] = array("I", subject)
-            block.preceding[at:end] = array("I", preceding)
-            block.size[at:end] = array("I", size)
+            block.subject[at:end] = expand(subject, 0, False)
+            block.preceding[at:end] = expand(preceding, 0, False)
+            block.size[at:end] = expand(size, 0, False)
             block.place[at:end] = expand(place, segment << 32, True)
         block.live += each.live
         self.messages += each.live
@@ -269,9 +272,12 @@ class PlacedIndex(RevocableIndex):
         :param read: reads the subject of a message by its place and size; ``b""`` if damaged.
         """
         blocks = [(number * BLOCK, block) for number, block in sorted(self._blocks.items())]
-        if not self.table.load(
+        self._decoded.is_scanning = True
+        is_loaded = self.table.load(
             blocks, parts, lambda seq: read(self.place_of(seq), self.size_at(seq))
-        ):
+        )
+        self._decoded.is_scanning = False
+        if not is_loaded:
             return False
         self.first_seq = self._next_live(blocks[0][0] if blocks else 0)
         return True

@@ -95,7 +95,6 @@ class _Reader:
         self._searched: dict[int, int] = {}
         #: the subjects from hints, as long as every segment so far had a hint
         self._subjects: list[PackedSubjects] | None = []
-        self._mapped: list[memoryview] = []
 
     def find_segments(self) -> list[Segment]:
         """The existing segments.
@@ -147,7 +146,7 @@ class _Reader:
         if subjects is None or hint is None or contents.entry not in (0, hint.first_entry):
             return False
         subjects.append(hint.subjects)
-        self._mapped.append(hint.mapped)
+        segment.pages, segment.has_old_hint = hint.pages, hint.is_old
         contents.segments[segment.number] = segment
         segment.size = self.files.disk.size(self.files.descriptor(segment.path))
         segment.last_number, segment.first_entry = hint.last_number, hint.first_entry
@@ -164,11 +163,7 @@ class _Reader:
     def end_hints(self) -> bool:
         """Finish reading hints before the first segment without one; return if they were valid."""
         subjects, self._subjects = self._subjects, None
-        valid = subjects is None or self.contents.index.learn_subjects(subjects, self._read_subject)
-        # counting the subjects has read a column of each hint, and the system its surroundings
-        while self._mapped:
-            self.files.disk.unload(self._mapped.pop())
-        return valid
+        return subjects is None or self.contents.index.learn_subjects(subjects, self._read_subject)
 
     def _read_subject(self, place: int, size: int) -> bytes:
         """The subject of a message; ``b""`` if the message is damaged."""
@@ -210,7 +205,7 @@ class _Reader:
             at, self._damaged_end = records.HEADER_SIZE, None
         segment.first_entry = first_entry
         segment.base, subjects = contents.index.last_seq, contents.index.subject_numbers
-        segment.removals, segment.hinted = [], False
+        segment.removals, segment.hinted, segment.pages = [], False, None
         at, in_state = self._apply_entries(segment, data, at, later, header)
         if header is not None and header.end_entry:
             contents.entry = header.end_entry

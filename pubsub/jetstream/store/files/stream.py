@@ -118,10 +118,10 @@ class FileStream(ReplicatedStream):
         self.losses = losses = contents.losses
         self._upkeep = upkeep = SegmentUpkeep(self, group)
         self._packer = packer = Packer(log, upkeep, losses, lambda: eraser.segments(), kept)
-        hints = HintWriter(
+        self.hints = hints = HintWriter(
             log, upkeep, lambda: self._index, losses.hinted, lambda: eraser.segments()
         )
-        eraser: Eraser = Eraser(log, group, upkeep, self._mark, packer.make_local, hints.renew)
+        eraser: Eraser = Eraser(log, group, upkeep, self._mark, packer.make_local, hints.erase)
         self._eraser = eraser
         reclaimer = Reclaimer(log, group, upkeep, lambda: self._index, eraser, losses)
         self._reclaimer = reclaimer

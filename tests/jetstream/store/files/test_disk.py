@@ -36,7 +36,6 @@ def test_mapped_file_outlives_its_name(tmp_path: Path) -> None:
     path = make(disk, tmp_path / "a", b"old" * 5000)
     mapped = disk.map(path)
     make(disk, tmp_path / "a", b"new")
-    disk.unload(mapped)
     assert mapped == b"old" * 5000
     assert disk.map(path) == b"new"
     assert disk.map(make(disk, tmp_path / "empty", b"")) == b""

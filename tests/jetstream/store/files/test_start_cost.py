@@ -1,4 +1,4 @@
-"""A start runs no Python code for each message, and keeps no hints in memory."""
+"""A start runs no Python code for each message, and keeps the index compressed."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store import compressed
 from pubsub.jetstream.store.files import records, replay, rollover
-from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hint_writer import HintWriter
-from pubsub.jetstream.store.files.placed import PlacedIndex
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from tests.jetstream.store.stores import Files, use_small_blocks
 
@@ -46,30 +45,37 @@ def test_zeros_at_the_end_of_a_log_cost_no_second_pass(monkeypatch: pytest.Monke
     assert 0 < len(decoded) < 20
 
 
-def test_hints_are_unloaded_after_their_subjects_were_counted(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+@pytest.mark.parametrize("most", [5, 1000])
+def test_only_recently_used_columns_are_decoded(most: int, monkeypatch: pytest.MonkeyPatch) -> None:
     use_small_blocks(monkeypatch)
-    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 2000)
-    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 2000)
-    files = Files()
+    monkeypatch.setattr(rollover, "MOST_SEQUENCES", 100)
+    monkeypatch.setattr(compressed, "MOST_DECODED", most)
+    chance, files, model = Random(1), Files(), {}
     stream = files.create()
-    for number in range(200):
-        stream.append(number, b"s.%d" % (number % 7), b"", b"x")
+    for number in range(500):
+        message = b"s.%d" % chance.randrange(400), b"", bytes(chance.randrange(400))
+        model[stream.append(number, *message)] = message
         files.settle(stream.commit())
         files.clock.advance(0.01)
-    events: list[str] = []
-
-    def learn(index: Any, *arguments: Any, real: Any = PlacedIndex.learn_subjects) -> Any:
-        events.append("count")
-        return real(index, *arguments)
-
-    monkeypatch.setattr(PlacedIndex, "learn_subjects", learn)
-    monkeypatch.setattr(FramedDisk, "unload", lambda disk, mapped: events.append("unload"))
     files.reopen()
-    hints = sum(path.endswith(".hint") for path in files.disk.tree)
-    assert hints > 1
-    assert events[events.index("count") :] == ["count", *["unload"] * hints]
+    stream = files.streams["S"]
+
+    def decoded() -> int:
+        blocks = [block for _, block in stream.message_index.blocks_from(1)]
+        columns = [each for b in blocks for each in (b.subject, b.preceding, b.size, b.place)]
+        return sum(isinstance(each, memoryview) for each in columns)
+
+    assert decoded() <= 1
+    calls = files.disk.calls
+    assert stream.subjects_of([*model]) == [each[0] for each in model.values()]
+    assert files.disk.calls == calls
+    for seq in 2 * chance.sample([*model], len(model)):
+        found = stream.load(seq)
+        assert (found and found[2:]) == model.get(seq)
+        if seq % 90 == 0:
+            stream.remove(seq)
+            model.pop(seq, None)
+    assert (decoded() <= 5) == (most == 5)
 
 
 def _replace_values(files: Files, count: int) -> dict[bytes, int]:
