@@ -6,10 +6,12 @@ import datetime as dt
 import os
 import platform
 import re
+import sys
+import sysconfig
 from importlib import metadata
 from pathlib import Path
 
-__all__ = ["cpu_model", "describe", "memory_bytes", "one_line"]
+__all__ = ["cpu_model", "describe", "memory_bytes", "one_line", "python_build"]
 
 
 def cpu_model(cpuinfo: str) -> str:
@@ -23,6 +25,15 @@ def memory_bytes(meminfo: str) -> int:
     """Return MemTotal from the text of ``/proc/meminfo``, 0 if it is missing."""
     found = re.search(r"^MemTotal:\s+(\d+) kB$", meminfo, re.MULTILINE)
     return 1024 * int(found.group(1)) if found else 0
+
+
+def python_build(configured: str, prefix: str) -> str:
+    """Describe a build, given the arguments of its ``configure`` and its prefix."""
+    packager = ["conda-forge"] if "feedstock_root" in configured else []
+    if "--enable-optimizations" in configured:
+        return ", ".join([*packager, "PGO"])
+    # Debian optimizes its interpreter, but records the arguments of its shared library
+    return ", ".join([*packager, "the distribution's build" if prefix == "/usr" else "no PGO"])
 
 
 def _read(path: str) -> str:
@@ -41,12 +52,14 @@ def _version(distribution: str) -> str:
 
 def describe() -> dict[str, str | int | float]:
     """Return CPU, cores, memory, kernel, Python and libraries, date, and load."""
+    configured = sysconfig.get_config_var("CONFIG_ARGS") or ""
+    build = python_build(configured, sys.base_prefix)
     return {
         "cpu": cpu_model(_read("/proc/cpuinfo")),
         "cores": len(os.sched_getaffinity(0)),
         "memory": memory_bytes(_read("/proc/meminfo")),
         "kernel": f"{platform.system()} {platform.release()}",
-        "python": f"{platform.python_implementation()} {platform.python_version()}",
+        "python": f"{platform.python_implementation()} {platform.python_version()} ({build})",
         "twisted": _version("Twisted"),
         "date": dt.datetime.now(dt.timezone.utc).isoformat(timespec="seconds"),
         "load_before": round(os.getloadavg()[0], 2),

@@ -161,10 +161,12 @@ class Benchmark:
     page: str = publishing.RESULTS_PAGE
     #: is called with the results after the tables
     finish: Callable[[Rounds, argparse.Namespace], None] = lambda found, options: None
+    #: replaces the name in that of the file, for a program with several benchmarks
+    saved_as: str = ""
 
     @property
     def _file(self) -> Path:
-        return publishing.path(f"bench/results/{self.name}.json")
+        return publishing.path(f"bench/results/{self.saved_as or self.name}.json")
 
     def run(self, options: argparse.Namespace, argv: Sequence[str] | None) -> int:
         """Do what the options say; return 1 if a run is missing, and 2 for wrong usage."""

@@ -60,7 +60,12 @@ def participants(row: Row, servers: Sequence[AnyServer]) -> list[AnyServer]:
         for server in servers
         if (row.mixed or not server.members)
         and (server.ours or not row.only_ours)
-        and (server.ours or not older_than(server.version, row.peers_since))
+        and (
+            server.ours
+            # an earlier release of this server does not have the versions of nats-server
+            or server.label.startswith("pubsub")
+            or not older_than(server.version, row.peers_since)
+        )
         and (not server.ours or not row.backends or server.backend in row.backends)
     ]
 

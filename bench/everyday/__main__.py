@@ -6,11 +6,10 @@ import argparse
 import dataclasses
 import sys
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
-from bench import go_programs, publishing
+from bench import publishing
 from bench.everyday.report import comparison, headlines
-from bench.everyday.rows import OPERATIONS, SETUPS, measure
+from bench.everyday.rows import OPERATIONS, SETUPS, build_load, measure
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import Server, add_server_options, chosen_servers
 
@@ -46,8 +45,7 @@ def _plan(options: argparse.Namespace) -> Plan:
         dataclasses.replace(peer, key=_ALWAYS, label=f"{peer.label}, sync always")
         for peer in servers[1:2]
     ]
-    source = Path(__file__).with_name("load")
-    program = go_programs.build(source, publishing.path("bench/build/everyday"))
+    program = build_load()
 
     def run(row: str, server: Server) -> Mapping[str, float]:
         name, operation = row.split()

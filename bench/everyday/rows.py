@@ -9,11 +9,11 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench import certificates, go_programs
+from bench import certificates, go_programs, publishing
 from bench.replicas.cluster import running_cluster
 from bench.servers import RunningServer, Server, ServerFailed
 
-__all__ = ["OPERATIONS", "SETUPS", "Setup", "measure"]
+__all__ = ["OPERATIONS", "SETUPS", "Setup", "build_load", "measure"]
 
 #: The rows of ``load/rows.go``.
 OPERATIONS = (
@@ -53,19 +53,33 @@ SETUPS = {
 }
 
 
+def build_load() -> Path:
+    """Build the clients, and return the path of their program."""
+    source = Path(__file__).with_name("load")
+    return go_programs.build(source, publishing.path("bench/build/everyday"))
+
+
 def measure(
-    program: Path, setup: Setup, operation: str, server: Server, seconds: float, jetstream: str
+    program: Path,
+    setup: Setup,
+    operation: str,
+    server: Server,
+    seconds: float,
+    jetstream: str,
+    parent: Path | None = None,
 ) -> dict[str, float]:
     """Run the load on new servers with empty stores.
 
     :param jetstream: further members of the block ``jetstream``.
+    :param parent: the directory for the stores, instead of the usual temporary one.
     :raises ServerFailed: a server or the load has failed, or a single call on this server.
     """
     flags = [f"-r={setup.servers}", f"-t={seconds}", f"-rate={setup.rate}"]
     flags += ["-c=4"] if operation == "objects" else []
     tls = users = ""
     with contextlib.ExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pubsub-bench-")))
+        temporary = tempfile.TemporaryDirectory(prefix="pubsub-bench-", dir=parent)
+        directory = Path(stack.enter_context(temporary))
         if setup.tls:
             files = certificates.make(directory)
             cert, key = files.pairs["ecdsa"]

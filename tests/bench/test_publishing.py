@@ -13,6 +13,7 @@ from bench import __main__ as command
 from bench import generator, published, publishing, runner
 from bench.alternatives import __main__ as alternatives
 from bench.bystanders import __main__ as bystanders
+from bench.cloud import __main__ as cloud
 from bench.everyday import __main__ as everyday
 from bench.fleet import __main__ as fleet
 from bench.generator import Failure
@@ -66,11 +67,13 @@ def test_page_that_lacks_a_mark_is_not_changed(read: Read) -> None:
     assert read(RESULTS_PAGE) == before
 
 
+PROGRAMS = alternatives, bystanders, everyday, fleet, growth, links, mqtt, replicas, streams
+
+
 @pytest.mark.parametrize(
-    "program", [alternatives, bystanders, everyday, fleet, growth, links, mqtt, replicas, streams]
+    "benchmark", [cloud.COLD, cloud.WRITES, *(each.BENCHMARK for each in PROGRAMS)]
 )
-def test_page_has_the_marks_of_a_program(program: object, read: Read) -> None:
-    benchmark: Benchmark = vars(program)["BENCHMARK"]
+def test_page_has_the_marks_of_a_program(benchmark: Benchmark, read: Read) -> None:
     publishing.write(benchmark.page, dict.fromkeys(benchmark.published, TABLE), CONDITIONS)
     assert read(benchmark.page).count('"a ""row"""') == len(benchmark.published)
 
