@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 __all__ = [
     "NOTICEABLE",
     "Collected",
+    "Hurried",
     "Slices",
     "Steps",
     "awaited",
@@ -185,15 +186,33 @@ def empty(items: dict[Any, Any] | list[Any]) -> Steps[None]:
         yield
 
 
+class Hurried(Deferred[Result]):
+    """The result of a thread, which :func:`complete` can also get by doing the work itself.
+
+    :param work: blocks, and returns the result.
+    """
+
+    def __init__(self, work: Callable[[], Result]) -> None:
+        super().__init__()
+        self.work = work
+
+    def end(self, result: Result) -> None:
+        """Fire, unless the other of the two was faster."""
+        if not self.called:
+            self.callback(result)
+
+
 def complete(work: Steps[Result]) -> Result:
     """Do all steps at once, because there are no clients yet.
 
-    :raises RuntimeError: the work waits for something.
+    :raises RuntimeError: the work waits for something other than a :class:`Hurried`.
     """
     while True:
         try:
-            if next(work) is not None:
-                raise RuntimeError("this work cannot be done at once")
+            if (waiting := next(work)) is not None:
+                if not isinstance(waiting, Hurried):
+                    raise RuntimeError("this work cannot be done at once")
+                waiting.end(waiting.work())
         except StopIteration as end:
             result: Result = end.value
             return result

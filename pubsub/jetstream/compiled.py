@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.consumers.config import ACK_NONE
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.streams.config import INTEREST, LIMITS
 
 if TYPE_CHECKING:
@@ -80,23 +81,20 @@ def compiled_pages(stream: StreamView) -> Any:
 
 def is_compiled_store(store: object) -> bool:
     """Whether compiled code can read and write the store of a stream."""
-    return COMPILED and type(store) in _compiled_classes()[1]
+    return capabilities(store).is_compiled
 
 
 def compiled_link(stream: StreamView) -> Any:
     """The link of the stream's outlet if compiled code can use both the link and the store."""
-    link, (link_class, stores) = getattr(stream.outlet, "link", None), _compiled_classes()
-    # Stores of third parties are subclasses with methods of their own, which must be called.
-    return link if isinstance(link, link_class) and type(stream.store) in stores else None
+    link = getattr(stream.outlet, "link", None)
+    return link if stream.capabilities.is_compiled and isinstance(link, _link_class()) else None
 
 
 @cache
-def _compiled_classes() -> tuple[type, tuple[type, ...]]:
-    from pubsub.jetstream.store.files.stream import FileStream
-    from pubsub.jetstream.store.memory import MemoryStream
+def _link_class() -> Any:
     from pubsub.router.native.engine import NativeLink
 
-    return NativeLink, (FileStream, MemoryStream)
+    return NativeLink
 
 
 class Run(NamedTuple):

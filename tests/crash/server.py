@@ -77,6 +77,9 @@ class ForgetfulDisk(Disk):
         if full:
             raise OSError(errno.ENOSPC, "No space left on device")
 
+    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
+        return self.read(descriptor, size, offset)
+
     def read(self, descriptor: int, size: int, offset: int) -> bytes:
         with self._lock:
             data = super().read(descriptor, size, offset)

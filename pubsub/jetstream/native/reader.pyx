@@ -4,11 +4,42 @@
 A reader discards its data after each use, as files may change in between.
 """
 
+import os
+
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from libc.errno cimport EAGAIN, errno
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport free, realloc
 from libc.string cimport memcpy
 
 from pubsub.jetstream.native.records cimport Record, read_record
+
+cdef extern from *:
+    """
+    #include <errno.h>
+    #include <sys/uio.h>
+    #include <unistd.h>
+    #ifdef __linux__
+    #include <sys/syscall.h>
+    #endif
+    /* Portable builds have the headers of a system from before Linux 4.14. */
+    #if defined(__linux__) && !defined(SYS_preadv2) && defined(__x86_64__)
+    #define SYS_preadv2 327
+    #elif defined(__linux__) && !defined(SYS_preadv2) && defined(__aarch64__)
+    #define SYS_preadv2 286
+    #endif
+    static ssize_t pread_nowait(int descriptor, char *data, size_t size, uint64_t offset) {
+    #ifdef SYS_preadv2
+        struct iovec part = {data, size};
+        return syscall(SYS_preadv2, (long)descriptor, &part, 1L, (long)offset,
+                       (long)(offset >> 32), 8L /* RWF_NOWAIT */);
+    #else
+        errno = ENOSYS;
+        return -1;
+    #endif
+    }
+    """
+    ssize_t pread_nowait(int descriptor, char* data, size_t size, uint64_t offset)
 
 cdef enum:
     # The maximum number of bytes to read at once. More would not stay in the CPU cache until sent.
@@ -19,6 +50,16 @@ cdef enum:
 
 #: The last used reader, for reuse.
 cdef RecordReader spare = None
+
+
+def read_nowait(int descriptor, Py_ssize_t size, uint64_t offset):
+    """The compiled ``disk.read_nowait``. Many builds of Python lack the flag for that."""
+    cdef bytes data = PyBytes_FromStringAndSize(NULL, size)
+    cdef ssize_t got = pread_nowait(descriptor, PyBytes_AS_STRING(data), size, offset)
+    cdef int error = errno
+    if got < 0 and error != EAGAIN:
+        raise OSError(error, os.strerror(error))
+    return data if got == size else data[:max(got, 0)]
 
 
 cdef RecordReader take_reader(object log):
@@ -132,28 +173,26 @@ cdef class RecordReader:
         """Read ``expected`` bytes from a place on, within the limit, but at least ``size``."""
         cdef size_t wanted = min(expected, <size_t>MOST)
         cdef uint64_t offset = <uint32_t>place
+        cdef uint64_t end
         cdef bytes data
         if self.length:
             # The messages may be far apart: then most of the data would be read in vain.
             wanted = min(wanted, SPARSE * self.used)
         wanted = max(wanted, size)
         self.length = self.used = 0
-        files = self.log.files
         held = self.log.held
         data = None if held is None else held.read(place, wanted)
-        try:
-            if data is None:
-                segment = self.log.segments[place >> 32]
-                if offset + size <= <uint64_t>segment.size:
-                    # After the entries come zeros, or the end of the file and so a second call.
-                    wanted = min(wanted, <size_t>(<uint64_t>segment.size - offset))
-                descriptor = files.descriptor(segment.path)
-                if files.disk.distant and files.disk.fetch(descriptor, wanted, offset) is not None:
-                    # the Python code waits for it
-                    return 0
-                data = files.disk.read(descriptor, wanted, offset)
-        except OSError:
-            # The Python code repeats the read, and reports the error.
+        if data is None:
+            segment = self.log.segments[place >> 32]
+            end = segment.size if held is None else held.first_offset(segment)
+            if offset + size > end:
+                return 0
+            # After a miss or an error, the Python code fetches the message.
+            data = self.log.files.cached(
+                segment.path, size, min(wanted, <size_t>(end - offset)), offset,
+                segment is self.log.active,
+            )
+        if not data:
             return 0
         self.make_room(len(data))
         memcpy(self.data, <const char*>data, len(data))

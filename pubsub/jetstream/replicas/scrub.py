@@ -7,11 +7,9 @@ read finds it. The groups take no part, so idle ones go on sleeping.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.placed import segment_of
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.store_interfaces import StoreFailed
@@ -80,17 +78,25 @@ def _read(replica: IRecoveringReplica) -> Iterator[int]:
             except StoreFailed:
                 # the store has reported it
                 return
-            seq = max(following, seq + 1)
+            if following == seq and (ready := store.fetch(seq)) is not None:
+                outcome: list[StoreFailed | None] = []
+                ready.addCallback(outcome.append)
+                while not outcome:
+                    yield 0
+                if outcome[0] is not None:
+                    return
+                continue
+            seq = following
         yield len(piece)
 
 
 def _distant_until(store: FileStream, seq: int) -> int:
     """The last sequence in the segment of a message if that is in a distant archive; else 0."""
     files, found = store.log.files, store.message_index.find(seq)
-    if found is None or not isinstance(files.disk, FramedDisk) or not files.disk.distant:
+    if found is None or not files.disk.distant:
         return 0
     segment = store.log.segments[segment_of(found[1])]
-    with contextlib.suppress(OSError):
-        if files.disk.archived_name(files.descriptor(segment.path)):
-            return max(seq, segment.last_seq)
-    return 0
+    # the first fetch only opens the file
+    descriptor = files.peek(segment.path)
+    is_distant = descriptor is not None and files.disk.is_distant(descriptor)
+    return max(seq, segment.last_seq) if is_distant else 0

@@ -27,8 +27,9 @@ from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.server_records import OwnRecord, is_record
+from pubsub.jetstream.streams.fetching import fetch
 from pubsub.steps import awaited
-from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -278,7 +279,7 @@ class PieceSource:
         return Piece(outcome, end=seq, body=b"".join(parts))
 
     def _fetch(self, store: IReplicatedStream, seq: int) -> Steps[None]:
-        fetching = store.fetch(seq) if IFetchingStreamStore.providedBy(store) else None
+        fetching = fetch(store, seq)
         failure = None if fetching is None else (yield from awaited(fetching))
         self._check(store)
         if failure is not None:

@@ -34,6 +34,7 @@ from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.jetstream.store.files.stream import LOST
+from pubsub.jetstream.streams.fetching import fetched
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
 
@@ -160,6 +161,7 @@ class Transfer:
             if theirs := records.read_record(piece.body):
                 # the store reports damage by itself
                 with suppress(StoreFailed):
+                    yield from fetched(store, seq)
                     own = records.read_record(store.read_messages(seq, 1, seq + 1)[0])
                     if own and own.seq == theirs.seq and own.time != theirs.time:
                         raise Forked

@@ -110,6 +110,20 @@ class FetchedArchive:
         data = b"".join(self._load((name, number)) for number in range(first, last + 1))
         return data[offset - first * PART :][:size]
 
+    def cached(self, name: str, size: int, offset: int) -> bytes:
+        """The beginning of what :meth:`read` returns, as far as it is in memory."""
+        found, end = [], offset + size
+        with self._lock:
+            for number in range(offset // PART, (end - 1) // PART + 1):
+                if (part := self._parts.get((name, number))) is None:
+                    break
+                self._parts.move_to_end((name, number))
+                found.append(part[max(offset - number * PART, 0) : end - number * PART])
+        if found:
+            # this reads ahead
+            self.fetch(name, size, offset)
+        return b"".join(found)
+
     def _load(self, part: _Part) -> bytes:
         with self._lock:
             found = self._parts.get(part)

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.consensus.interfaces import Position
+    from pubsub.store_interfaces import StoreFailed
 
 __all__ = [
     "CommitAbandoned",
@@ -36,6 +37,7 @@ __all__ = [
     "IReplicaObserver",
     "IReplicatedStream",
     "IReplicatingStore",
+    "NotCached",
 ]
 
 #: A message with headers: its sequence, time, subject and headers.
@@ -48,6 +50,17 @@ class CommitAbandoned(Exception):
 
 class Diverged(Exception):
     """An entry is malformed, or gives this replica another state than it gave the leader."""
+
+
+class NotCached(Exception):
+    """A read would have to wait. Its data is being fetched.
+
+    :ivar ready: fires when it is worth another attempt, or with the reason why that would fail.
+    :ivar is_new: false if the data was on its way already, so that there is nothing to prefetch.
+    """
+
+    def __init__(self, ready: Deferred[StoreFailed | None], *, is_new: bool = True) -> None:
+        self.ready, self.is_new = ready, is_new
 
 
 class IReplicaObserver(Interface):

@@ -27,6 +27,8 @@ __all__ = ["ReplicatedStream"]
 #: The number of reads from a disk, and the number of blocks of the index, for one piece: each may
 #: take a fraction of a millisecond.
 _READS, _BLOCKS = 32, 4
+#: The number of messages that are fetched after a cache miss: two milliseconds to locate them.
+_PREFETCHED = 1024
 
 
 class ReplicatedStream(IndexedStream):
@@ -260,7 +262,8 @@ class ReplicatedStream(IndexedStream):
             count = changes.encode_messages(self, seqs, out, size, _READS, length)
             if count < len(seqs):
                 seq = seqs[count]
-                if not out and not self._is_distant(seq) and (message := self.load(seq)):
+                ahead = seqs[count : count + _PREFETCHED]
+                if not out and not self._must_fetch(ahead) and (message := self.load(seq)):
                     # ``load`` reports why the message cannot be read, unless it can now
                     records.add_record(out, records.MESSAGE, 0, *message)
                     seq += 1
@@ -274,8 +277,8 @@ class ReplicatedStream(IndexedStream):
         """The first damaged message at or after a sequence."""
         return None
 
-    def _is_distant(self, seq: int) -> bool:
-        """Whether a message has to be fetched before it can be read."""
+    def _must_fetch(self, seqs: Sequence[int]) -> bool:
+        """Whether the first of some messages is not cached. Then they are being fetched."""
         return False
 
     def present(self, number: int) -> bytes:

@@ -16,7 +16,8 @@ from base64 import b64decode, b64encode
 from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.store_interfaces import IBinaryRecordStore, StoreFailed
+from pubsub.jetstream.store.capabilities import capabilities
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IConsumerStore, IStreamStore
@@ -28,7 +29,6 @@ __all__ = [
     "all_records",
     "client_consumers",
     "find_stored",
-    "is_built_in",
     "is_record",
 ]
 
@@ -146,7 +146,7 @@ class OwnRecord(Enum):
             known.kept.destroy()
 
     def _config(self, store: IStreamStore, data: bytes) -> bytes:
-        if self.is_json or is_built_in(store) or IBinaryRecordStore.providedBy(store):
+        if self.is_json or capabilities(store).has_binary_records:
             return data
         return json.dumps({"version": self.version, _DATA: b64encode(data).decode()}).encode()
 
@@ -168,14 +168,9 @@ class OwnRecord(Enum):
 _KINDS = {kind.prefix: kind for kind in OwnRecord}
 
 
-def is_built_in(store: IStreamStore) -> bool:
-    """Whether a store is one of this package, and not a plugin's subclass of one."""
-    return str(type(store).__module__).startswith("pubsub.jetstream.store.")
-
-
 def find_stored(store: IStreamStore, name: str) -> tuple[bytes, IConsumerStore] | None:
     """One item of ``store.consumers()``, without listing the others if the store can do that."""
-    if is_built_in(store) and (find := getattr(store, "consumer", None)):
+    if capabilities(store).is_built_in and (find := getattr(store, "consumer", None)):
         kept = find(name)
         return None if kept is None else (kept.config, kept)
     return store.consumers().get(name)

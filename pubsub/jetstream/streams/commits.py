@@ -28,6 +28,7 @@ from twisted.python.failure import Failure
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.errors import OutcomeUnknown
+from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
 from pubsub.jetstream.streams.due_calls import DueCalls
 from pubsub.store_interfaces import StoreFailed
@@ -88,8 +89,7 @@ class Commits:
         failed: Callable[[StoreFailed], object],
     ) -> None:
         self._store = store
-        # the store of a plugin may be a subclass of ours, with a ``commit`` of its own
-        if "begin_commit" in vars(type(store)) and hasattr(store, "commit_queue"):
+        if capabilities(store).queues_commits:
             own = cast("ReplicatedStream", store)
             self._queue, self._begin = own.commit_queue, own.begin_commit
         else:

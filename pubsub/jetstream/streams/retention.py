@@ -12,13 +12,11 @@ from typing import TYPE_CHECKING, TypeGuard, cast
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.service_rules import rules_of
+from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.store.changes import existing
-from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.indexed import IndexedStream
-from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.config import INTEREST, LIMITS, NEW
 from pubsub.jetstream.streams.context import BY_INTEREST, BY_LIMITS
@@ -462,12 +460,12 @@ class Retention:
 def _removes_each(store: IStreamStore) -> TypeGuard[IndexedStream]:
     """Whether a store has a compiled ``remove_each`` of its own. One that is derived from it may
     replace only ``remove_all``."""
-    return COMPILED and "remove_each" in vars(type(store))
+    return capabilities(store).removes_each
 
 
 def _existing(store: IStreamStore, seqs: list[int]) -> list[int]:
     """Those of some ascending sequences that have messages."""
-    if type(store) in (FileStream, MemoryStream) and seqs[-1] - seqs[0] < _SPARSE * len(seqs):
+    if capabilities(store).has_plain_index and seqs[-1] - seqs[0] < _SPARSE * len(seqs):
         found = existing(cast("ReplicatedStream", store).message_index, seqs[0], seqs[-1])
         return found if found == seqs else [*filter({*seqs}.__contains__, found)]
     return [*filter(store.subject_of, seqs)]

@@ -23,7 +23,6 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.limits import MAX_SEQ
-from pubsub.jetstream.store.server_records import is_built_in
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.streams.context import BY_REQUEST, StreamContext
 from pubsub.jetstream.streams.copies import Copies
@@ -103,7 +102,7 @@ class Stream:
         """Why the last commit has failed, unless the store reports that itself; else ``""``."""
         commits = self.context.commits
         failure = commits.failure_since(commits.durable)
-        if failure is None or (is_built_in(self.store) and not commits.broken):
+        if failure is None or (self.context.capabilities.is_built_in and not commits.broken):
             return ""
         return f"stream '{self.context.account.name} > {self.name}' cannot commit: {failure}"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.streams.timeline import Timeline
 from pubsub.jetstream.streams.work import StreamWork
 
@@ -35,6 +36,7 @@ class StreamView:
     ) -> None:
         self.config = config
         self.store = store
+        self.capabilities = capabilities(store)
         self.account = account
         self.outlet = outlet
         self.now = now

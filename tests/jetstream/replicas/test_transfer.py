@@ -473,6 +473,9 @@ def test_malformed_records_change_nothing_for_good(kind: type) -> None:
         piece = Piece.decode(answer)
         if records.read_record(piece.body) is None or chance.random() < 0.8:
             return answer
+        # a rebuild needs dozens of sound pieces in a row
+        if world.seen["garbled"] == 50:
+            return answer
         world.seen["garbled"] += 1
         at = chance.randrange(len(piece.body))
         body = piece.body[:at] + bytes([piece.body[at] ^ 4]) + piece.body[at + 1 :]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import os
 from collections.abc import Callable
 from random import Random
 
@@ -17,6 +18,8 @@ from tests import blocking
 
 #: the number of bytes that a disk writes completely or not at all
 SECTOR = 512
+#: the unit of the page cache
+PAGE = 4096
 
 
 class Crash(BaseException):
@@ -39,11 +42,13 @@ class File:
 
     :ivar changes: the number of writes and truncations so far.
     :ivar failed: whether a sync has failed.
+    :ivar uncached: the numbers of the pages that are not in the page cache.
     """
 
     def __init__(self) -> None:
         self.data = bytearray()
         self.durable = bytearray()
+        self.uncached: set[int] = set()
         self.changes = 0
         self.failed = False
         #: since the last sync: writes with their offsets, and truncations
@@ -56,6 +61,11 @@ class File:
 
     def write(self, data: bytes, offset: int) -> None:
         self._change(offset, bytes(data))
+        self.cache(len(data), offset)
+
+    def cache(self, size: int, offset: int) -> None:
+        if self.uncached and size:
+            self.uncached.difference_update(range(offset // PAGE, -(-(offset + size) // PAGE)))
 
     def truncate(self, size: int) -> None:
         self._change(size, None)
@@ -114,10 +124,12 @@ class TestDisk(Disk):
     :ivar calls: the number of operations so far.
     :ivar last_call: the number of the operation at which the machine stops.
     :ivar is_guarded: whether a server runs on it, see :mod:`tests.blocking`.
+    :ivar has_cache: false if every read is a miss; ``PUBSUB_COLD=1`` sets that for all tests.
     """
 
     __test__ = False
     is_guarded = False
+    has_cache = not os.environ.get("PUBSUB_COLD")
 
     def __init__(self) -> None:
         self.tree: Tree = {"/store": None}
@@ -158,6 +170,11 @@ class TestDisk(Disk):
         for file in {id(file): file for file in self.tree.values() if file}.values():
             file.crash(chance)
         self.kill()
+
+    def drop_cache(self) -> None:
+        """Empty the page cache."""
+        for file in filter(None, self.tree.values()):
+            file.uncached = {*range(len(file.data) // PAGE + 1)}
 
     def kill(self) -> None:
         """End the program, while the machine continues to run."""
@@ -248,7 +265,29 @@ class TestDisk(Disk):
     def read(self, descriptor: int, size: int, offset: int) -> bytes:
         path, file = self._open[descriptor]
         self._call("read", path)
+        file.cache(size, offset)
         return bytes(file.data[offset : offset + size])
+
+    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
+        if uncached := self._open[descriptor][1].uncached:
+            pages = range(offset // PAGE, (offset + size) // PAGE + 1)
+            size = min(size, min(uncached.intersection(pages), default=pages.stop) * PAGE - offset)
+        if size <= 0 or not self.has_cache:
+            return b""
+        was_guarded, self.is_guarded = self.is_guarded, False
+        try:
+            return self.read(descriptor, size, offset)
+        finally:
+            self.is_guarded = was_guarded
+
+    def is_in_memory(self, descriptor: int) -> bool:
+        return False
+
+    def keep_access_time(self, descriptor: int) -> None:
+        pass
+
+    def announce(self, descriptor: int, size: int, offset: int) -> None:
+        self._guard("read")
 
     def map(self, path: str) -> memoryview:
         self._call("map", path)

@@ -8,16 +8,20 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import sys
 import time
-from collections import OrderedDict
-from collections.abc import Collection
-from typing import TYPE_CHECKING
+from collections import OrderedDict, deque
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Any
 
 from pubsub import durable
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
+
+    from pubsub.jetstream.store.files.cold_reads import ColdReads
 
 try:
     import fcntl
@@ -30,6 +34,7 @@ __all__ = [
     "SyncFailed",
     "is_full",
     "open_patiently",
+    "read_nowait",
     "store_failed",
     "sync_file",
     "sync_paths",
@@ -53,6 +58,8 @@ MOST_HELD = 64
 MOST_OPEN = 256
 #: From this number of files on, the whole disk is synced first: that is faster.
 MANY_FILES = 200
+#: ``F_GET_SEALS`` of Linux, which only files in memory support
+_GET_SEALS = 1034
 
 
 def is_full(error: OSError) -> bool:
@@ -66,15 +73,31 @@ def store_failed(action: str, error: OSError) -> StoreFailed:
     return StoreFailed(text, full=is_full(error))
 
 
+def read_nowait(descriptor: int, size: int, offset: int) -> bytes:
+    """:meth:`Disk.read_cached` for a real file."""
+    if not hasattr(os, "RWF_NOWAIT"):
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    data = bytearray(size)
+    try:
+        return bytes(memoryview(data)[: os.preadv(descriptor, [data], offset, os.RWF_NOWAIT)])
+    except BlockingIOError:
+        return b""
+
+
+if COMPILED and not TYPE_CHECKING:
+    from pubsub.jetstream.native.reader import read_nowait
+
+
 class Disk:
     """File operations, by descriptor for files and by path for directories. All raise OSError.
 
     :cvar needs_journal: whether a sync of several files takes longer than one of a journal.
     :cvar distant: whether some files are far away, see :meth:`fetch`.
+    :ivar is_blind: whether :meth:`read_cached` may wait, as the system cannot report a miss.
     """
 
     needs_journal = True
-    distant = False
+    distant = is_blind = False
 
     @property
     def can_reserve(self) -> bool:
@@ -85,6 +108,9 @@ class Disk:
     def open(self, path: str, create: bool = False) -> int:
         """Open a file for reading and writing."""
         flags = os.O_RDWR | getattr(os, "O_CLOEXEC", 0)
+        if not create:
+            # On a frozen file system, Linux opens a file for writing only if its name is cached.
+            os.stat(path)
         return os.open(path, flags | os.O_CREAT | os.O_EXCL if create else flags, 0o600)
 
     def close(self, descriptor: int) -> None:
@@ -136,6 +162,33 @@ class Disk:
                 break
             data += more
         return data
+
+    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
+        """Read up to ``size`` bytes without waiting: as many as are in the page cache."""
+        return read_nowait(descriptor, size, offset)
+
+    def is_in_memory(self, descriptor: int) -> bool:
+        """Whether a file has no device to wait for, as on tmpfs."""
+        with contextlib.suppress(OSError):
+            return sys.platform == "linux" and fcntl.fcntl(descriptor, _GET_SEALS) >= 0
+        return False
+
+    def keep_access_time(self, descriptor: int) -> None:
+        """Let reads not record their time, for which they would wait for the file system's log."""
+        if hasattr(os, "O_NOATIME"):
+            # only the owner of the file may do this
+            with contextlib.suppress(OSError):
+                fcntl.fcntl(descriptor, fcntl.F_SETFL, os.O_NOATIME)
+
+    def announce(self, descriptor: int, size: int, offset: int) -> None:
+        """Let the system begin to read, so that several reads of one thread overlap."""
+        if hasattr(os, "posix_fadvise"):
+            with contextlib.suppress(OSError):
+                os.posix_fadvise(descriptor, offset, size, os.POSIX_FADV_WILLNEED)
+
+    def is_distant(self, descriptor: int) -> bool:
+        """Whether a file is far away."""
+        return False
 
     def fetch(self, descriptor: int, size: int, offset: int) -> Deferred[StoreFailed | None] | None:
         """Begin to fetch bytes that are far away, so that :meth:`read` does not have to wait.
@@ -299,20 +352,64 @@ class _Ahead:
 class OpenFiles:
     """Caches the descriptors of recently used files, so that 10,000 streams need only a few.
 
+    Only :meth:`descriptor`, :meth:`close`, and :meth:`read` with ``wait`` can block.
+
     :param most: the number of files to keep open, besides those that are being synced.
+    :param in_thread: closes files, which takes long if it frees a deleted one.
+    :ivar cold: fetches the cache misses; ``None`` if all readers may wait.
     """
 
-    def __init__(self, disk: Disk, most: int = MOST_OPEN) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        most: int = MOST_OPEN,
+        in_thread: Callable[..., Deferred[Any]] | None = None,
+    ) -> None:
         self.disk = disk
+        self.cold: ColdReads | None = None
         self._most = most
+        self._in_thread = in_thread
         self._open: OrderedDict[str, int] = OrderedDict()
         self._held: dict[str, int] = {}
         self._ahead: OrderedDict[str, _Ahead] = OrderedDict()
+        #: the number of threads that read each descriptor, and those to close after that
+        self._lent: dict[int, int] = {}
+        self._unwanted: set[int] = set()
+        #: the descriptors that wait for the thread that closes them
+        self._closing: deque[int] = deque()
+        self._has_closer = False
 
-    def read(self, path: str, size: int, offset: int, end: int) -> bytes:
+    def cached(self, path: str, size: int, most: int, offset: int, is_recent: bool) -> bytes:
+        """Between ``size`` and ``most`` bytes of a file; none after a miss or an error.
+
+        :param is_recent: whether to take them for cached if the system cannot tell.
+        """
+        cold = self.cold
+        if cold is not None and path in cold.kept and (data := cold.find(path, size, most, offset)):
+            return data
+        descriptor = self._open.get(path)
+        if descriptor is None or (self.disk.is_blind and not is_recent):
+            return b""
+        self._open.move_to_end(path)
+        try:
+            data = self.disk.read_cached(descriptor, most, offset)
+        except OSError:
+            return b""
+        return data if len(data) >= size else b""
+
+    def read(
+        self,
+        path: str,
+        size: int,
+        offset: int,
+        end: int,
+        wait: bool = True,
+        is_recent: bool = False,
+    ) -> bytes:
         """Read bytes of a file that are never modified.
 
         :param end: the offset from which on bytes may still be modified: these are not read ahead.
+        :param wait: false to return only what is :meth:`cached`.
         """
         ahead = self._ahead.get(path)
         if ahead is None:
@@ -324,17 +421,24 @@ class OpenFiles:
         ahead.following = offset + size
         if at >= 0 and at + size <= len(ahead.data):
             return ahead.data[at : at + size]
-        descriptor = self.descriptor(path)
-        if not sequential:
-            return self.disk.read(descriptor, size, offset)
-        self._ahead.move_to_end(path)
-        ahead.start = offset
-        ahead.data = self.disk.read(descriptor, max(size, min(READ_AHEAD, end - offset)), offset)
-        return ahead.data[:size]
+        most = max(size, min(READ_AHEAD, end - offset)) if sequential else size
+        data = b"" if self.cold is None else self.cached(path, size, most, offset, is_recent)
+        if wait and not data:
+            data = self.disk.read(self.descriptor(path), most, offset)
+        if sequential:
+            self._ahead.move_to_end(path)
+            ahead.start, ahead.data = offset, data
+        return data[:size]
 
     def changed(self, path: str) -> None:
-        """Discard the read-ahead data of a file whose existing bytes were modified."""
+        """Discard what was read ahead of a file whose existing bytes were modified."""
         self._ahead.pop(path, None)
+        if self.cold is not None:
+            self.cold.discard(path)
+
+    def peek(self, path: str) -> int | None:
+        """The descriptor of a file if it is open, valid until the next call."""
+        return self._open.get(path)
 
     def descriptor(self, path: str, create: bool = False) -> int:
         """The descriptor of a file, valid until the next call."""
@@ -347,18 +451,34 @@ class OpenFiles:
         except OSError as error:
             if error.errno not in _SCARCE or not self._close_oldest():
                 raise
+            self._close_waiting()
             descriptor = self.disk.open(path, create)
+        self.adopt(path, descriptor)
+        if len(self._closing) > MOST_HELD:
+            # the start opens all files within one turn
+            self._close_waiting()
+        return descriptor
+
+    def adopt(self, path: str, descriptor: int) -> None:
+        """Add a descriptor that a thread has opened; close it if the file is open already."""
+        if path in self._open:
+            self.close_later(descriptor)
+            return
+        self.disk.keep_access_time(descriptor)
         self._open[path] = descriptor
         if len(self._open) > self._most + len(self._held):
             self._close_oldest()
-        return descriptor
+
+    def is_worth_retrying(self, path: str, error: OSError) -> bool:
+        """Whether a file that a thread has failed to open is open now, or there is room for it."""
+        return path in self._open or (error.errno in _SCARCE and self._close_oldest())
 
     def _close_oldest(self) -> bool:
         """Close the file that has not been used for the longest time; return false if all are being
         synced."""
         for path in self._open:
             if path not in self._held:
-                self.disk.close(self._open.pop(path))
+                self.close_later(self._open.pop(path))
                 return True
         return False
 
@@ -375,14 +495,57 @@ class OpenFiles:
         if others := self._held.pop(path) - 1:
             self._held[path] = others
 
+    def lend(self, path: str) -> int | None:
+        """The descriptor of a file if it is open. Nothing closes it before :meth:`take_back`."""
+        descriptor = self._open.get(path)
+        if descriptor is not None:
+            self._lent[descriptor] = self._lent.get(descriptor, 0) + 1
+        return descriptor
+
+    def take_back(self, descriptor: int) -> None:
+        """End the use of a descriptor from :meth:`lend`."""
+        if others := self._lent.pop(descriptor) - 1:
+            self._lent[descriptor] = others
+        elif descriptor in self._unwanted:
+            self._unwanted.remove(descriptor)
+            self.close_later(descriptor)
+
     def forget(self, path: str) -> None:
         """Close a file that is no longer needed."""
-        self._ahead.pop(path, None)
+        self.changed(path)
         descriptor = self._open.pop(path, None)
         if descriptor is not None:
-            self.disk.close(descriptor)
+            self.close_later(descriptor)
+
+    def close_later(self, descriptor: int) -> None:
+        """Close a descriptor that is not in the cache, in a thread."""
+        if descriptor in self._lent:
+            self._unwanted.add(descriptor)
+            return
+        self._closing.append(descriptor)
+        if not self._has_closer or self._in_thread is None:
+            self._start_closer()
+
+    def _start_closer(self, _: object = None) -> None:
+        self._has_closer = bool(self._closing)
+        if self._in_thread is None:
+            self._close_waiting()
+        elif self._closing:
+            self._in_thread(self._close_waiting).addCallback(self._start_closer)
+
+    def _close_waiting(self) -> None:
+        # two threads may do this at once
+        with contextlib.suppress(IndexError):
+            while True:
+                # the descriptor is gone even then, and only a sync makes data durable
+                with contextlib.suppress(OSError):
+                    self.disk.close(self._closing.popleft())
 
     def close(self) -> None:
         """Close all files."""
+        self._in_thread = None
+        if self.cold is not None:
+            self.cold.close()
         while self._open:
-            self.disk.close(self._open.popitem()[1])
+            self.close_later(self._open.popitem()[1])
+        self._close_waiting()

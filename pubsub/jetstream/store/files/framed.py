@@ -16,11 +16,12 @@ This is one file because each operation of a disk needs the same map of the fram
 from __future__ import annotations
 
 import contextlib
+import errno
 import re
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from threading import Lock, RLock
+from threading import Lock
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -29,9 +30,10 @@ from twisted.logger import Logger
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import frames, records, references
 from pubsub.jetstream.store.files.damage import CannotOpen, Fault, FileFindings
-from pubsub.jetstream.store.files.disk import Disk, sync_file
+from pubsub.jetstream.store.files.disk import Disk, read_nowait, sync_file
 from pubsub.jetstream.store.files.framed_file import FramedFile
 from pubsub.jetstream.store.files.frames import Framing, parse_head
+from pubsub.jetstream.store.files.name_locks import NameLocks
 from pubsub.jetstream.store.files.references import LARGEST, DamagedReference, parse_reference
 from pubsub.jetstream.store.files.torn import may_be_torn, one_bit_away
 
@@ -51,6 +53,8 @@ _PLAIN = b"pubsub"
 _STEP = 4096
 #: Contents may need a third more space as small frames.
 _OVERHEAD = 3
+#: errors of file systems, kernels and sandboxes that cannot read without waiting
+_CANNOT_TELL = (errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM)
 _STREAM_ID = re.compile(r"[0-9a-f]{16}$")
 _NUMBER = re.compile(r"[0-9a-f]{8}")
 _REDO = re.compile(r"[0-9a-f]{8}\.(log|new)\.redo")
@@ -90,6 +94,7 @@ class FramedDisk(Disk):
         findings: FileFindings | None = None,
     ) -> None:
         self.inner = disk
+        self._read_cached = read_nowait if type(disk) is Disk else disk.read_cached
         self._findings = findings or FileFindings()
         self.unencrypted: set[str] = set()
         self.active = self.encrypted = encrypted
@@ -104,7 +109,9 @@ class FramedDisk(Disk):
         self._framing = framing
         self._by_path: dict[str, FramedFile] = {}
         #: Held while a name is looked up or changed: another file may get it at the same time.
-        self._names = RLock()
+        self._names = NameLocks()
+        #: held while ``_unused`` changes, and never during I/O
+        self._noting = Lock()
         #: the files ``*.redo`` of replacements that are under way, or have failed
         self._failed: set[str] = set()
         self._open: dict[int, FramedFile] = {}
@@ -167,7 +174,7 @@ class FramedDisk(Disk):
         """Open a file for reading and writing."""
         if not self.active:
             return self.inner.open(path, create)
-        with self._names:
+        with self._names(path):
             descriptor = self.inner.open(path, create)
             found = None if create else self._by_path.get(path)
             if found is None:
@@ -331,6 +338,56 @@ class FramedDisk(Disk):
         )
         start = offset - found.offsets[first]
         return data[start : start + end - offset]
+
+    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
+        """Read up to ``size`` bytes without waiting; they end before a corrupt frame."""
+        found = self._open.get(descriptor)
+        try:
+            if found is None:
+                return self._read_cached(descriptor, size, offset)
+            return self._decode_cached(descriptor, found, offset, min(offset + size, found.size))
+        except OSError as error:
+            if error.errno not in _CANNOT_TELL:
+                raise
+        self._read_cached = self.inner.read
+        self.is_blind = not self.inner.is_in_memory(descriptor)
+        return b""
+
+    def _decode_cached(self, descriptor: int, found: FramedFile, start: int, end: int) -> bytes:
+        if start >= end:
+            return b""
+        (first, last), places, offsets = found.find(start, end), found.places, found.offsets
+        begin, parts = places[first], []
+        if found.archived is None:
+            data = self._read_cached(descriptor, places[last] - begin, begin)
+        elif isinstance(self.archive, FetchedArchive):
+            data = self.archive.cached(found.archived.name, places[last] - begin, begin)
+        else:
+            return b""
+        for number in range(first, last):
+            frame = data[places[number] - begin : places[number + 1] - begin]
+            part = found.framing.decode(frame, offsets[number])
+            if part is None or len(part) != offsets[number + 1] - offsets[number]:
+                break
+            parts.append(part)
+        return b"".join(parts)[start - offsets[first] : end - offsets[first]]
+
+    def keep_access_time(self, descriptor: int) -> None:
+        """Let reads not record their time."""
+        self.inner.keep_access_time(descriptor)
+
+    def announce(self, descriptor: int, size: int, offset: int) -> None:
+        """Let the system begin to read."""
+        found = self._open.get(descriptor)
+        if found is None:
+            self.inner.announce(descriptor, size, offset)
+        elif found.archived is None and offset + size <= found.size:
+            begin, end = (found.places[each] for each in found.find(offset, offset + size))
+            self.inner.announce(descriptor, end - begin, begin)
+
+    def is_distant(self, descriptor: int) -> bool:
+        """Whether a file is in a distant archive."""
+        return self.distant and bool(self.archived_name(descriptor))
 
     def fetch(self, descriptor: int, size: int, offset: int) -> Deferred[StoreFailed | None] | None:
         """Begin to fetch bytes that are far away; ``None`` if :meth:`read` returns them at once."""
@@ -587,7 +644,7 @@ class FramedDisk(Disk):
 
     def rename(self, path: str, new: str) -> None:
         """Rename a file or directory."""
-        with self._names:
+        with self._names(path, new):
             replaced = self._archived_name(new)
             if f"{new}.redo" in self._failed:
                 # it belongs to the file that is replaced here, which was readable without it
@@ -606,7 +663,7 @@ class FramedDisk(Disk):
 
     def remove(self, path: str) -> None:
         """Remove a file."""
-        with self._names:
+        with self._names(path):
             replaced = self._archived_name(path)
             self.inner.remove(path)
             self._by_path.pop(path, None)
@@ -614,7 +671,8 @@ class FramedDisk(Disk):
 
     def _no_longer_used(self, path: str, names: list[str]) -> None:
         if names:
-            self._unused.setdefault(path.rpartition("/")[0], []).extend(names)
+            with self._noting:
+                self._unused.setdefault(path.rpartition("/")[0], []).extend(names)
 
     def _archived_name(self, path: str) -> list[str]:
         """The name of an existing file in the archive, if it is there."""
@@ -634,7 +692,7 @@ class FramedDisk(Disk):
     def sync_directory(self, path: str) -> None:
         """Return when the names in a directory are on the storage device. Then also remove the
         copies in the archive to which files there have referred."""
-        with self._names:
+        with self._noting:
             unused = [*self._unused.get(path, ())]
         self.inner.sync_directory(path)
         if unused:
@@ -652,7 +710,7 @@ class FramedDisk(Disk):
         except OSError as error:
             text = "{name} is not needed any more, but stays in the archive: {error}"
             self._log.warn(text, name=name, error=error.strerror or error)
-        with self._names:
+        with self._noting:
             left = [each for each in self._unused.pop(directory, ()) if each != name]
             if left:
                 self._unused[directory] = left
@@ -680,8 +738,9 @@ class FramedDisk(Disk):
     def remove_directory(self, path: str) -> None:
         """Remove an empty directory."""
         self.inner.remove_directory(path)
-        with self._names:
-            self._no_longer_used(path, self._unused.pop(path, []))
+        with self._noting:
+            unused = self._unused.pop(path, [])
+        self._no_longer_used(path, unused)
 
     def free_bytes(self, path: str) -> int:
         """The free space for files in a directory."""

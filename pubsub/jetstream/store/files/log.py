@@ -24,15 +24,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
 from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
-
     from pubsub.jetstream.store.files.disk import Disk, OpenFiles
     from pubsub.jetstream.store.files.held import HeldWrites
-    from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["Segment", "SegmentDamaged", "StreamLog", "SyncWork", "remove_segments", "segment_name"]
 
@@ -46,8 +44,6 @@ _MUCH = 32 * 1024
 #: The number of consecutive small writes after which zeros are written ahead, and how many at most.
 _OFTEN = 16
 _AHEAD = 256 * 1024
-#: The maximum number of bytes that are read at once: ``MOST`` in ``native/reader.pyx``.
-MOST_AT_ONCE = 256 * 1024
 
 
 def segment_name(number: int) -> str:
@@ -537,9 +533,10 @@ class StreamLog:
         """The file that has an entry at present."""
         return self.segments[segment_of(place)].path
 
-    def read(self, place: int, size: int) -> bytes:
+    def read(self, place: int, size: int, wait: bool = True) -> bytes:
         """Read the bytes of an entry.
 
+        :param wait: false to return none if they are not cached.
         :raises OSError: the entry cannot be read.
         """
         segment = self.segments[segment_of(place)]
@@ -547,29 +544,34 @@ class StreamLog:
         if offset >= segment.size:
             start = offset - segment.size
             return bytes(self._buffer[start : start + size])
-        if self.held is None:
-            return self.files.read(segment.path, size, offset, segment.size)
-        data = self.held.read(place, size)
-        return data or self.files.read(segment.path, size, offset, self.held.first_offset(segment))
+        held, end = self.held, segment.size
+        if held is not None:
+            if data := held.read(place, size):
+                return data
+            end = held.first_offset(segment)
+        return self.files.read(segment.path, size, offset, end, wait, segment is self.active)
+
+    def file_size(self, segment: Segment) -> int:
+        """The number of bytes of a segment that are in its file."""
+        return segment.size if self.held is None else self.held.first_offset(segment)
 
     def is_open(self, segment: Segment) -> bool:
         """Whether the file of a segment may lack some of its entries, or not exist."""
         held = self.held
         return segment is self.active or bool(held and held.first_offset(segment) < segment.size)
 
-    def fetch(self, place: int, size: int) -> Deferred[StoreFailed | None] | None:
-        """Begin to fetch an entry and those after it from a distant archive; ``None`` if it can be
-        read at once."""
-        disk, segment = self.files.disk, self.segments[segment_of(place)]
-        if not disk.distant or self.is_open(segment):
-            return None
-        descriptor = self.files.descriptor(segment.path)
-        return disk.fetch(descriptor, max(size, MOST_AT_ONCE), offset_of(place))
+    def may_be_archived(self, segment: Segment) -> bool:
+        """Whether a segment is in the archive, or its file would have to be opened to tell."""
+        disk = self.files.disk
+        if not isinstance(disk, FramedDisk) or disk.archive is None or self.is_open(segment):
+            return False
+        descriptor = self.files.peek(segment.path)
+        return descriptor is None or bool(disk.archived_name(descriptor))
 
     def time_of(self, place: int, seq: int) -> int:
         """The time of a message, if it is known without reading the message; otherwise 0."""
         segment = self.segments[segment_of(place)]
-        if self.is_open(segment):
+        if not self.may_be_archived(segment):
             return 0
         try:
             return self.files.disk.time_of(self.files.descriptor(segment.path), seq)

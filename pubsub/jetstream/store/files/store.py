@@ -31,6 +31,7 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
+from pubsub.jetstream.store.files.cold_reads import READERS, ColdReads
 from pubsub.jetstream.store.files.commit import GroupCommit
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.jetstream.store.files.directories import JOURNALS, StreamDirectories, id_of
@@ -132,7 +133,7 @@ class FileStore:
                     check_journals(disk, journals, self._findings)
                 self._manifest = Manifest(disk, directory, self._findings)
                 self._framed = self._open_files(extras.keys, archive)
-                self._files = OpenFiles(self._framed)
+                self._files = OpenFiles(self._framed, in_thread=in_thread)
                 self._marker.write()
                 self._directories = StreamDirectories(directory, disk, self._framed, self._manifest)
                 self._directories.make_missing()
@@ -151,16 +152,20 @@ class FileStore:
         self._group.reserve.open(directory)
         self._open = OpenStreams(self._manifest, in_thread, self._group.slices)
         self._group.note_ends = self._open.note_ends
+        readers = self._patient_threads(clock, READERS, "pubsub read")
+        self._cold = self._files.cold = ColdReads(self._files, clock, readers)
         self._reports = StoreReports(self._findings, self._manifest)
         #: what was wrong at the start
         self.faults = self._reports.faults
         self._reports.log_findings()
 
-    def _patient_threads(self, clock: IReactorTime) -> Callable[..., Deferred[Any]]:
+    def _patient_threads(
+        self, clock: IReactorTime, count: int = _PATIENT, name: str = "pubsub archive"
+    ) -> Callable[..., Deferred[Any]]:
         """Return a function that runs others in threads of their own."""
         if not IReactorFromThreads.providedBy(clock):
             return self._in_thread
-        threads = PatientThreads(clock, _PATIENT)
+        threads = PatientThreads(clock, count, name)
         self._patient.append(threads)
         return threads.run
 
@@ -294,7 +299,12 @@ class FileStore:
 
     def problems(self) -> Sequence[StoreProblem]:
         """The streams that could not be opened, the damage, and what fails at present."""
-        return [*self._reports.problems.values(), *self._open.problems(), *self._group.problems()]
+        return [
+            *self._reports.problems.values(),
+            *self._open.problems(),
+            *self._group.problems(),
+            *self._cold.problems,
+        ]
 
     def acknowledge(self) -> list[str]:
         """Accept the losses that belong to no open stream; return what they were.

@@ -7,7 +7,6 @@ What makes that write durable is up to the stream's committer (see ``committers`
 from __future__ import annotations
 
 import contextlib
-import errno
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -25,12 +24,12 @@ from pubsub.jetstream.store.files.committers import LocalCommitter, ReplicaCommi
 from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.erase import Erased, Eraser
-from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hint_writer import HintWriter
-from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
+from pubsub.jetstream.store.files.log import SMALL_MARK, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
-from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
+from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of
 from pubsub.jetstream.store.files.ranges import SequenceRanges
+from pubsub.jetstream.store.files.reading import ReadableStream
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
@@ -38,9 +37,8 @@ from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposals
-from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.jetstream.store.server_records import OwnRecord
-from pubsub.store_interfaces import IFetchingStreamStore, StoredMessage, StoreFailed
+from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
 
 if COMPILED:
     from pubsub.jetstream.native.stored_headers import read_header
@@ -67,14 +65,12 @@ RECLAIM_AFTER = 64 * 1024
 _SHORT_SEGMENT = 16 * 1024
 #: How often a write gets space from the reserve: other programs may be faster to take it.
 _ATTEMPTS = 3
-#: The distance of the messages whose times are remembered, and their number: 100 kB.
-_ROUND, _TIMES = 32, 1024
 #: A place after every possible entry.
 _END = 2**63
 
 
 @implementer(IFetchingStreamStore, IReplicatedStream)
-class FileStream(ReplicatedStream):
+class FileStream(ReadableStream):
     """The messages and consumers of one stream in files.
 
     :param contents: the state from the log.
@@ -154,8 +150,7 @@ class FileStream(ReplicatedStream):
     def _adopt(self, contents: Contents) -> None:
         """Replace the state by the one from the log."""
         self._index = contents.index
-        #: the times that are read again and again: by each info, and by each search for a time
-        self._times: dict[int, int] = {}
+        self._times = {}
         for key in self._index.live.keys() - contents.segments.keys():
             # recovery has discarded this segment, and the next one gets its number
             del self._index.live[key]
@@ -597,51 +592,6 @@ class FileStream(ReplicatedStream):
         size = len(subject) + len(payload) + records.FIXED - records.UNCOUNTED
         return size + 4 + len(headers) if headers else size
 
-    def load(self, seq: int) -> StoredMessage | None:
-        """Load a message by its sequence."""
-        found = self._index.find(seq)
-        if found is None:
-            if seq in self.losses.lost:
-                raise StoreFailed(f"message {seq} of stream {self.name} is damaged")
-            return None
-        size = self._index.size_at(seq) + records.UNCOUNTED
-        try:
-            data = self.log.read(found[1], size)
-        except OSError as error:
-            if not self._counts_as_damage(error):
-                self.losses.read_failed(self.log.path_of(found[1]), error)
-                raise store_failed(f"read {self.log.directory}", error) from error
-            data = b""
-        if self.losses.unreadable:
-            self.losses.readable(self.log.path_of(found[1]))
-        record = records.read_record(data, 0, self.log.salt)
-        if record is None or record.seq != seq:
-            # a replica keeps the message: the others have it, and a leader must not pass it over
-            if not self.group:
-                self._index.remove(seq)
-            self.losses.message_damaged(seq, self.log.path_of(found[1]), offset_of(found[1]))
-            raise StoreFailed(f"message {seq} of stream {self.name} is damaged")
-        return StoredMessage(seq, record.time, record.subject, record.headers, record.payload)
-
-    def _counts_as_damage(self, error: OSError) -> bool:
-        """Whether a failed read is a reason to take the message from another replica. An archive
-        that fails would do so for all of them."""
-        disk = self.log.files.disk
-        is_local = not isinstance(disk, FramedDisk) or disk.archive is None
-        return bool(self.group) and is_local and error.errno in (errno.EIO, errno.ENOENT)
-
-    def peek(self, seq: int) -> StoredMessage | None:
-        """Load an existing message; ``None``, without a report, if it cannot be read at once."""
-        size = self._index.size_at(seq) + records.UNCOUNTED
-        try:
-            data = b"" if self._is_distant(seq) else self.log.read(self._index.place_of(seq), size)
-        except OSError:
-            return None
-        record = records.read_record(data, 0, self.log.salt)
-        if record is None or record.seq != seq:
-            return None
-        return StoredMessage(seq, record.time, record.subject, record.headers, record.payload)
-
     def read_header(
         self, name: bytes, seq: int, end: int
     ) -> tuple[list[int], list[int], list[bytes], int]:
@@ -652,46 +602,8 @@ class FileStream(ReplicatedStream):
         found = read_header(self.log, self._index.readable(number), seq - at, at, end, name)
         return found
 
-    def _is_distant(self, seq: int) -> bool:
-        return self.fetch(seq) is not None
-
     def _first_lost(self, seq: int) -> int | None:
         return self.losses.lost.first_from(seq)
-
-    def fetch(self, seq: int) -> Deferred[StoreFailed | None] | None:
-        """Begin to fetch a message from a distant archive."""
-        found = self._index.find(seq) if self.log.files.disk.distant else None
-        ready = None if found is None else self.log.fetch(found[1], self._index.size_at(seq))
-        if found is not None and ready is not None:
-            ready.addCallback(self._fetched, self.log.segments[segment_of(found[1])])
-        return ready
-
-    def _fetched(self, failure: StoreFailed | None, segment: Segment) -> StoreFailed | None:
-        if failure is None:
-            self.losses.readable(segment.path)
-        elif segment.key in self.log.segments and not self._closed:
-            self.losses.read_failed(segment.path, OSError(None, str(failure)))
-        return failure
-
-    def time_of(self, seq: int) -> int:
-        """The time when a message was stored."""
-        found = self._index.find(seq)
-        if found is None:
-            return 0
-        if time := self._times.get(seq):
-            return time
-        try:
-            time = self.log.time_of(found[1], seq)
-            if not time and (message := self.load(seq)) is not None:
-                time = message.time
-        except StoreFailed:
-            return 0
-        # a sequence that is on disk is never used again
-        if found[1] < self.log.synced and (seq % _ROUND == 0 or seq == self.first_seq):
-            if len(self._times) > (_TIMES if seq != self.first_seq else 1):
-                self._times.clear()
-            self._times[seq] = time
-        return time
 
     # consumers
 

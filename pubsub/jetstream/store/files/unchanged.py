@@ -89,6 +89,10 @@ class UnchangedDisk(Disk):
         self._progress(len(found))
         return found
 
+    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
+        """Do the same: an offline tool may wait."""
+        return self.read(descriptor, size, offset)
+
     def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
         """Write to the copy of a file."""
         self._copy(descriptor)

@@ -9,6 +9,7 @@ from threading import Lock, local
 from typing import Any
 
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.name_locks import NameLocks
 from pubsub.jetstream.store.postgresql.changes import FileBlock, FileChanges, FileName
 
 __all__ = ["DatabaseDisk"]
@@ -50,7 +51,8 @@ class DatabaseDisk(Disk):
         self._write = write
         self._open: dict[int, int] = {}
         self._changes = FileChanges()
-        #: held while changes are added, or taken
+        self._names = NameLocks()
+        #: held while changes are added, or taken; never during I/O
         self._adding = Lock()
         #: held while changes are written
         self._writing = Lock()
@@ -89,18 +91,19 @@ class DatabaseDisk(Disk):
 
     def open(self, path: str, create: bool = False) -> int:
         """Open a file for reading and writing."""
-        with self._adding:
+        with self._names(path):
             descriptor = super().open(path, create)
-            if create:
-                self._add_name(path, directory=False)
-            self._open[descriptor] = self._numbers[self._relative(path)]
+            with self._adding:
+                if create:
+                    self._add_name(path, directory=False)
+                self._open[descriptor] = self._numbers[self._relative(path)]
         return descriptor
 
     def close(self, descriptor: int) -> None:
         """Close a file."""
         with self._adding:
             del self._open[descriptor]
-            super().close(descriptor)
+        super().close(descriptor)
 
     def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
         """Write all of the data."""
@@ -156,14 +159,19 @@ class DatabaseDisk(Disk):
 
     def make_directory(self, path: str) -> None:
         """Create a directory that only the user of this server may access."""
-        super().make_directory(path)
-        with self._adding:
-            self._add_name(path, directory=True)
+        with self._names(path):
+            super().make_directory(path)
+            with self._adding:
+                self._add_name(path, directory=True)
 
     def rename(self, path: str, new: str) -> None:
         """Rename a file or directory."""
-        with self._adding:
+        with self._names(path, new):
             super().rename(path, new)
+            self._renamed(path, new)
+
+    def _renamed(self, path: str, new: str) -> None:
+        with self._adding:
             old, new = self._relative(path), self._relative(new)
             moved = [old]
             if old in self._directories:
@@ -187,13 +195,15 @@ class DatabaseDisk(Disk):
 
     def remove(self, path: str) -> None:
         """Remove a file."""
-        with self._adding:
+        with self._names(path):
             super().remove(path)
-            self._remove_name(self._relative(path))
+            with self._adding:
+                self._remove_name(self._relative(path))
 
     def remove_directory(self, path: str) -> None:
         """Remove an empty directory."""
-        with self._adding:
+        with self._names(path):
             super().remove_directory(path)
-            self._directories.remove(self._relative(path))
-            self._remove_name(self._relative(path))
+            with self._adding:
+                self._directories.remove(self._relative(path))
+                self._remove_name(self._relative(path))

@@ -102,13 +102,14 @@ def test_crash_during_a_replacement_leaves_one_stream() -> None:
     assert files.settle(old.commit()) is None
     files.threads.hold()
     old.destroy()
+    removal = len(files.threads.held or ())
     new = files.store.create("A", "S", b"new", CREATED + 1, 1)
     done: list[object] = []
     new.commit().addCallback(done.append)
     while not done:
         files.clock.advance(0)
         assert files.threads.held
-        for sync in files.threads.held[1:]:
+        for sync in files.threads.held[removal:]:
             files.threads.held.remove(sync)
             sync()
     files.disk.kill()

@@ -1,0 +1,331 @@
+"""Reads what is not in the page cache, in a pool of threads that does nothing else.
+
+A reader gets no data from here, only the signal to look again: its message may be deleted or moved
+by then. The bytes are kept for that second look, as the page cache may drop them at any time.
+
+Streams take turns for the threads, and the reads of one stream begin in their order.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right, insort
+from collections import Counter, OrderedDict, deque
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from twisted.logger import Logger
+
+from pubsub.health import DISK_SLOW
+from pubsub.steps import Hurried, report_operation
+from pubsub.store_interfaces import StoreFailed
+
+if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+    from pubsub.jetstream.store.files.disk import OpenFiles
+    from pubsub.store_interfaces import StoreProblem
+
+__all__ = ["READERS", "ColdReads"]
+
+#: The number of threads, and of those for one stream. A cloud volume reaches its IOPS with 16; the
+#: others keep a stream whose archive hangs from stopping the rest.
+READERS, _PER_STREAM = 20, 16
+#: The bytes that are kept for their readers: enough for 16 of them that prefetch.
+_KEPT = 16 * 1024 * 1024
+#: the memory that a kept range needs besides its bytes
+_OVERHEAD = 256
+#: Seconds between two checks, for reads that hang and for bytes that nothing has come back for.
+_WATCH = 5.0
+#: The bytes between two messages up to which they are read together: less than a request costs.
+_GAP = 16 * 1024
+#: The bytes that are read for a sequential reader, and that one call prefetches.
+_AHEAD, _PREFETCHED = 256 * 1024, 1024 * 1024
+#: The number of readers of one stream that may wait, with some kilobytes each.
+_MOST_WAITING = 16_384
+#: Seconds until a further one is refused, so that it does not retry in a loop.
+_REFUSAL = 0.05
+
+#: the start and the end of some bytes in a file
+_Range: TypeAlias = tuple[int, int]
+
+
+class _Read:
+    """The job of a thread: some ranges of one file, or the time of the message ``seq``."""
+
+    def __init__(self, path: str, ranges: list[_Range], seq: int = 0) -> None:
+        self.path, self.ranges, self.seq = path, ranges, seq
+        self.stream = path.rpartition("/")[0]
+        self.size = sum(end - start for start, end in ranges)
+        self.waiting: list[tuple[_Range, Hurried[Any]]] = []
+        #: whether the file has changed, or was closed, since the job was added
+        self.is_stale = False
+        #: the descriptor from the cache, or the one that the thread has opened
+        self.borrowed: int | None = None
+        self.opened: int | None = None
+        self.parts: list[bytes] = []
+        self.result: OSError | int | None = None
+
+
+class ColdReads:
+    """The cache misses of one store.
+
+    :param in_thread: runs a function in one of :data:`READERS` threads.
+    :ivar kept: the starts of the ranges in memory, sorted, by path.
+    :ivar begun: the number of jobs so far.
+    :ivar problems: has one while a read hangs.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self, files: OpenFiles, clock: IReactorTime, in_thread: Callable[..., Deferred[Any]]
+    ) -> None:
+        self._files, self._clock, self._in_thread = files, clock, in_thread
+        self.kept: dict[str, list[int]] = {}
+        self._data: OrderedDict[tuple[str, int], bytes] = OrderedDict()
+        self._size = self._requested = self.begun = 0
+        #: the jobs that have not ended and are not stale, by path
+        self._pending: dict[str, dict[_Read, None]] = {}
+        #: those without a thread, by stream; the first stream is next
+        self._queues: dict[str, deque[_Read]] = {}
+        #: those with a thread, and since when
+        self._running: dict[_Read, float] = {}
+        self._busy: Counter[str] = Counter()
+        self._waiting: Counter[str] = Counter()
+        self._timer: IDelayedCall | None = None
+        self._was_used = self._closed = False
+        self.problems: list[StoreProblem] = []
+
+    # bytes in memory
+
+    def find(self, path: str, size: int, most: int, offset: int) -> bytes:
+        """Between ``size`` and ``most`` bytes that were fetched; otherwise none."""
+        start, data = self._before(path, offset)
+        at = offset - start
+        return data[at : at + most] if at + size <= len(data) else b""
+
+    def _before(self, path: str, offset: int) -> tuple[int, bytes]:
+        starts = self.kept.get(path, ())
+        at = bisect_right(starts, offset)
+        return (starts[at - 1], self._data[path, starts[at - 1]]) if at else (0, b"")
+
+    def _keep(self, path: str, start: int, data: bytes) -> None:
+        if (path, start) in self._data:
+            data = max(data, self._drop(path, start), key=len)
+        # a shorter range within this one would hide the rest of it
+        while (inner := self._before(path, start + len(data) - 1))[0] > start:
+            data += self._drop(path, inner[0])[start + len(data) - inner[0] :]
+        # the new range does not count, so that a message of any size fits
+        while self._size > _KEPT:
+            self._drop(*next(iter(self._data)))
+        insort(self.kept.setdefault(path, []), start)
+        self._data[path, start] = data
+        self._size += min(len(data), _KEPT) + _OVERHEAD
+
+    def _drop(self, path: str, start: int) -> bytes:
+        data, starts = self._data.pop((path, start)), self.kept[path]
+        self._size -= min(len(data), _KEPT) + _OVERHEAD
+        del starts[bisect_right(starts, start) - 1]
+        if not starts:
+            del self.kept[path]
+        return data
+
+    def discard(self, path: str) -> None:
+        """Forget what was read of a file, and what is being read."""
+        while path in self.kept:
+            self._drop(path, self.kept[path][-1])
+        for read in self._pending.pop(path, ()):
+            read.is_stale = True
+
+    # requests
+
+    def fetch(self, path: str, size: int, offset: int, end: int) -> Hurried[Any]:
+        """Begin to read some bytes. The result is an ``OSError``, ``StoreFailed`` if too many
+        readers wait, or ``None`` when it is worth looking again.
+
+        :param end: up to where the file may be read ahead.
+        """
+        wanted, descriptor = (offset, offset + size), self._files.peek(path)
+        ready: Hurried[Any] = Hurried(partial(self._read_here, path, [wanted]))
+        if descriptor is not None and (far := self._files.disk.fetch(descriptor, size, offset)):
+            far.addCallback(lambda failure: ready.end(failure and OSError(None, str(failure))))
+            return ready
+        start, data = self._before(path, offset)
+        is_sequential = bool(data) and offset <= start + len(data) + size
+        # the window grows slowly, so that a near miss of random readers costs little
+        last = max(wanted[1], min(offset + min(4 * len(data), _AHEAD) * is_sequential, end))
+        self._wait(self._reading(path, wanted) or _Read(path, [(offset, last)]), wanted, ready)
+        return ready
+
+    def fetch_time(self, path: str, seq: int) -> Hurried[Any]:
+        """The same for ``Disk.time_of``; here the result can also be the time."""
+        ready: Hurried[Any] = Hurried(partial(self._read_here, path, [], seq))
+        self._wait(_Read(path, [], seq), (0, 0), ready)
+        return ready
+
+    def prefetch(self, records: Iterable[tuple[str, int, int]]) -> None:
+        """Begin to read the first of some records, given by path, size and offset."""
+        found: dict[str, list[_Range]] = {}
+        room = min(_PREFETCHED, _KEPT // 2 - self._requested)
+        for path, size, offset in records:
+            if size > room or len(found) == _PER_STREAM:
+                break
+            end = offset + size
+            if self.find(path, size, 1, offset) or self._reading(path, (offset, end)):
+                continue
+            ranges = found.setdefault(path, [])
+            if ranges and 0 <= offset - ranges[-1][1] <= _GAP:
+                room -= end - ranges[-1][1]
+                ranges[-1] = ranges[-1][0], end
+            else:
+                room -= size
+                ranges.append((offset, end))
+        for path, ranges in found.items():
+            self._add(_Read(path, ranges))
+
+    def _reading(self, path: str, wanted: _Range) -> _Read | None:
+        """One of the latest jobs that includes a range."""
+        for _, read in zip(range(READERS), reversed(self._pending.get(path, ())), strict=False):
+            for start, end in read.ranges:
+                if start <= wanted[0] and wanted[1] <= end:
+                    return read
+        return None
+
+    def _wait(self, read: _Read, wanted: _Range, ready: Hurried[Any]) -> None:
+        if self._waiting[read.stream] >= _MOST_WAITING:
+            refusal = StoreFailed("too many reads are waiting for the disk")
+            self._clock.callLater(_REFUSAL, ready.end, refusal)
+            return
+        self._waiting[read.stream] += 1
+        read.waiting.append((wanted, ready))
+        if read not in self._pending.get(read.path, ()):
+            self._add(read)
+
+    # jobs
+
+    def _add(self, read: _Read) -> None:
+        self.begun += 1
+        self._requested += read.size
+        self._pending.setdefault(read.path, {})[read] = None
+        self._queues.setdefault(read.stream, deque()).append(read)
+        self._start_next()
+
+    def _start_next(self) -> None:
+        if len(self._running) >= READERS or self._closed:
+            return
+        for stream in self._queues:
+            if self._busy[stream] < _PER_STREAM:
+                break
+        else:
+            return
+        queue = self._queues.pop(stream)
+        read = queue.popleft()
+        if queue:
+            self._queues[stream] = queue
+        self._running[read] = self._clock.seconds()
+        self._busy[stream] += 1
+        if self._timer is None:
+            self._timer = self._clock.callLater(_WATCH, self._watch)
+        read.borrowed = self._files.lend(read.path)
+        done = self._in_thread(self._perform, read)
+        if done.called:
+            # a program without threads: the reader is not listening yet
+            self._clock.callLater(0, self._ended, None, read)
+        else:
+            done.addCallback(self._ended, read)
+
+    def _perform(self, read: _Read, *, however_far: bool = False) -> None:
+        """Do a job. Runs in a thread."""
+        disk, descriptor = self._files.disk, read.borrowed
+        if read.is_stale:
+            return
+        try:
+            if descriptor is None:
+                descriptor = read.opened = disk.open(read.path)
+            if read.seq:
+                read.result = disk.time_of(descriptor, read.seq)
+            elif however_far or read.opened is None or not disk.is_distant(descriptor):
+                for start, end in read.ranges[1:]:
+                    disk.announce(descriptor, end - start, start)
+                for start, end in read.ranges:
+                    # in a file that is too short, the reader has to find a corrupt record
+                    data = disk.read(descriptor, end - start, start)
+                    read.parts.append(data.ljust(end - start, b"\xff"))
+        except OSError as error:
+            read.result = error
+        except Exception as error:  # noqa: BLE001  the archive of a plugin may raise anything
+            read.result = OSError(None, f"{type(error).__name__}: {error}")
+
+    def _read_here(self, path: str, ranges: list[_Range], seq: int = 0) -> OSError | int | None:
+        read = _Read(path, ranges, seq)
+        read.borrowed = self._files.lend(path)
+        self._perform(read, however_far=True)
+        return self._take(read)
+
+    def _take(self, read: _Read) -> OSError | int | None:
+        """Keep the descriptor and the bytes of a job; return the result for its readers."""
+        files = self._files
+        if read.borrowed is not None:
+            files.take_back(read.borrowed)
+        elif read.opened is not None and read.is_stale:
+            files.close_later(read.opened)
+        elif read.opened is not None:
+            files.adopt(read.path, read.opened)
+        elif isinstance(read.result, OSError) and files.is_worth_retrying(read.path, read.result):
+            return None
+        if read.is_stale:
+            return None
+        for (start, _), data in zip(read.ranges, read.parts, strict=False):
+            self._keep(read.path, start, data)
+        return read.result
+
+    def _ended(self, _: object, read: _Read) -> None:
+        report_operation("read", self._clock.seconds() - self._running.pop(read), path=read.path)
+        self._requested -= read.size
+        self._was_used = True
+        for counts, count in (self._busy, 1), (self._waiting, len(read.waiting)):
+            counts[read.stream] -= count
+            if not counts[read.stream]:
+                del counts[read.stream]
+        if not read.is_stale:
+            del self._pending[read.path][read]
+            if not self._pending[read.path]:
+                del self._pending[read.path]
+        result = self._take(read)
+        self._start_next()
+        for wanted, ready in read.waiting:
+            if result and read.ranges not in ([], [wanted]):
+                # the bad sector may be that of another message
+                self._wait(_Read(read.path, [wanted]), wanted, ready)
+            else:
+                ready.end(result)
+
+    def _watch(self) -> None:
+        self._timer, now = None, self._clock.seconds()
+        late = next((read for read, at in self._running.items() if now - at >= _WATCH), None)
+        if late is None:
+            self.problems = []
+        elif not self.problems:
+            text = f"a read of {late.path} has not ended after {_WATCH:.0f} s"
+            self._log.warn("{text}", text=text)
+            self.problems = [DISK_SLOW.problem(text)]
+        if self._was_used or self._running:
+            self._was_used = False
+            self._timer = self._clock.callLater(_WATCH, self._watch)
+        else:
+            self.kept, self._data, self._size = {}, OrderedDict(), 0
+
+    def close(self) -> None:
+        """Begin no further job. Those in flight close their files when they end."""
+        self._closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        for path in [*self._pending, *self.kept]:
+            self.discard(path)
+        while self._queues:
+            for read in self._queues.popitem()[1]:
+                for _, ready in read.waiting:
+                    ready.end(None)
