@@ -81,7 +81,7 @@ def compiled_pages(stream: StreamView) -> Any:
 
 def is_compiled_store(store: object) -> bool:
     """Whether compiled code can read and write the store of a stream."""
-    return capabilities(store).is_compiled
+    return COMPILED and capabilities(store).is_compiled
 
 
 def compiled_link(stream: StreamView) -> Any:

@@ -211,6 +211,12 @@ def _stream(
     state: IServerState, service: JetStream, copy: StreamCopy, options: JszOptions
 ) -> Steps[dict[str, Any]]:
     """``StreamDetail``; empty while a replica has no store."""
+    # only a server with JetStream loads this
+    from pubsub.jetstream.streams.fetching import first_time_fetched
+
+    if (store := copy.store) is not None:
+        # monitoring has to respond even if the disk hangs
+        yield from first_time_fetched(store, state.clock)
     info = copy.info()
     if info is None:
         return {}

@@ -29,7 +29,7 @@ from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 
-__all__ = ["START", "SlowClock", "Received", "World", "example_store", "file_store"]
+__all__ = ["START", "SlowClock", "Received", "World", "example_store", "file_store", "loader"]
 
 #: the time at which each world begins, in nanoseconds since 1970: 2026-01-02T03:04:05Z
 START = 1_767_323_045_000_000_000
@@ -46,6 +46,11 @@ def file_store(clock: Clock, disk: TestDisk | None = None) -> IStore:
         disk=disk or TestDisk(),
         new_id=lambda: next(ids).to_bytes(8, "big"),
     )
+
+
+def loader(store: object) -> str:
+    """The name of the method with which the server loads a message of a store."""
+    return "load_now" if hasattr(store, "load_now") else "load"
 
 
 @cache

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
-from pubsub.jetstream.api.requests import Answer, ApiRequest, Body, Row, check_file_name
+from pubsub.jetstream.api.requests import ApiRequest, Body, Row, check_file_name
 from pubsub.jetstream.api.streams import describe_stream, with_level
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
 from pubsub.jetstream.names import is_reserved
 from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.router.subjects import is_publishable
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ class _SnapshotRequest(JsonFields):
     jsck: bool = f.flag("jsck")
 
 
-def _snapshot(request: ApiRequest) -> Answer:
+def _snapshot(request: ApiRequest) -> Steps[dict[str, Any]]:
     from pubsub.jetstream.backups.packing import FILES, PACKERS
     from pubsub.jetstream.backups.sending import Backup
 
@@ -43,6 +44,7 @@ def _snapshot(request: ApiRequest) -> Answer:
     target = body.deliver_subject.encode()
     if not is_publishable(target) or is_reserved(target):
         raise ApiError(errors.SNAPSHOT_DELIVER_SUBJECT_INVALID)
+    yield from first_time_fetched(hosted.stream.store)
     account, name, client = request.account, hosted.stream.name, request.describe_requester()
     start, backup_format = render_moment(account.now()), account.server_limits.backup_format
 

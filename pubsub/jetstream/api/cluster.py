@@ -23,6 +23,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, is_empty
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.streams.config import Placement
+from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.steps import awaited
 from pubsub.values.levels import LEVEL_3
 
@@ -225,6 +226,7 @@ def _move(request: ApiRequest) -> Steps[dict[str, Any]]:
         raise ApiError(errors.CLUSTER_SERVER_NOT_MEMBER)
     if not _can_move(request):
         raise ApiError(errors.STREAM_INVALID_CONFIG, moves.UNMOVABLE)
+    yield from first_time_fetched(hosted.stream.store)
     config, server = hosted.stream.config, next(iter(named), 0)
     yield from _change(
         request, lambda record: moves.moved(meta, record, config, server, body.tags, account.now())
@@ -243,6 +245,7 @@ def _cancel_move(request: ApiRequest) -> Steps[dict[str, Any]]:
         record, config = moves.cancelled(meta, record, hosted.stream.config)
         return record
 
+    yield from first_time_fetched(hosted.stream.store)
     # a deposed leader must not bring back a configuration that its successor has replaced
     yield from awaited(hosted.stream.context.commits.outcome())
     yield from _change(request, change)

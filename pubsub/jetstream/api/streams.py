@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub._release import NATS_VERSION
@@ -31,19 +32,27 @@ from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.direct import GetRequest
-from pubsub.jetstream.streams.fetching import fetched
+from pubsub.jetstream.streams.fetching import (
+    NotCached,
+    first_time_fetched,
+    load_now,
+    retrying,
+    time_now,
+)
 from pubsub.jetstream.streams.search import (
     deleted,
     last_message,
     next_message,
 )
-from pubsub.steps import Collected, awaited, discard
+from pubsub.steps import Collected, Hurried, awaited, discard
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
+    from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.stream import Stream
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["ROWS", "describe_stream", "required_level", "with_level", "with_versions"]
 
@@ -146,6 +155,7 @@ def _create(request: ApiRequest) -> Steps[Any]:
     account, passage = request.account, request.passage
     if passage is None or config.name in account.streams:
         request.hosted = yield from account.admission.create(config, pedantic=pedantic)
+        yield from first_time_fetched(request.hosted.stream.store)
         # a single nats-server says so of an existing stream, too
         return _created(request.hosted, request, did_create=passage is None)
     # other requests do not wait for the other servers
@@ -168,6 +178,7 @@ def _update(request: ApiRequest) -> Steps[Any]:
     hosted = request.hosted = yield from account.admission.update(name, config, pedantic=pedantic)
     request.has_subscribed = True
     warn_of_unknown_keys(hosted.stream.context, hosted.stream.config.metadata)
+    yield from first_time_fetched(hosted.stream.store)
     answer = describe_stream(hosted)
     if account.homes is None:
         return answer
@@ -224,6 +235,10 @@ def _info(request: ApiRequest) -> Answer:
     body = request.read(_InfoRequest)
     hosted = request.stream()
     many = len(hosted.stream.config.sources) > _MANY_SOURCES
+    try:
+        time_now(hosted.stream.store, hosted.stream.store.first_seq)
+    except NotCached:
+        return _detailed_info(request, body, hosted)
     if many or body.deleted_details or body.subjects_filter:
         return _detailed_info(request, body, hosted)
     return _full_info(request, hosted, NO_PAGE)
@@ -257,6 +272,7 @@ def _detailed_info(
     missing: Collected[int] = Collected()
     if body.deleted_details:
         missing = yield from deleted(store)
+    yield from first_time_fetched(store)
     subjects = b""
 
     def describe() -> None:
@@ -291,7 +307,7 @@ def _purge(request: ApiRequest) -> Steps[dict[str, Any]]:
     return {"success": True, "purged": purged}
 
 
-def _get_message(request: ApiRequest) -> Steps[dict[str, Any]]:
+def _get_message(request: ApiRequest) -> Steps[Any]:
     body = request.read(GetRequest)
     by_subject = bool(body.last_by_subj) + bool(body.next_by_subj)
     if (
@@ -303,16 +319,38 @@ def _get_message(request: ApiRequest) -> Steps[dict[str, Any]]:
         or (body.start_time and body.last_by_subj)
     ):
         raise ApiError(errors.BAD_REQUEST)
-    store = request.stream().stream.store
-    start = request.stream().stream.context.seq_at(body.start_time) if body.start_time else body.seq
+    return (yield from _get_or_yield_turn(request, body))
+
+
+def _get_or_yield_turn(request: ApiRequest, body: GetRequest) -> Steps[Any]:
+    """Answer a get. After a cache miss it queues again, so that other requests do not wait."""
+    stream = request.stream().stream.context
+    steps = _find_message(stream, body)
+    try:
+        while not isinstance(waiting := next(steps), Hurried):
+            yield waiting
+    except StopIteration as end:
+        return end.value
+
+    def again(failure: StoreFailed | None) -> Steps[Any]:
+        if failure is not None:
+            raise failure
+        request.commits_before = request.stream().stream.context.commits.begun
+        return _get_or_yield_turn(request, body)
+
+    return waiting.addCallback(partial(stream.work.run_request, again))
+
+
+def _find_message(stream: StreamContext, body: GetRequest) -> Steps[dict[str, Any]]:
+    store = stream.store
+    start = (yield from retrying(stream.seq_at, body.start_time)) if body.start_time else body.seq
     if body.last_by_subj:
         selected = make_filter([body.last_by_subj])
-        message = yield from last_message(store, selected, fetching=True)
+        message = yield from last_message(store, selected)
     elif body.next_by_subj or body.start_time:
         message = yield from next_message(store, make_filter([body.next_by_subj]), start)
     else:
-        yield from fetched(store, body.seq)
-        message = store.load(body.seq)
+        message = yield from retrying(load_now, store, body.seq)
     if message is None:
         raise ApiError(errors.NO_MESSAGE_FOUND)
     shown: dict[str, Any] = {

@@ -35,6 +35,7 @@ from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.jetstream.store.server_records import InBackup, OwnRecord, all_records
+from pubsub.jetstream.streams.fetching import retrying, time_now
 from pubsub.jetstream.streams.search import each_message
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
@@ -164,7 +165,7 @@ def _pack_some(store: IStreamStore, seq: int, last: int) -> Steps[int]:
     """Load and encode the next messages, which may be distant or damaged; return the sequence to
     continue with, 0 after the last one."""
     count = 0
-    for message in each_message(store, None, seq, fetching=True):
+    for message in each_message(store, None, seq):
         if not isinstance(message, StoredMessage):
             yield message
             continue
@@ -228,13 +229,15 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
         text = b"".join((yield from _describe(each, last)))
         if each.config.sourcing or has_exact_state(text):
             yield from map(EncodedChunk, pack_consumer(SavedConsumer(each.name.encode(), text)))
+    moment = yield from retrying(time_now, store, last)
     files = stream_files(
         store,
         stream.config.to_json(),
         included,
-        each_message(store, None, store.first_seq, fetching=True),
+        each_message(store, None, store.first_seq),
         last,
         now,
+        moment,
     )
     for file in files:
         if isinstance(file, StreamFile):

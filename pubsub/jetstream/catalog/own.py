@@ -10,6 +10,7 @@ from zope.interface import implementer
 
 from pubsub.jetstream.consumers.rules import consumer_tier
 from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
@@ -34,6 +35,8 @@ def own_infos(account: JetStreamAccount, names: Sequence[str]) -> Steps[dict[str
     if account.in_handover:
         yield wait_until(account.clock, have_arrived, _ARRIVAL)
     for name in names:
+        if name in account.streams:
+            yield from first_time_fetched(account.streams[name].stream.store)
         hosted = account.streams.get(name)
         if hosted is not None:
             infos[name] = hosted.stream.info()

@@ -19,6 +19,7 @@ from pubsub.jetstream.consumers.config import (
 from pubsub.jetstream.consumers.last_messages import LastMessages
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.interfaces import IStreamObserver
+from pubsub.jetstream.streams.fetching import retrying
 from pubsub.jetstream.streams.search import counts, last_message, last_sequences
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ def first_sequence(config: ConsumerConfig, stream: StreamContext) -> Steps[int]:
     if policy == BY_START_SEQUENCE:
         return max(config.opt_start_seq, int(store.first_seq))
     if policy == BY_START_TIME:
-        return stream.seq_at(config.opt_start_time)
+        return (yield from retrying(stream.seq_at, config.opt_start_time))
     if policy == LAST:
         selected = make_filter(config.filters)
         if selected is not None:

@@ -22,7 +22,7 @@ from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.consumers.acks import AckKind
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
-from pubsub.jetstream.streams.fetching import fetch, is_unavailable
+from pubsub.jetstream.streams.fetching import NotCached, is_unavailable, load_now
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.long_json import LONG
 
@@ -87,6 +87,7 @@ class DeadLetters:
         self._stream = stream
         self._consumer = consumer
         self._progress = progress
+        self._closed = False
         #: by stream sequence: requests without an answer, and the functions to call after it
         self._sending: dict[int, tuple[Deferred[None], list[Callable[[], object]]]] = {}
 
@@ -110,14 +111,13 @@ class DeadLetters:
         """
         message = None
         if self._subject and seq in self._progress.pending:
-            ready = fetch(self._stream.store, seq)
-            if ready is not None:
+            try:
+                message = load_now(self._stream.store, seq)
+            except NotCached as miss:
                 # if it fails, the message is overdue again later
                 self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
-                ready.addCallback(self._fetched, seq, reason, deliveries, done)
+                miss.ready.addCallback(self._fetched, seq, reason, deliveries, done)
                 return
-            try:
-                message = self._stream.store.load(seq)
             except StoreFailed:
                 if is_unavailable(self._stream.store, seq):
                     self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
@@ -139,7 +139,7 @@ class DeadLetters:
         deliveries: int,
         done: Callable[[], object],
     ) -> None:
-        if failed is None:
+        if failed is None and not self._closed:
             self.move(seq, reason, deliveries, done)
 
     def _send(
@@ -227,6 +227,7 @@ class DeadLetters:
 
     def close(self) -> None:
         """Cancel the requests without an answer: after a restart the consumer sends them again."""
+        self._closed = True
         sending, self._sending = self._sending, {}
         for sent, _ in sending.values():
             sent.cancel()

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream.streams.fetching import NotCached, load_now
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -53,9 +54,11 @@ class ReadAhead:
             return
         size, left, shared = 0, cursor.left, stream.read_ahead
         # the consumer reports an unreadable message when it gets there
-        with suppress(StoreFailed):
+        with suppress(StoreFailed, NotCached):
             for seq in () if stream.commits.idle else cursor.upcoming(_MOST):
-                if size > _LARGEST or not (message := shared.get(seq) or stream.store.load(seq)):
+                if size > _LARGEST or not (
+                    message := shared.get(seq) or load_now(stream.store, seq)
+                ):
                     break
                 self._messages.append(message)
                 shared[seq] = message

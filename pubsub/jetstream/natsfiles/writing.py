@@ -179,6 +179,7 @@ def stream_files(
     messages: Iterable[StoredMessage | Deferred[Any] | None],
     last: int,
     now: int,
+    moment: int = 0,
 ) -> Iterator[StreamFile | Deferred[Any] | None]:
     """Yield the files of a stream, and ``None`` where the work can be interrupted.
 
@@ -189,9 +190,10 @@ def stream_files(
     :param messages: those to write, in their order. Deferreds are passed on.
     :param last: the last sequence; messages after it are left out.
     :param now: nanoseconds since 1970.
+    :param moment: the time of the message ``last``, if the caller has read it.
     :raises StoreFailed: a message cannot be read, or is too large for nats-server.
     """
-    moment = stream.time_of(last) or stream.last_time
+    moment = moment or stream.time_of(last) or stream.last_time
     yield from _config_files("", stream.name, stream.created, {**config, "storage": "file"})
     for name, record, kept in consumers:
         place = f"obs/{name}/"

@@ -26,6 +26,7 @@ from __future__ import annotations
 
 import enum
 import random
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -40,9 +41,11 @@ from pubsub.jetstream.origins.identity import SHARED
 from pubsub.jetstream.origins.names import read_delivered
 from pubsub.jetstream.origins.requests import LEVELS, ConsumerAnswer
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM
+from pubsub.jetstream.streams.fetching import NotCached, arrival
 from pubsub.jetstream.streams.headers import add_headers, read_number
 from pubsub.router.subjects import is_publishable
 from pubsub.steps import complete
+from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -412,15 +415,19 @@ class OriginReader:
         self._heard = self._seconds()
         before = stream.store.last_seq
         # the small batches of many sources are committed together, at the end of the turn
-        at_once = len(batch) >= _LARGE
+        at_once, work = len(batch) >= _LARGE, None
         if at_once:
             stream.commits.hold()
         try:
             while batch and self._state == _State.READING:
                 if self._take_run(batch, end):
                     break
-                _, subject, reply, headers, payload = batch.popleft()
-                self._take(subject, reply, headers, payload)
+                message = batch.popleft()
+                try:
+                    self._take(*message[1:])
+                except NotCached as miss:
+                    work = self._take_later(miss, deque([message]))
+                    break
                 if self._seconds() >= end:
                     break
             self._copier.end_batch()
@@ -430,7 +437,17 @@ class OriginReader:
         finally:
             if at_once:
                 stream.commits.flush()
-        return None
+        return work
+
+    def _take_later(self, miss: NotCached, batch: Batch) -> Steps[None]:
+        """Copy a counter when its present total has been fetched."""
+        try:
+            yield from arrival(miss.ready)
+        except StoreFailed:
+            if self._state == _State.READING:
+                self._not_copied(self._copier.seq + 1, ApiError(errors.MESSAGE_COUNTER_BROKEN))
+            return
+        yield from self.receive(batch, self._seconds()) or ()
 
     def _take_run(self, batch: Batch, end: float) -> bool:
         """Copy ordinary messages; return whether the batch is empty now."""

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.store.progress import from_ack_floor
 from pubsub.jetstream.store.server_records import client_consumers
-from pubsub.jetstream.streams.fetching import fetched
+from pubsub.jetstream.streams.fetching import load_now, retrying
 from pubsub.steps import awaited
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed
 
@@ -97,8 +97,7 @@ def _histories(
     history, found, done, work = hashlib.sha256(store.config), {}, 0, 0
     for end in sorted(ends):
         while 0 < (seq := store.next_seq(None, done + 1)) <= end:
-            yield from fetched(store, seq)
-            message, done = store.load(seq), seq
+            message, done = (yield from retrying(load_now, store, seq)), seq
             if message is None:
                 raise StoreFailed(f"message {seq} is lost")
             parts = message.subject, message.headers, message.payload

@@ -19,6 +19,7 @@ from pubsub.jetstream.streams.config import NEW, StreamConfig
 from pubsub.jetstream.streams.counters import Total, add_increment, check_increment
 from pubsub.jetstream.streams.schedules import check_schedule
 from pubsub.jetstream.streams.space import NewMessage
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IStreamHook
@@ -106,7 +107,9 @@ class Checks:
             if given.get(h.SCHEDULE):
                 headers, given = self._with_rollup(headers, given, subject, now)
             if config.allow_msg_counter:
-                headers, payload, self.total = add_increment(stream.store, subject, headers, given)
+                headers, payload, self.total = add_increment(
+                    self._intake.predecessors.load, subject, headers, given
+                )
             if given.get(h.TTL):
                 self._ttl_valid(given, subject, now)
         return headers, payload, given, self.limits(subject, headers, payload, given)
@@ -184,7 +187,12 @@ class Checks:
         check_schedule(given, subject, self._stream, now, self._has_schedule)
 
     def _has_schedule(self, subject: bytes) -> bool:
-        return self._intake.scheduler.has(subject)
+        """Whether the last message of a subject is a schedule, or there is none."""
+        try:
+            last = self._intake.predecessors.load(subject)
+        except StoreFailed:
+            return True
+        return last is None or h.SCHEDULE in h.read_headers(last.headers)
 
     def _source(self, given: _Given, subject: bytes, now: int) -> None:
         raise ApiError(errors.MESSAGE_SOURCE_HDR_NOT_ALLOWED)
@@ -249,7 +257,11 @@ class Staging(Checks):
                     check(self, given, subject, now)
             if config.allow_msg_counter:
                 headers, payload, self._totals[subject] = add_increment(
-                    stream.store, subject, headers, given, self._totals.get(subject)
+                    self._intake.predecessors.load,
+                    subject,
+                    headers,
+                    given,
+                    self._totals.get(subject),
                 )
                 check_max_msg_size(headers, payload, config)
                 _check_size(subject, headers, payload)

@@ -169,7 +169,10 @@ class StreamContext(StreamView):
         return not is_mixed
 
     def seq_at(self, time: int) -> int:
-        """The first message that was stored at or after a time, else ``last_seq + 1``."""
+        """The first message that was stored at or after a time, else ``last_seq + 1``.
+
+        :raises NotCached: the search has to be repeated.
+        """
         return self.timeline.seq_at(time, self.stamp())
 
     def count(self) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from pubsub.jetstream.compiled import compiled_copies
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.counters import add_copied
+from pubsub.jetstream.streams.fetching import load_now
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.expiry import Expiry
     from pubsub.jetstream.streams.intake import Intake
+    from pubsub.store_interfaces import StoredMessage
 
 __all__ = ["Copies"]
 
@@ -39,6 +41,7 @@ class Copies:
 
         :param time: when to record that it was stored, in nanoseconds since 1970.
         :raises ApiError: the message exceeds a limit of the stream.
+        :raises NotCached: the total of its counter is being fetched; nothing has changed.
         """
         stream = self._stream
         subject = self._intake.transformed(subject)
@@ -46,10 +49,14 @@ class Copies:
         if any(name.startswith(_CARRIED_OUT) for name in given):
             headers = h.without_prefixes(headers, _CARRIED_OUT)
         if stream.config.allow_msg_counter:
-            headers, payload = add_copied(stream.store, subject, headers, payload, given)
+            headers, payload = add_copied(self._last_of, subject, headers, payload, given)
         allowed = self._allowed(given)
         interest = self._intake.checks.limits(subject, headers, payload, allowed)
         return self._intake.keep(subject, headers, payload, time, allowed, interest=interest)
+
+    def _last_of(self, subject: bytes) -> StoredMessage | None:
+        known = self._stream.store.subject_state(subject)
+        return None if known is None else load_now(self._stream.store, known.last)
 
     def compile(self, transforms: OriginTransforms) -> Any:
         """The compiled code for ordinary messages; ``None`` if it cannot be used.

@@ -11,18 +11,17 @@ added.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import InvalidJson, decode, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamConfig
-    from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["Total", "add_copied", "add_increment", "check_increment", "read_total"]
 
@@ -40,6 +39,8 @@ _INCOMPATIBLE = (
     h.EXPECTED_LAST_SEQ,
     h.EXPECTED_LAST_SUBJECT_SEQ,
 )
+#: returns the last message of a subject
+_LastOf = Callable[[bytes], StoredMessage | None]
 
 
 class Total(NamedTuple):
@@ -68,14 +69,13 @@ def check_increment(given: Mapping[bytes, bytes], payload: bytes, config: Stream
         raise ApiError(errors.MESSAGE_INCR_INVALID)
 
 
-def read_total(store: IStreamStore, subject: bytes) -> Total:
+def read_total(last_of: _LastOf, subject: bytes) -> Total:
     """Read the total of a subject from its last message.
 
     :raises ApiError: the message contains no total.
     """
-    known = store.subject_state(subject)
     try:
-        last = store.load(known.last) if known is not None else None
+        last = last_of(subject)
         if last is None:
             return Total(0, {})
         value = _read_value(last.payload)
@@ -102,7 +102,7 @@ def _read_value(payload: bytes) -> int:
 
 
 def add_increment(
-    store: IStreamStore,
+    last_of: _LastOf,
     subject: bytes,
     headers: bytes,
     given: Mapping[bytes, bytes],
@@ -115,11 +115,11 @@ def add_increment(
     """
     if not given.get(h.INCREMENT):
         raise ApiError(errors.MESSAGE_INCR_MISSING)
-    return _add(total or read_total(store, subject), int(given[h.INCREMENT]), headers)
+    return _add(total or read_total(last_of, subject), int(given[h.INCREMENT]), headers)
 
 
 def add_copied(
-    store: IStreamStore,
+    last_of: _LastOf,
     subject: bytes,
     headers: bytes,
     payload: bytes,
@@ -133,7 +133,7 @@ def add_copied(
     """
     if not given.get(h.INCREMENT):
         raise ApiError(errors.MESSAGE_INCR_MISSING)
-    total = read_total(store, subject)
+    total = read_total(last_of, subject)
     try:
         value = _read_value(payload)
     except InvalidJson:

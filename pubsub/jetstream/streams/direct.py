@@ -5,6 +5,7 @@ of key-value stores read with these requests.
 
 A request reads the latest changes, and its answers wait until these are durable. It does not see a
 part of a change: it waits for purges and rollups, and selects its messages within one step.
+After it has waited for the disk, it selects them again.
 """
 
 from __future__ import annotations
@@ -24,17 +25,20 @@ from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams import headers as h
-from pubsub.jetstream.streams.fetching import fetch, fetched
+from pubsub.jetstream.streams.fetching import NotCached, arrival, load_now, prefetch, retrying
 from pubsub.jetstream.streams.pages import Answer, AnswerPage, place_headers
 from pubsub.jetstream.streams.search import (
     count,
     each_new_message,
     each_subject,
+    is_lost_after,
     last_message,
+    last_up_to,
     next_message,
 )
 from pubsub.jetstream.streams.snapshots import Snapshot
 from pubsub.router.subjects import has_wildcard
+from pubsub.steps import Hurried
 from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
 from pubsub.wire.long_json import read_payload
 
@@ -54,6 +58,8 @@ _MANY = 1000
 _FEW = 16
 #: How often a request is answered again because the changes that it has read were lost.
 _ATTEMPTS = 3
+#: How often ``multi_last`` selects its messages. Each attempt fetches at least one more of them.
+_SELECTIONS = _MOST_SUBJECTS + 1
 #: The bytes up to which a request is parsed at once, and its subject within all limits.
 _SHORT = 256
 _NOT_FOUND = status(404, "Message Not Found")
@@ -122,6 +128,10 @@ class _Refused(Exception):
         self.headers = status(code, text)
 
 
+class _Outdated(Exception):
+    """A selected message was removed while the request waited for the disk."""
+
+
 class DirectGet:
     """Answers the direct gets of one stream."""
 
@@ -179,7 +189,12 @@ class DirectGet:
         elif not seq or stream.purges:
             return False
         is_durable = seq <= stream.visible
-        answer = self._load_one(seq, reply, is_durable)
+        try:
+            answer = self._load_one(seq, reply, is_durable)
+        except NotCached as miss:
+            self.running += 1
+            miss.ready.addCallback(self._fetched, subject, reply, body)
+            return True
         if answer is None:
             return False
 
@@ -194,6 +209,17 @@ class DirectGet:
         stream.answer(answer, lost)
         return True
 
+    def _fetched(
+        self, failure: StoreFailed | None, subject: bytes, reply: bytes, body: bytes
+    ) -> None:
+        """Start again after a cache miss. Thousands of requests may have waited for one message."""
+        self.running -= 1
+        stream = self._stream
+        if failure is not None and not stream.closed:
+            self._send(reply, [(b"", status(500, str(failure)))])
+        elif not (stream.account.slices.has_time() and self._answer_at_once(subject, reply, body)):
+            self._begin(subject, reply, body, _ATTEMPTS)
+
     def _load_one(self, seq: int, reply: bytes, is_durable: bool) -> Callable[[], object] | None:
         """A function that sends a message; ``None`` if that cannot be loaded at once."""
         store = self._stream.store
@@ -201,7 +227,7 @@ class DirectGet:
         if is_durable and self._reader is not None and (packed := self._reader.one(seq)):
             return partial(packed.send, reply)
         try:
-            message = store.load(seq) if fetch(store, seq) is None else None
+            message = load_now(store, seq)
         except StoreFailed:
             return None
         if message is None:
@@ -243,6 +269,8 @@ class DirectGet:
                     stream.answer(partial(send, answers), lost)
                 answers = []
                 yield waiting
+                if isinstance(waiting, Hurried) and not stream.closed:
+                    yield from self._wait_for_removals(request.last_by_subj.encode())
                 if has_failed or stream.closed:
                     return
         except _Refused as refused:
@@ -289,26 +317,32 @@ class DirectGet:
         store = self._stream.store
         if request.last_by_subj:
             selected = make_filter([request.last_by_subj])
-            return (yield from last_message(store, selected, fetching=True))
+            return (yield from last_message(store, selected))
         if request.next_by_subj or request.start_time:
             selected = make_filter([request.next_by_subj])
-            return (yield from next_message(store, selected, self._start(request)))
-        yield from fetched(store, request.seq)
-        return store.load(request.seq)
+            return (yield from next_message(store, selected, (yield from self._start(request))))
+        return (yield from retrying(load_now, store, request.seq))
 
-    def _start(self, request: GetRequest) -> int:
-        return self._stream.seq_at(request.start_time) if request.start_time else request.seq
+    def _start(self, request: GetRequest) -> Steps[int]:
+        if not request.start_time:
+            return request.seq
+        return (yield from retrying(self._stream.seq_at, request.start_time))
 
     def _batch(self, request: GetRequest) -> Found:
         """Several messages in order, then a status with the number of remaining ones."""
         store, selected = self._stream.store, make_filter([request.next_by_subj])
-        start, last_seq = self._start(request), store.last_seq
+        start = yield from self._start(request)
+        last_seq = store.last_seq
         left = yield from count(store, selected, start)
         page, seq = self._page(request, request.batch, left, plain=request.no_hdr), max(start, 1)
         while seq and not page.is_full:
             found, seq = store.search(selected, seq, min(self._together, page.wanted))
             page.left = max(page.left, len(found))
-            yield from self._load(page, list(found), skip_lost=True)
+            try:
+                yield from self._load(page, list(found), skip_lost=True)
+            except _Outdated:
+                seq = max(page.last + 1, start)
+                page.left = left = yield from count(store, selected, seq)
             if seq and not page.is_full:
                 # it can take many searches to find the next message
                 yield None
@@ -325,10 +359,11 @@ class DirectGet:
 
     def _load(self, page: AnswerPage, seqs: list[int], *, skip_lost: bool = False) -> Found:
         """The answers with these messages, until the page is full. They exist at the call, and are
-        sent even if they are removed in the meantime.
+        sent even if they are removed between two steps.
 
         :param skip_lost: leave damaged messages out.
         :raises StoreFailed: a message cannot be read.
+        :raises _Outdated: the messages have to be selected again.
         """
         with Snapshot(self._stream, seqs, _MOST_BYTES) as snapshot:
             yield from self._load_from(snapshot, page, seqs, skip_lost)
@@ -347,9 +382,20 @@ class DirectGet:
                     yield None
                 continue
             # perhaps a message that was removed or damaged, or has to be fetched
-            yield from fetched(store, seqs[number])
+            if snapshot.is_outdated:
+                raise _Outdated
             try:
                 message = snapshot.load(seqs[number])
+            except NotCached as miss:
+                if miss.is_new:
+                    prefetch(store, seqs[number + 1 : number + page.wanted])
+                if skip_lost:
+                    number += yield from is_lost_after(miss, store, seqs[number])
+                else:
+                    yield from arrival(miss.ready)
+                if snapshot.has_removals:
+                    raise _Outdated from None
+                continue
             except StoreFailed:
                 if not skip_lost or seqs[number] not in store.lost:
                     raise
@@ -400,8 +446,7 @@ class DirectGet:
             state = store.subject_state(subject)
             last = state.last if state is not None else 0
             if last > limit:
-                older = store.last_message(SubjectFilter([subject]), limit)
-                last = older.seq if older is not None else 0
+                last = last_up_to(store, subject, limit)
             lasts[subject] = last
             if not last:
                 del lasts[subject]
@@ -426,12 +471,27 @@ class DirectGet:
 
     def _last_of_each(self, request: GetRequest) -> Found:
         """The last message of each subject, up to an optional sequence or time."""
+        for _ in range(_SELECTIONS):
+            # the answers show one moment, so none is sent before all are read
+            answers: list[Answer | Sender | None] = []
+            try:
+                for each in self._last_of_each_once(request):
+                    if each is None or isinstance(each, Deferred):
+                        answers += [None] if answers and answers[-1] else []
+                        yield each
+                    else:
+                        answers.append(each)
+            except _Outdated:
+                continue
+            yield from answers
+            return
+        raise StoreFailed("the messages are replaced faster than the disk reads them")
+
+    def _last_of_each_once(self, request: GetRequest) -> Found:
         store, limit = self._stream.store, request.up_to_seq or _NO_LIMIT
-        if (
-            request.up_to_time
-            and (end := self._stream.seq_at(request.up_to_time)) <= store.last_seq
-        ):
-            limit = end - 1
+        if request.up_to_time:
+            end = yield from retrying(self._stream.seq_at, request.up_to_time)
+            limit = end - 1 if end <= store.last_seq else limit
         lasts = yield from self._lasts(request.multi_last, limit)
         found = [seq for seq in lasts if seq >= request.seq]
         limit = store.last_seq if limit == _NO_LIMIT else limit

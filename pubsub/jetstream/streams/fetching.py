@@ -7,19 +7,25 @@ starts again when the data has arrived, and so never acts on a message that was 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.store.interfaces import NotCached
-from pubsub.store_interfaces import StoreFailed
+from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
+    from twisted.internet.interfaces import IReactorTime
 
     from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IFetchingStreamStore, IStreamStore, StoredMessage
+    from pubsub.store_interfaces import (
+        IFetchingStreamStore,
+        IStreamStore,
+        StoredMessage,
+        StoreFailed,
+    )
 
 __all__ = [
     "NotCached",
@@ -40,6 +46,8 @@ Result = TypeVar("Result")
 
 #: How often a stream's first message is fetched: a limit may remove each one before it arrives.
 _ATTEMPTS = 3
+#: Seconds for which a monitoring page waits for it.
+_PATIENCE = 0.5
 
 
 def fetch(store: IStreamStore, seq: int) -> Deferred[StoreFailed | None] | None:
@@ -90,15 +98,23 @@ def first_time(store: IStreamStore) -> int:
         return cast("FileStream", store).known_first_time
 
 
-def first_time_fetched(store: IStreamStore) -> Steps[None]:
-    """Wait until :func:`first_time` is current."""
+def first_time_fetched(store: IStreamStore, clock: IReactorTime | None = None) -> Steps[None]:
+    """Wait until :func:`first_time` is current.
+
+    :param clock: for a caller that must not wait for a disk that hangs.
+    """
     for _ in range(_ATTEMPTS if capabilities(store).prefetches else 0):
         try:
             time_now(store, store.first_seq)
         except NotCached as miss:
-            with suppress(StoreFailed):
-                yield from arrival(miss.ready)
+            ready = miss.ready
         else:
+            return
+        if clock is None:
+            yield from arrival(ready)
+        elif not cast("FileStream", store).is_hanging:
+            yield wait_until(clock, partial(getattr, ready, "called"), _PATIENCE)
+        if not ready.called:
             return
 
 
@@ -108,7 +124,12 @@ def arrival(ready: Deferred[StoreFailed | None]) -> Steps[None]:
     :raises StoreFailed: it has failed.
     """
     outcome: list[StoreFailed | None] = []
-    ready.addCallback(outcome.append)
+
+    def note(failure: StoreFailed | None) -> StoreFailed | None:
+        outcome.append(failure)
+        return failure
+
+    ready.addCallback(note)
     yield ready
     while not outcome:
         yield ready

@@ -10,6 +10,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.logger import Logger
@@ -25,6 +26,7 @@ from pubsub.jetstream.streams.checks import Checks, Duplicate
 from pubsub.jetstream.streams.commits import ignore
 from pubsub.jetstream.streams.groups import Groups
 from pubsub.jetstream.streams.last_sequences import LastSequences
+from pubsub.jetstream.streams.predecessors import Predecessors
 from pubsub.jetstream.streams.republishing import Republisher
 from pubsub.jetstream.streams.scheduler import Scheduler
 from pubsub.jetstream.streams.space import Space
@@ -49,8 +51,10 @@ __all__ = ["Intake"]
 _ONLY_TRACED = "batch publish does not support trace-only messages"
 #: The number of messages whose ids are read at once.
 _FEW = 256
+#: The number of waiting messages whose counters are fetched with that of the first one.
+_NEXT = 64
 #: the headers of messages that can need much work before they are stored
-_SLOW = re.compile(rb"\r\nNats-(?:Expected-Last-Subject-Sequence|Rollup|Batch-Commit)")
+_SLOW = re.compile(rb"\r\nNats-(?:Expected-Last-Subject-Sequence|Rollup|Batch-Commit|Scheduler)")
 
 
 class _Held(NamedTuple):
@@ -79,6 +83,7 @@ class Intake:
         self.space = Space(stream)
         self._ids = stream.ids
         self.last_sequences = LastSequences(stream)
+        self.predecessors = Predecessors(stream.store)
         #: the message for which all later ones have to wait, if there is one
         self.held: _Held | None = None
         #: the start of the answer for a stored message; the sequence and a brace follow
@@ -156,6 +161,7 @@ class Intake:
         """Forget the messages that the store has lost."""
         self._ids.revert(failure)
         self.last_sequences.clear()
+        self.predecessors.clear()
         self._groups.revert()
 
     def known_ids(self) -> Duplicates:
@@ -205,6 +211,8 @@ class Intake:
             commits.flush(waiting)
             if not stream.closed:
                 stream.count()
+        if self.held is not None and stream.config.allow_msg_counter:
+            self.predecessors.prefetch({self.transformed(each[1]) for each in islice(batch, _NEXT)})
         return self.held and self._store_held(self.held)
 
     def _wait(self, replication: IReplication) -> Steps[None]:
@@ -259,6 +267,11 @@ class Intake:
             batch := self.atomic_batches.get(given.get(h.BATCH_ID, b""))
         ):
             messages += [(each.subject, each.given) for each in batch.messages if each.given]
+        if self._stream.config.allow_msg_counter:
+            yield from self.predecessors.prepare([self.transformed(each) for each, _ in messages])
+        elif self._stream.config.allow_msg_schedules:
+            ended = [each[h.SCHEDULER] for _, each in messages if h.SCHEDULER in each]
+            yield from self.predecessors.prepare(ended)
         if self._stream.config.allow_rollup_hdrs and any(
             each.get(h.ROLLUP, b"").lower() == b"all" for _, each in messages
         ):
@@ -303,8 +316,12 @@ class Intake:
 
         The caller must not pass further messages if this one is :attr:`held` afterwards.
         """
+        work = None
         if headers and _SLOW.search(headers):
             work = self._prepare(subject, headers)
+        elif self._stream.config.allow_msg_counter:
+            work = self.predecessors.prepare((self.transformed(subject),))
+        if work is not None:
             for _ in work:
                 self.held = _Held(work, subject, reply, headers, payload)
                 return b""

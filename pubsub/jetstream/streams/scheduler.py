@@ -28,13 +28,14 @@ from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamObserver
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams import headers as h
+from pubsub.jetstream.streams.fetching import NotCached, load_now, prefetch, retrying
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
 from pubsub.jetstream.streams.search import each_message
 from pubsub.jetstream.streams.timeline import SKEW
 from pubsub.router.large_dicts import BytesDict, SequenceDict
 from pubsub.steps import current_items, empty
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
@@ -244,8 +245,8 @@ class Scheduler:
                 if number % _READ == 0:
                     yield
         for message in each_message(store, None, start):
-            if message is None:
-                yield
+            if not isinstance(message, StoredMessage):
+                yield message
             elif b"\r\nNats-Schedule" in message.headers:
                 given = h.read_headers(message.headers)
                 self._recalled = message.seq
@@ -263,12 +264,17 @@ class Scheduler:
             self._stream.account.slices.run(self._follow_all(self._schedules))
 
     def _follow_all(self, schedules: Mapping[int, _Schedule]) -> Steps[None]:
-        for seq, known in current_items(schedules):
-            if schedules is not self._schedules:
-                return
-            if known.time > (now := self._stream.now()):
+        def follow(seq: int) -> None:
+            known = schedules.get(seq) if schedules is self._schedules else None
+            if known is not None and known.time > (now := self._stream.now()):
                 self._follow(seq, known, now)
                 self.plan()
+
+        for seq, _ in current_items(schedules):
+            if schedules is not self._schedules:
+                return
+            with suppress(StoreFailed):
+                yield from retrying(follow, seq)
             yield
 
     def _follow(self, seq: int, known: _Schedule, now: int) -> None:
@@ -276,7 +282,7 @@ class Scheduler:
         time = planned = known.planned or known.time
         # the attempt to publish reports these
         with suppress(StoreFailed, ApiError):
-            message = self._stream.store.load(seq)
+            message = load_now(self._stream.store, seq)
             given = h.read_headers(message.headers) if message is not None else {}
             later = now + (SKEW if given.get(h.SCHEDULE, b"").startswith(b"@every") else _SAME_TIME)
             first, latest = next_firing(given, now, now), next_firing(given, later, later)
@@ -316,15 +322,31 @@ class Scheduler:
             known = self._schedules.get(seq)
             if known is None or known.time != time:
                 continue
-            if known.planned and now - time > 2 * SKEW:
-                # the clock has jumped over a time that only its setback had brought about
-                self._follow(seq, known, now)
-            else:
-                self._fire(seq, known, now)
+            try:
+                if known.planned and now - time > 2 * SKEW:
+                    # the clock has jumped over a time that only its setback had brought about
+                    self._follow(seq, known, now)
+                else:
+                    self._fire(seq, known, now)
+            except NotCached as miss:
+                # later schedules wait, so that the messages keep their order
+                heapq.heappush(self._times, (time, seq))
+                miss.ready.addCallback(self._fetched, seq, known)
+                if miss.is_new:
+                    due = [each for at, each in self._times[:_READ] if at <= now]
+                    prefetch(stream.store, sorted(due))
+                break
         if stream.store.last_seq != before:
             stream.appended()
             stream.count()
         self.plan()
+
+    def _fetched(self, failure: StoreFailed | None, seq: int, schedule: _Schedule) -> None:
+        if failure is not None and self._schedules.get(seq) is schedule:
+            self._warn(schedule.subject, failure)
+            self._add(seq, schedule.subject, self._stream.now() + _RETRY)
+        if self._timer is not None:
+            self._timer.reset(0)
 
     def _fire(self, seq: int, schedule: _Schedule, now: int) -> None:
         """Publish a message, and set the time of the next one."""
@@ -335,10 +357,10 @@ class Scheduler:
             self._forget(seq)
             return
         try:
-            message = store.load(seq)
+            message = load_now(store, seq)
             given = h.read_headers(message.headers) if message is not None else {}
             source = store.subject_state(given.get(SOURCE, b""))
-            copied = (store.load(source.last) if source is not None else None) or message
+            copied = (load_now(store, source.last) if source is not None else None) or message
         except StoreFailed as error:
             self._warn(schedule.subject, error)
             self._add(seq, schedule.subject, now + _RETRY)
@@ -371,15 +393,6 @@ class Scheduler:
                 subject=subject.decode(errors="replace"),
                 error=error,
             )
-
-    def has(self, subject: bytes) -> bool:
-        """Whether the last message of a subject is a schedule, or there is none."""
-        known = self._stream.store.subject_state(subject)
-        try:
-            last = self._stream.store.load(known.last) if known is not None else None
-        except StoreFailed:
-            return True
-        return last is None or h.SCHEDULE in h.read_headers(last.headers)
 
     def stop(self) -> None:
         """Stop the timer, forget the schedules, and free the memory in steps."""

@@ -10,13 +10,14 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Literal, overload
+from typing import TYPE_CHECKING, Any, cast
 
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.sequence_sets import SequenceSorter
 from pubsub.jetstream.store import queries
+from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.store.indexed import IndexedStream
-from pubsub.jetstream.streams.fetching import fetched
+from pubsub.jetstream.streams.fetching import NotCached, arrival, fetch, load_now, prefetch
 from pubsub.steps import Collected, for_each, sort
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 
@@ -34,9 +35,11 @@ __all__ = [
     "each_message",
     "each_new_message",
     "each_subject",
+    "is_lost_after",
     "last_message",
     "last_sequence",
     "last_sequences",
+    "last_up_to",
     "next_message",
     "release",
 ]
@@ -45,6 +48,8 @@ __all__ = [
 _SUBJECTS = 64
 #: The number of messages that are searched at once.
 _MESSAGES = 32
+#: The number of messages that are fetched after a cache miss: two milliseconds to locate them.
+_PREFETCHED = 1024
 #: The number of subjects for which an older message is searched in one step.
 _OLDER = 16
 #: The number of sorted parts that are joined in one step.
@@ -158,8 +163,8 @@ def _each_last(
     def add(subject: bytes, state: SubjectState) -> None:
         if state.last <= up_to:
             act(array("Q", (state.last,)))
-        elif (older := store.last_message(SubjectFilter([subject]), up_to)) is not None:
-            act(array("Q", (older.seq,)))
+        elif older := last_up_to(store, subject, up_to):
+            act(array("Q", (older,)))
 
     if not isinstance(store, IndexedStream):
         yield from each_subject(store, selected, add)
@@ -311,71 +316,91 @@ def next_message(
     store: IStreamStore, selected: ISubjectFilter | None, seq: int
 ) -> Steps[StoredMessage | None]:
     """Return the first message at or after a sequence that a filter selects."""
-    for message in each_message(store, selected, seq, fetching=True):
+    for message in each_message(store, selected, seq, most=1):
         if isinstance(message, StoredMessage):
             return message
         yield message
     return None
 
 
-@overload
 def each_message(
-    store: IStreamStore, selected: ISubjectFilter | None, seq: int
-) -> Iterator[StoredMessage | None]: ...
-
-
-@overload
-def each_message(
-    store: IStreamStore, selected: ISubjectFilter | None, seq: int, *, fetching: Literal[True]
-) -> Iterator[StoredMessage | Deferred[Any] | None]: ...
-
-
-def each_message(
-    store: IStreamStore, selected: ISubjectFilter | None, seq: int, *, fetching: bool = False
-) -> Iterator[Any]:
+    store: IStreamStore, selected: ISubjectFilter | None, seq: int, most: int = _MESSAGES
+) -> Iterator[StoredMessage | Deferred[Any] | None]:
     """The undamaged messages at or after a sequence that a filter selects; ``None`` where the work
-    can be interrupted.
+    can be interrupted, and Deferreds to wait for.
 
-    :param fetching: also return Deferreds to wait for, so that the server does not have to wait for
-        messages in a distant archive.
+    :param most: the number of messages to search at once; 1 also means to prefetch none.
     """
     seq = max(seq, 1)
     while seq:
-        found, seq = store.search(selected, seq, _MESSAGES)
+        found, seq = store.search(selected, seq, most)
         for each in found:
-            if fetching:
-                yield from fetched(store, each)
             try:
-                message = store.load(each)
+                message = load_now(store, each)
+            except NotCached as miss:
+                if miss.is_new and most > 1:
+                    prefetch(store, store.search(selected, each + 1, _PREFETCHED)[0])
+                is_lost = yield from is_lost_after(miss, store, each)
+                # a later message may have replaced this one
+                seq = each + is_lost
+                break
             except StoreFailed:
                 if each not in store.lost:
                     raise
                 continue
             if message is not None:
                 yield message
-        yield None
+        else:
+            yield None
+
+
+def is_lost_after(miss: NotCached, store: IStreamStore, seq: int) -> Steps[bool]:
+    """Wait for a message; return whether it is lost.
+
+    :raises StoreFailed: it cannot be read at present.
+    """
+    try:
+        yield from arrival(miss.ready)
+    except StoreFailed:
+        if seq not in store.lost:
+            raise
+        return True
+    return False
+
+
+def last_up_to(store: IStreamStore, subject: bytes, seq: int) -> int:
+    """The last message of a subject at or before a sequence; 0 if there is none."""
+    if capabilities(store).prefetches:
+        return cast("IndexedStream", store).message_index.last_of(subject, seq)
+    older = store.last_message(SubjectFilter([subject]), seq)
+    return older.seq if older is not None else 0
 
 
 def last_message(
-    store: IStreamStore, selected: ISubjectFilter | None, *, fetching: bool = False
+    store: IStreamStore, selected: ISubjectFilter | None
 ) -> Steps[StoredMessage | None]:
-    """Return the last message that a filter selects.
-
-    :param fetching: as for :func:`each_message`.
-    """
-    if selected is None or selected.literal:
-        known = store.subject_state(selected.literal) if selected is not None else None
-        if fetching and known is not None:
-            yield from fetched(store, known.last)
-        return store.last_message(selected)
+    """Return the last message that a filter selects."""
     while True:
-        last = yield from last_sequence(store, selected)
-        if fetching:
-            yield from fetched(store, last)
+        is_simple = selected is None or selected.literal
+        if selected is not None and not is_simple:
+            last = yield from last_sequence(store, selected)
+        elif selected is not None:
+            last = known.last if (known := store.subject_state(selected.literal)) else 0
+        elif isinstance(store, IndexedStream):
+            last = store.message_index.last_matching(None, store.last_seq)
+        else:
+            last = store.last_seq
         try:
-            message = store.load(last)
+            if is_simple and not capabilities(store).has_plain_files:
+                if (ready := fetch(store, last) if last else None) is not None:
+                    raise NotCached(ready)
+                return store.last_message(selected)
+            message = load_now(store, last)
+        except NotCached as miss:
+            yield from arrival(miss.ready)
+            continue
         except StoreFailed:
-            if last not in store.lost:
+            if last not in store.lost or store.subject_of(last):
                 raise
             message = None
         if message is not None or not last:

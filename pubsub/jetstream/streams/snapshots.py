@@ -6,7 +6,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pubsub.jetstream.streams.fetching import fetch
+from pubsub.jetstream.streams.fetching import NotCached, load_now
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -21,12 +21,14 @@ class Snapshot:
 
     :param seqs: existing messages, in the order of the stream.
     :param room: the maximum bytes of the copies.
+    :ivar is_outdated: whether a message was removed that was not cached.
     """
 
     def __init__(self, stream: StreamView, seqs: Sequence[int], room: int) -> None:
         self._stream = stream
         self._seqs = seqs
         self._room = room
+        self.is_outdated = False
         #: the removed messages; ``None`` for one that could not be copied
         self._removed: dict[int, StoredMessage | None] = {}
 
@@ -37,14 +39,20 @@ class Snapshot:
     def __exit__(self, *exception: object) -> None:
         del self._stream.watchers[self._removing]
 
+    @property
+    def has_removals(self) -> bool:
+        """Whether one of the messages was removed."""
+        return bool(self._removed)
+
     def load(self, seq: int) -> StoredMessage | None:
         """Load one of the messages.
 
         :raises StoreFailed: it is damaged, or was removed without a copy.
+        :raises NotCached: it is being fetched.
         """
         if seq not in self._removed:
-            return self._stream.store.load(seq)
-        message = self._removed.pop(seq)
+            return load_now(self._stream.store, seq)
+        message = self._removed[seq]
         if message is None:
             raise StoreFailed(f"message {seq} was removed during the request")
         return message
@@ -58,7 +66,10 @@ class Snapshot:
     def _copy(self, seq: int) -> StoredMessage | None:
         store = self._stream.store
         try:
-            message = store.load(seq) if self._room > 0 and fetch(store, seq) is None else None
+            message = load_now(store, seq) if self._room > 0 else None
+        except NotCached:
+            self.is_outdated = True
+            return None
         except StoreFailed:
             return None
         if message is not None:

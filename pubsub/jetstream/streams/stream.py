@@ -27,6 +27,7 @@ from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.streams.context import BY_REQUEST, StreamContext
 from pubsub.jetstream.streams.copies import Copies
 from pubsub.jetstream.streams.expiry import Expiry
+from pubsub.jetstream.streams.fetching import first_time
 from pubsub.jetstream.streams.intake import Intake
 from pubsub.jetstream.streams.notes import MessageNotes, MessageTtls
 from pubsub.jetstream.streams.removal import first_kept, remove_selected
@@ -369,13 +370,15 @@ def describe_state(
     deleted: Sequence[int] = (),
     subjects: Mapping[str, int] | None = None,
 ) -> dict[str, Any]:
-    """``StreamState`` of a store with so many consumers; see :meth:`Stream.state`."""
-    first_time = store.time_of(store.first_seq)
+    """``StreamState`` of a store with so many consumers; see :meth:`Stream.state`.
+
+    A caller that can wait runs ``first_time_fetched`` before.
+    """
     state: dict[str, Any] = {
         "messages": store.messages,
         "bytes": store.size,
         "first_seq": store.first_seq if store.last_seq or store.first_seq > 1 else 0,
-        "first_ts": render_moment(first_time),
+        "first_ts": render_moment(first_time(store)),
         "last_seq": store.last_seq,
         "last_ts": render_moment(store.last_time),
     }

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.store.server_records import OwnRecord
+from pubsub.jetstream.streams.fetching import seq_at_now, time_now
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore
@@ -40,6 +41,8 @@ class Setback(NamedTuple):
 
 class Timeline:
     """The setbacks of one stream. All times are nanoseconds since 1970.
+
+    The methods that search messages can raise ``NotCached``.
 
     :ivar setbacks: by ascending sequence; empty for most streams.
     """
@@ -81,10 +84,10 @@ class Timeline:
         nats-server and of earlier releases."""
         store = self._store
         first, limit = store.first_seq, max(now, store.last_time) + SKEW
-        if any(each.seq >= first for each in self.setbacks) or store.time_of(first) <= limit:
+        if any(each.seq >= first for each in self.setbacks) or time_now(store, first) <= limit:
             return None
         end = self._first(range(first, store.last_seq + 1), lambda _, stamp: stamp <= limit)
-        return Setback(end - 1, store.time_of(end - 1), now)
+        return Setback(end - 1, time_now(store, end - 1), now)
 
     def is_ahead(self, now: int) -> bool:
         """Whether the stream has seen a time that is still in the future."""
@@ -128,19 +131,19 @@ class Timeline:
     def born_after(self, span: range, time: int, now: int) -> int:
         """The sequence in a span from which on :meth:`born` is later than a time."""
         if not self.setbacks:
-            return self._store.seq_at(time + 1)
+            return seq_at_now(self._store, time + 1)
         return self._first(span, lambda seq, stamp: self.born(seq, stamp, now) > time)
 
     def seq_at(self, time: int, now: int) -> int:
         """The first message that was stored at or after a time, else ``last_seq + 1``."""
         store = self._store
         if not self.setbacks:
-            return store.seq_at(time)
+            return seq_at_now(store, time)
         for run, end in self._runs():
             if end is not None and end.high < time:
                 continue
             seq = store.next_seq(None, self._first(run, lambda _, stamp: stamp >= time))
-            if 0 < seq < run.stop and self.born(seq, store.time_of(seq), max(now, time)) >= time:
+            if 0 < seq < run.stop and self.born(seq, time_now(store, seq), max(now, time)) >= time:
                 return seq
         return int(store.last_seq) + 1
 
@@ -151,7 +154,7 @@ class Timeline:
         while low < high:
             middle = (low + high) // 2
             seq = store.next_seq(None, middle)
-            if not 0 < seq < high or holds(seq, store.time_of(seq)):
+            if not 0 < seq < high or holds(seq, time_now(store, seq)):
                 high = middle
             else:
                 low = seq + 1

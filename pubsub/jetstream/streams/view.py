@@ -62,7 +62,10 @@ class StreamView:
         send()
 
     def seq_at(self, time: int) -> int:
-        """The first message that was stored at or after a time, else ``last_seq + 1``."""
+        """The first message that was stored at or after a time, else ``last_seq + 1``.
+
+        :raises NotCached: the search has to be repeated.
+        """
         return Timeline(self.store).seq_at(time, self.now())
 
     def warn_watchers(self, seqs: Sequence[int]) -> None:

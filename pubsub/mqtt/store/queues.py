@@ -6,12 +6,13 @@ import os
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
 from pubsub.errors import quoted
-from pubsub.jetstream.streams.fetching import fetch, is_unavailable
+from pubsub.jetstream.streams.fetching import NotCached, is_unavailable, load_now, prefetch
 from pubsub.mqtt.channel import BY_FILTERS, MOST_BYTES, Operation
 from pubsub.mqtt.store.filters import FilterIndex
 from pubsub.mqtt.store.state import (
@@ -49,6 +50,8 @@ _CACHE, _OVERHEAD = 4 * 1024 * 1024, 300
 #: Bytes of messages for clean sessions that are only in memory. More go to the stream.
 _UNSTORED_BYTES = 32 * 1024 * 1024
 _SESSION = b"\r\nNmqtt-Session:"
+#: The number of messages of a queue that are fetched after a cache miss.
+_PREFETCHED = 256
 
 
 def publisher_of(headers: bytes) -> list[bytes]:
@@ -144,14 +147,10 @@ class Queues:
         if seq >= UNSTORED:
             return self._unstored.get(seq)
         store = self._stream.store
-        if (fetching := fetch(store, seq)) is not None:
-            fetching.addCallback(lambda failure: None if failure else self.retry())
-            raise _Unreadable
         try:
-            stored = store.load(seq)
+            stored = load_now(store, seq)
         except StoreFailed as error:
-            if self._stream.may_log():
-                self._log.error("A message for MQTT sessions is unreadable: {e}", e=str(error))
+            self._report(error)
             if is_unavailable(store, seq):
                 raise _Unreadable from None
             return None
@@ -166,6 +165,18 @@ class Queues:
         if self.counts.get(seq, 0) > 1:
             self._remember(seq, message)
         return message
+
+    def _fetched(self, failure: StoreFailed | None, queue: Queue) -> None:
+        if failure is not None:
+            self._report(failure)
+        elif queue in self.stalled and not self._stream.closed:
+            del self.stalled[queue]
+            self.ready[queue] = None
+            self._wake()
+
+    def _report(self, error: StoreFailed) -> None:
+        if self._stream.may_log():
+            self._log.error("A message for MQTT sessions is unreadable: {e}", e=str(error))
 
     def retry(self) -> None:
         """Let the stalled queues try again."""
@@ -290,6 +301,11 @@ class Queues:
                     and queue.attachment.started
                 ):
                     self._serve(queue.attachment)
+            except NotCached as miss:
+                self.stalled[queue] = None
+                miss.ready.addCallback(self._fetched, queue)
+                if miss.is_new:
+                    prefetch(self._stream.store, islice(queue.waiting or (), _PREFETCHED))
             except _Unreadable:
                 self.stalled[queue] = None
             if seconds() >= end:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.streams.fetching import fetch, fetched
+from pubsub.jetstream.streams.fetching import NotCached, arrival, load_now, prefetch
 from pubsub.mqtt.channel import MOST_BYTES
 from pubsub.store_interfaces import StoreFailed
 
@@ -44,12 +44,21 @@ def load_first(store: IStreamStore, seqs: Sequence[int]) -> Steps[list[StoredMes
         messages += load_run(store, [*seqs])
         if messages:
             return messages
-    yield from fetched(store, seqs[0])
+    while True:
+        try:
+            return _load_cached(store, seqs)
+        except NotCached as miss:
+            prefetch(store, seqs)
+            yield from arrival(miss.ready)
+
+
+def _load_cached(store: IStreamStore, seqs: Sequence[int]) -> list[StoredMessage]:
+    messages: list[StoredMessage] = []
     size = 0
     for seq in seqs:
         try:
-            message = None if messages and fetch(store, seq) else store.load(seq)
-        except StoreFailed:
+            message = load_now(store, seq)
+        except (StoreFailed, NotCached):
             if not messages:
                 raise
             break

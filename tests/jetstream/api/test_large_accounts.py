@@ -11,7 +11,7 @@ import pytest
 from pubsub.jetstream.api import streams
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.streams import search, subject_pages
-from tests.jetstream.world import START, World, file_store
+from tests.jetstream.world import START, World, file_store, loader
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def test_a_search_for_a_time_reads_few_messages_again() -> None:
     store.commit()
     world.advance()
     assert [store.seq_at(START + seq) for seq in range(1, 5000, 31)] == [*range(1, 5000, 31)]
-    with mock.patch.object(store, "load", wraps=store.load) as load:
+    with mock.patch.object(store, loader(store), wraps=getattr(store, loader(store))) as load:
         assert store.seq_at(START + 3333) == 3333
         assert world.request("STREAM.INFO.S")["state"]["first_ts"] == render_moment(START + 1)
     assert load.call_count <= 6

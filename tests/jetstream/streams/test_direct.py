@@ -10,7 +10,7 @@ import pytest
 
 from pubsub.jetstream.streams.direct import DirectGet, GetRequest
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.world import Received, World
+from tests.jetstream.world import Received, World, loader
 
 
 @pytest.fixture
@@ -133,7 +133,7 @@ def test_other_clients_are_served_while_messages_are_searched(
     world.advance()
     stream = world.jetstream.accounts["A"].streams["S"].stream.context
     work, store = 0, stream.store
-    search, load = store.search, store.load
+    search, load = store.search, getattr(store, loader(store))
 
     def note(function: Any, units: int) -> Any:
         def call(*arguments: Any) -> Any:
@@ -144,7 +144,7 @@ def test_other_clients_are_served_while_messages_are_searched(
         return call
 
     monkeypatch.setattr(type(store), "search", lambda self, *some: note(search, 32)(*some))
-    monkeypatch.setattr(type(store), "load", lambda self, *some: note(load, 1)(*some))
+    monkeypatch.setattr(type(store), loader(store), lambda self, *some: note(load, 1)(*some))
     most = answers = 0
     direct = DirectGet(stream)
     reader = direct._reader
@@ -172,14 +172,14 @@ def test_a_damaged_message_is_only_left_out_of_a_sequence(
 ) -> None:
     """Without the last message of a subject, a client would take its key for deleted."""
     stream = filled.jetstream.accounts["A"].streams["S"].stream.context
-    kind, load = type(stream.store), stream.store.load
+    kind, load = type(stream.store), getattr(stream.store, loader(stream.store))
 
     def fail_for_third(_: object, seq: int) -> Any:
         if seq == 3:
             raise StoreFailed("message 3 is damaged")
         return load(seq)
 
-    monkeypatch.setattr(kind, "load", fail_for_third)
+    monkeypatch.setattr(kind, loader(kind), fail_for_third)
     monkeypatch.setattr(kind, "lost", {3})
     direct = DirectGet(stream)
     monkeypatch.setattr(direct, "_reader", None)

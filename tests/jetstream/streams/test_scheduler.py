@@ -10,7 +10,7 @@ import pytest
 from pubsub.jetstream.streams import scheduler
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash, TestDisk
-from tests.jetstream.world import World, file_store
+from tests.jetstream.world import World, file_store, loader
 
 _TARGET = "Nats-Schedule-Target: S.t"
 
@@ -108,7 +108,7 @@ def test_a_schedule_that_cannot_be_read_is_tried_again(
     world.publish("S.source", b"right")
     schedule(world, moment(5), "Nats-Schedule-Source: S.source")
     store = world.jetstream.accounts["A"].find("S").stream.store
-    load = store.load
+    load = getattr(store, loader(store))
 
     broken = 0
 
@@ -117,7 +117,7 @@ def test_a_schedule_that_cannot_be_read_is_tried_again(
             raise StoreFailed("the disk does not answer")
         return load(seq)
 
-    monkeypatch.setattr(store, "load", fail)
+    monkeypatch.setattr(store, loader(store), fail)
     broken = 2
     world.advance(7)
     broken = 1

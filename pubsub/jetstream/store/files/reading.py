@@ -119,6 +119,11 @@ class ReadableStream(ReplicatedStream):
         assert self.log.files.cold is not None
         return self.log.files.cold
 
+    @property
+    def is_hanging(self) -> bool:
+        """Whether a read of the store has not ended for seconds."""
+        return bool(self._cold.problems)
+
     def fetch(self, seq: int) -> Deferred[StoreFailed | None] | None:
         """Begin to fetch a message that is not cached."""
         found = self._index.find(seq)
