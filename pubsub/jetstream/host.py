@@ -130,6 +130,7 @@ class HostedStream:
         with stream.retention.postponed():
             yield from stream.recall()
             yield from consumers
+        stream.recall_ids()
         stream.retention.recall()
         stream.expiry.catch_up()
         if self.take_over is None:

@@ -20,7 +20,7 @@ from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.origins.names import read_source, source_keys
 from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord
 from pubsub.jetstream.streams.headers import SOURCE
-from pubsub.jetstream.streams.stored_headers import each_part
+from pubsub.jetstream.streams.stored_headers import HeaderValues, each_part
 from pubsub.values.digests import short_hash
 
 if TYPE_CHECKING:
@@ -172,13 +172,16 @@ def recall_positions(store: IStreamStore, positions: Iterable[StoredPosition]) -
 def _read_sources(store: IStreamStore, start: int, end: int) -> Steps[dict[str, CopiedMessage]]:
     """The last message of each source in a part of a stream, in steps."""
     found: dict[str, CopiedMessage] = {}
-    for seqs, _, values in each_part(store, SOURCE, range(start, end)):
+
+    def add(part: HeaderValues) -> None:
+        seqs, _, values = part
         # only the last message of each source is parsed
         rows = dict(zip(source_keys(values), count()))
         for row in sorted(rows.values()):
             if (origin := read_source(values[row])) is not None:
                 found[origin.source] = CopiedMessage(seqs[row], origin.seq, origin.identity)
-        yield
+
+    yield from each_part(store, SOURCE, range(start, end), add)
     return found
 
 

@@ -102,6 +102,9 @@ class StreamOrigins:
         is_exact = self._stream.context.replication is not None
         behind = [p for index, p in positions.items() if index and not (is_exact and p.is_known)]
         yield from recall_positions(store, behind)
+        if config.sources:
+            # a copied message may have an id
+            yield from self._stream.context.ids.prepare()
         for index, source in wanted.items():
             known = self._origins.get(index)
             if known is not None and _without_start(known.source) == _without_start(source):

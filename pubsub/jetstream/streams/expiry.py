@@ -3,6 +3,8 @@
 A timer does that, a fraction of a second late. Messages can be overdue for much longer after a
 start, an update, or their way to a mirror. Then the stream *catches up*, and hands nothing out
 meanwhile. Ages come from the :mod:`~pubsub.jetstream.streams.timeline`.
+
+The private methods that read times or headers raise ``NotCached``, and can then be called again.
 """
 
 from __future__ import annotations
@@ -16,10 +18,9 @@ from typing import TYPE_CHECKING
 from pubsub.config.durations import format_duration
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.context import BY_LIMITS
+from pubsub.jetstream.streams.fetching import NotCached, first_time, retrying, time_now
 from pubsub.jetstream.streams.notes import MessageTtls
-from pubsub.jetstream.streams.stored_headers import read_part
 from pubsub.jetstream.streams.timeline import SKEW
-from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -64,8 +65,9 @@ class Expiry:
         self.ttls = MessageTtls()
         #: by the start of a span: all its messages before this one are removed or kept
         self._aging: dict[int, int] = {}
-        #: the messages with times in the future, whose TTLs have to be read again
-        self._ahead: list[range] = []
+        #: the messages with times in the future, whose TTLs have to be read again; ``None``
+        #: if they have to be searched
+        self._ahead: list[range] | None = []
         #: whether the clock was behind the stream when the timer was set
         self._was_behind = False
         self._is_catching_up = self._closed = False
@@ -77,23 +79,26 @@ class Expiry:
         self.free()
         self._aging = {}
         self.ttls = MessageTtls.of(self._stream.config, self._stream.store)
-        self._find_ahead()
-        while not self._closed and self._read_some():
-            yield
+        yield from self._read_all()
         self.plan()
 
-    def _find_ahead(self) -> None:
-        if self._stream.config.allow_msg_ttl:
-            self._ahead = [*filter(None, self._stream.timeline.ahead(self._stream.now()))]
+    def _read_all(self) -> Steps[None]:
+        self._ahead = None
+        while (yield from retrying(self._read_some)):
+            yield
 
     def _read_some(self) -> bool:
         """Read some TTLs from the store; return False if all are known."""
         stream, first = self._stream, self.ttls.ends[:1]
+        if self._closed or not stream.config.allow_msg_ttl:
+            return False
+        if self._ahead is None:
+            self._ahead = [*filter(None, stream.timeline.ahead(stream.now()))]
         if self.ttls.unread:
             self.ttls.read_some(stream.store)
         elif self._ahead:
-            found, rest = read_part(stream.store, h.TTL, self._ahead.pop(), strict=False)
-            self._ahead += filter(None, [rest])
+            found, rest = self.ttls.reader.read(stream.store, self._ahead[-1])
+            self._ahead[-1:] = filter(None, [rest])
             born = map(stream.timeline.born, found.seqs, found.times, repeat(stream.now()))
             self.ttls.add_headers(found._replace(times=[*born]))
         else:
@@ -125,22 +130,26 @@ class Expiry:
         """Do that if a message has been expired for so many nanoseconds."""
         if self.ttls.ends or self._stream.config.max_age:
             now = self._stream.now()
-            if 0 < self._next_end(now) <= now - late:
+            try:
+                end = self._next_end(now)
+            except NotCached:
+                end = first_time(self._stream.store) + self._stream.config.max_age
+            if 0 < end <= now - late:
                 self.catch_up()
 
     def _catch_up(self) -> Steps[None]:
         stream, begun = self._stream, self._stream.commits.begun
         try:
-            self._check_clock()
-            self._find_ahead()
-            while not self._closed and self._read_some():
-                yield
+            yield from retrying(self._check_clock)
+            yield from self._read_all()
+            if stream.ids.are_due:
+                yield from stream.ids.prepare()
             # the time stands still, so that this ends however fast other messages expire
             now = stream.now()
             while not (self._closed or stream.commits.failure_since(begun)):
                 now = min(now, stream.now())
-                self._remove_some(now)
-                if not 0 < self._next_end(now) <= now:
+                yield from retrying(self._remove_some, now)
+                if self._closed or not 0 < (yield from retrying(self._next_end, now)) <= now:
                     break
                 yield from stream.notices.pause()
         finally:
@@ -154,17 +163,20 @@ class Expiry:
     def _check_clock(self) -> None:
         """Notice a setback, even if no message is stored."""
         stream = self._stream
+        # the time of an earlier first message will do, since a limit may remove them quickly
+        if self._closed or 0 < first_time(stream.store) <= stream.stamp():
+            return
         if setback := stream.timeline.unrecorded(stream.stamp()):
             stream.set_back(setback)
 
     def set_back(self) -> None:
         """The timeline has a new setback, so some messages end earlier."""
-        self._find_ahead()
+        self._ahead = None
         self._ring_within(_SHORTEST)
 
     def _clock_set(self) -> None:
         if self._timer is not None:
-            self._check_clock()
+            self._stream.account.slices.start(retrying(self._check_clock))
             self._ring_within(0 if self._was_behind else _DOUBT)
             self._stream.account.clock_watch.add(self._clock_set)
 
@@ -207,14 +219,26 @@ class Expiry:
         if self._timer is not None or not (self.ttls.ends or self._stream.config.max_age):
             return
         stream, now = self._stream, self._stream.now()
-        if not self._closed and (ends := self._next_end(now)):
+        try:
+            ends = 0 if self._closed else self._next_end(now)
+        except NotCached:
+            ends = now
+        if ends:
             seconds = min(max((ends - now) / _SECOND, _SHORTEST), _LONGEST)
             self._timer = stream.clock.callLater(seconds, self._expire)
             self._was_behind = stream.store.last_time > now + SKEW or stream.timeline.is_ahead(now)
             stream.account.clock_watch.add(self._clock_set)
 
     def _born(self, seq: int, now: int) -> int:
-        return self._stream.timeline.born(seq, self._stream.store.time_of(seq), now)
+        stream = self._stream
+        try:
+            return stream.timeline.born(seq, time_now(stream.store, seq), now)
+        except NotCached:
+            # a message has not expired if an earlier one would still be there
+            earlier = first_time(stream.store)
+            if stream.timeline.setbacks or not now - stream.config.max_age < earlier <= now:
+                raise
+            return earlier
 
     def _next_end(self, now: int) -> int:
         """When the next message expires; 0 for never."""
@@ -253,9 +277,15 @@ class Expiry:
         if not stream.notices.has_passed(self._noticed):
             self._timer = stream.clock.callLater(_BEHIND, self._expire)
             return
-        self._check_clock()
-        has_read = self._read_some()
-        if self._remove_some(stream.now()) or has_read:
+        try:
+            self._check_clock()
+            has_more = self._read_some() | self._remove_some(stream.now())
+        except NotCached as miss:
+            self.stop()
+            self._timer = stream.clock.callLater(_DOUBT, self._expire)
+            miss.ready.addCallback(lambda _: self._ring_within(0))
+            return
+        if has_more:
             # storing a marker has set the timer
             self.stop()
             self._timer = stream.clock.callLater(0, self._expire)
@@ -268,19 +298,29 @@ class Expiry:
     def _remove_some(self, now: int) -> bool:
         """Remove expired messages for one turn; return whether there may be more."""
         stream = self._stream
+        if self._closed:
+            return False
         left = _AT_ONCE if stream.notices.defers(1) else _AT_ONCE // (1 + len(stream.readers)) or 1
-        while left and self.ttls.ends and self.ttls.ends[0][0] <= now:
-            seq = heapq.heappop(self.ttls.ends)[1]
-            if stream.timeline.setbacks and (end := self._end_of(seq, now)) > now:
+        try:
+            while left and self.ttls.ends and self.ttls.ends[0][0] <= now:
+                self._end_first_ttl(now)
+                left -= 1
+            spans = self._aging_spans(now) if stream.config.max_age else ()
+            return not left or any(self._expire_oldest(span, now, left) for span in spans)
+        finally:
+            stream.count()
+            self._noticed = stream.notices.end
+
+    def _end_first_ttl(self, now: int) -> None:
+        _, seq = first = heapq.heappop(self.ttls.ends)
+        try:
+            if self._stream.timeline.setbacks and (end := self._end_of(seq, now)) > now:
                 heapq.heappush(self.ttls.ends, (end, seq))
             else:
                 self._remove(seq)
-            left -= 1
-        spans = self._aging_spans(now) if stream.config.max_age else ()
-        has_more = not left or any(self._expire_oldest(span, now, left) for span in spans)
-        stream.count()
-        self._noticed = stream.notices.end
-        return has_more
+        except NotCached:
+            heapq.heappush(self.ttls.ends, first)
+            raise
 
     def _end_of(self, seq: int, now: int) -> int:
         """When a TTL ends by the present clock; 0 if the message cannot be read."""
@@ -325,10 +365,7 @@ class Expiry:
 
     def _headers(self, seq: int) -> bytes:
         """The headers of a message. One that cannot be read has none, and expires like others."""
-        try:
-            message = self._stream.store.load(seq)
-        except StoreFailed:
-            return b""
+        message = self.ttls.reader.load(self._stream.store, seq)
         return message.headers if message is not None else b""
 
     def stop(self) -> None:

@@ -5,8 +5,8 @@ message itself, or in a record that is written *before* the message is removed
 (:mod:`pubsub.jetstream.streams.id_records`). So a stream pays nothing for that unless it removes
 messages with recent ids.
 
-After a start, the ids are read when the first one is needed: a stream may have millions of recent
-messages, and most streams never get an id.
+After a start, a stream that has had ids reads them in steps. Publishers and removals wait for that:
+a removal needs the id of its message at once. Other streams look for ids when they get the first.
 """
 
 from __future__ import annotations
@@ -14,14 +14,18 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from pubsub.jetstream import errors
+from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
+from pubsub.jetstream.streams.fetching import load_now, retrying
 from pubsub.jetstream.streams.id_records import IdRecords
-from pubsub.jetstream.streams.notes import MessageNotes, as_long_as, read_ids
+from pubsub.jetstream.streams.notes import MessageNotes, first_in_window, read_ids
 from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
 
@@ -37,6 +41,10 @@ __all__ = ["MessageIds"]
 _FEW = 256
 #: The number of ids that are written at once, in about a millisecond.
 _TOGETHER = 4096
+#: The number of steps that read the ids of a small stream, for which no message is put back.
+_SHORT = 4
+#: Seconds after a failure until the ids are read again.
+_RETRY = 1.0
 #: Seconds between two checks whether a full disk has space again.
 _FULL_DISK = 1.0
 #: An account reports at most this free space if the disk is full; no limit is exceeded so far.
@@ -47,6 +55,7 @@ class MessageIds:
     """The ids of one stream.
 
     :ivar recent: the ids in memory. Until :meth:`read`, those from before the start are missing.
+    :ivar failure: why they cannot be read at present.
     """
 
     _log = Logger()
@@ -60,6 +69,10 @@ class MessageIds:
         self._unread = self._first_unread = self._unread_at = 0
         #: ``recent.last`` is unknown while this is the last sequence
         self._unread_last = 0
+        #: the steps that read the ids, which all callers share
+        self._reading: Steps[None] | None = None
+        self.failure: StoreFailed | None = None
+        self._retry_at = 0.0
         #: the records have all ids of the window below this sequence
         self._saved = 0
         #: runs while the disk is full: then no ids are written, so that removals can make space
@@ -73,6 +86,7 @@ class MessageIds:
         self._records.flush()
         self.recent = Duplicates(stream.config.duplicate_window)
         self._unread = self._unread_last = stream.store.last_seq
+        self._reading = None
         self._first_unread, self._unread_at = 0, max(stream.now(), stream.store.last_time)
         self._load_records()
 
@@ -111,9 +125,14 @@ class MessageIds:
     # reading
 
     def known(self) -> Duplicates:
-        """The ids of all messages in the window. Called before a message with an id is stored."""
+        """The ids of all messages in the window. Called before a message with an id is stored.
+
+        :raises ApiError: some cannot be read.
+        """
         if self._unread:
-            complete(self.read())
+            complete(self.prepare())
+            if self.has_unread:
+                raise ApiError(errors.STREAM_STORE_FAILED, str(self.failure))
         if not self._records.exist:
             self._records.begin()
             self._stream.watchers[self._removing] = None
@@ -122,50 +141,92 @@ class MessageIds:
 
     def last(self) -> bytes:
         """The id of the last message, even if it was removed; ``b""`` if it had none."""
-        seq = self._stream.store.last_seq
-        if seq and seq == self._unread_last:
-            found = self._load([seq]).ids
-            self.recent.last = found[0] if found else self._records.find(seq)
-            self._unread_last = 0
+        if self._unread_last:
+            complete(self._read_last())
         return self.recent.last
+
+    def _read_last(self) -> Steps[None]:
+        store, seq = self._stream.store, self._unread_last
+        found = (yield from self._load([seq])).ids if seq == store.last_seq else ()
+        if seq and seq == self._unread_last:
+            if seq == store.last_seq:
+                self.recent.last = found[0] if found else self._records.find(seq)
+            self._unread_last = 0
 
     @property
     def has_unread(self) -> bool:
         """Whether the store may have ids of the window that are not in memory."""
         if self._unread and self._unread_at <= self._stream.now() - self.recent.window:
-            self._unread = 0
+            self._unread, self._reading, self.failure = 0, None, None
         return bool(self._unread)
 
-    def exceed(self, count: int) -> bool:
-        """Whether :meth:`read` may have to read more than so many ids."""
-        return bool(self._records) or self._unread - self._first_to_read() > count
+    @property
+    def is_unprepared(self) -> bool:
+        """Whether :meth:`known`, :meth:`last` or a removal may have to read the store."""
+        if self._unread_last and self._unread_last != self._stream.store.last_seq:
+            self._unread_last = 0
+        return bool(self._unread_last or (self._unread and self.has_unread))
 
-    def _first_to_read(self) -> int:
+    @property
+    def are_due(self) -> bool:
+        """Whether removals have to wait for :meth:`prepare`."""
+        return self._records.exist and self.is_unprepared
+
+    def prepare(self) -> Steps[None]:
+        """Read the ids, and that of the last message, in steps; or set ``failure``."""
+        seconds = self._stream.clock.seconds
+        if self.failure is None or seconds() >= self._retry_at:
+            try:
+                yield from self.read()
+            except StoreFailed as error:
+                self.failure, self._retry_at = error, seconds() + _RETRY
+        if self._unread_last and not self._stream.closed:
+            yield from self._read_last()
+
+    def prepare_soon(self) -> Steps[None] | None:
+        """The same at once if it is little work; otherwise return the rest of it."""
+        steps = self.prepare()
+        for count, waiting in enumerate(islice(steps, _SHORT), 1):
+            if waiting is not None or count == _SHORT:
+                return steps
+        return None
+
+    def _first_to_read(self) -> Steps[int]:
         if not self._first_unread:
-            now = self._stream.now()
-            self._first_unread = self._stream.timeline.seq_at(now - self.recent.window, now)
+            stream = self._stream
+            self._first_unread = yield from first_in_window(
+                stream.store, stream.timeline, self.recent.window, stream.now()
+            )
         return self._first_unread
 
     def read(self) -> Steps[None]:
-        """Read the ids from before the start, in steps."""
-        if not self.has_unread:
-            return
-        stream, seqs = self._stream, range(self._first_to_read(), self._unread + 1)
-        steps = read_ids(stream.store, seqs, self.recent.window, self._records.pages, stream.now)
-        # another caller may be faster
-        stored = yield from as_long_as(lambda: bool(self._unread) and not stream.closed, steps)
-        if stored is not None:
-            stored.extend(self.recent)
-            self.recent, self._unread = stored, 0
+        """Read the ids from before the start, in steps.
 
-    def _load(self, seqs: Iterable[int]) -> IdColumns:
+        :raises StoreFailed: a message cannot be read at present.
+        """
+        while self.has_unread and not self._stream.closed:
+            steps, self._reading = self._reading or self._read_all(), None
+            for waiting in islice(steps, 1):
+                self._reading = steps
+                yield waiting
+
+    def _read_all(self) -> Steps[None]:
+        stream, pages = self._stream, self._records.pages
+        seqs = range((yield from self._first_to_read()), self._unread + 1)
+        stored = yield from read_ids(stream.store, seqs, self.recent.window, pages, stream.now)
+        # the configuration may have changed meanwhile
+        stored.window = self.recent.window
+        stored.extend(self.recent)
+        self.recent, self._unread, self.failure = stored, 0, None
+
+    def _load(self, seqs: Iterable[int]) -> Steps[IdColumns]:
         """Read the ids of these messages; a missing or damaged message has none."""
-        found = Duplicates(0)
+        found, store = Duplicates(0), self._stream.store
         for seq in seqs:
             with suppress(StoreFailed):
-                if (message := self._stream.store.load(seq)) is not None:
+                if (message := (yield from retrying(load_now, store, seq))) is not None:
                     found.add(h.read_headers(message.headers).get(h.MSG_ID, b""), seq, message.time)
-        return found.between(0, self._stream.store.last_seq + 1)
+        return found.between(0, store.last_seq + 1)
 
     # writing
 
@@ -191,8 +252,9 @@ class MessageIds:
             complete(self.save_before(seqs[-1] + 1))
         elif seqs[-1] >= self._saved:
             if seqs[0] <= self._unread and self.has_unread:
-                start = bisect_left(seqs, self._first_to_read())
-                self._write(self._load(seqs[start : bisect_right(seqs, self._unread)]))
+                # during the start, or while other ids cannot be read
+                start = bisect_left(seqs, complete(self._first_to_read()))
+                self._write(complete(self._load(seqs[start : bisect_right(seqs, self._unread)])))
             found = self.recent.select(seqs)
             self._write(found)
         seq = seqs[-1]
@@ -203,7 +265,7 @@ class MessageIds:
     def save_before(self, end: int) -> Steps[None]:
         """Store all ids below a sequence in steps, as their messages will be removed at once."""
         if self._records.exist and end > self._saved:
-            if self.has_unread and end > self._first_to_read():
+            if self.has_unread and end > (yield from self._first_to_read()):
                 yield from self.read()
             yield from self._save(max(self._saved, self._stream.store.first_seq), end)
 

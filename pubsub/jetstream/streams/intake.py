@@ -49,8 +49,6 @@ __all__ = ["Intake"]
 
 #: what the trace of a message of a batch contains if the message was only to be traced
 _ONLY_TRACED = "batch publish does not support trace-only messages"
-#: The number of messages whose ids are read at once.
-_FEW = 256
 #: The number of waiting messages whose counters are fetched with that of the first one.
 _NEXT = 64
 #: the headers of messages that can need much work before they are stored
@@ -142,7 +140,8 @@ class Intake:
     @property
     def compiled(self) -> Any:
         """The compiled code for ordinary messages; ``None`` if it cannot be used now."""
-        return self._compiled if self._stream.account.hook() is None else None
+        is_plain = self._stream.account.hook() is None and self._ids.failure is None
+        return self._compiled if is_plain else None
 
     @property
     def varies(self) -> bool:
@@ -189,8 +188,10 @@ class Intake:
             return self._store_held(self.held)
         if stream.replication is not None and stream.replication.is_congested:
             return self._wait(stream.replication)
-        if self._ids.has_unread and _contains(batch, b"Msg-Id") and self._ids.exceed(_FEW):
-            return self._ids.read()
+        ids = self._ids
+        needs_ids = ids.is_unprepared and (ids.are_due or _contains(batch, b"Msg-Id"))
+        if needs_ids and (reading := ids.prepare_soon()) is not None:
+            return reading
         store, commits = stream.store, stream.commits
         waiting: list[Waiting] | None = None
         before = store.last_seq

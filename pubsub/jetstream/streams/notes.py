@@ -1,6 +1,6 @@
 """What a stream has to know about the headers of its messages: their ids and TTLs.
 
-A stream that starts has to read its messages for that. A follower notes them as they arrive, so
+A stream that starts reads them from its store. A follower notes them as they arrive, so
 that it can take over at once; and it reads the earlier ones in the background.
 """
 
@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING, TypeVar
 from pubsub.jetstream.store.server_records import all_records
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
+from pubsub.jetstream.streams.fetching import retrying
 from pubsub.jetstream.streams.id_records import has_had_ids, ids_after
-from pubsub.jetstream.streams.stored_headers import each_part, read_part, values_in
+from pubsub.jetstream.streams.stored_headers import HeaderReader, each_part, values_in
 from pubsub.jetstream.streams.timeline import SKEW, Timeline
 from pubsub.router.large_dicts import SequenceDict
 
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["MessageNotes", "MessageTtls", "as_long_as", "read_ids"]
+__all__ = ["MessageNotes", "MessageTtls", "as_long_as", "first_in_window", "read_ids"]
 
 #: The number of removed messages whose TTLs are forgotten with each entry.
 _FEW = 1024
@@ -51,6 +52,7 @@ class MessageTtls:
         self.ends: list[tuple[int, int]] = []
         self.kept: SequenceDict[None] = SequenceDict()
         self.unread = unread
+        self.reader = HeaderReader(h.TTL, strict=False)
 
     @classmethod
     def of(cls, config: StreamConfig, store: IStreamStore) -> MessageTtls:
@@ -65,8 +67,11 @@ class MessageTtls:
             heapq.heappush(self.ends, (stored + ttl, seq))
 
     def read_some(self, store: IStreamStore) -> None:
-        """Read the first messages of ``unread``. One that cannot be read expires like others."""
-        found, self.unread = read_part(store, h.TTL, self.unread, strict=False)
+        """Read the first messages of ``unread``. One that cannot be read expires like others.
+
+        :raises NotCached: they are being fetched.
+        """
+        found, self.unread = self.reader.read(store, self.unread)
         self.add_headers(found)
 
     def add_headers(self, found: HeaderValues) -> None:
@@ -146,12 +151,13 @@ class MessageNotes:
 
         if self.unread and self.config.mirror is None and has_had_ids(store):
             timeline = self.ids.timeline = Timeline(store)
-            seqs = range(timeline.seq_at(now() - self.ids.window, now()), self.unread + 1)
+            first = yield from first_in_window(store, timeline, self.ids.window, now())
+            seqs = range(first, self.unread + 1)
             stored = yield from read_ids(store, seqs, self.ids.window, pages, now)
             stored.extend(self.ids)
             self.ids, self.unread = stored, 0
         while self.ttls.unread:
-            self.ttls.read_some(store)
+            yield from retrying(self.ttls.read_some, store)
             yield
 
     def revert(self, store: IStreamStore, slices: Slices) -> None:
@@ -179,6 +185,13 @@ def as_long_as(condition: Callable[[], bool], steps: Steps[_Result]) -> Steps[_R
     return None
 
 
+def first_in_window(store: IStreamStore, timeline: Timeline, window: int, now: int) -> Steps[int]:
+    """The first message whose id may still count, else ``last_seq + 1``."""
+    if store.last_time < now - window and not timeline.setbacks:
+        return int(store.last_seq) + 1
+    return (yield from retrying(timeline.seq_at, now - window, now))
+
+
 def read_ids(
     store: IStreamStore,
     seqs: range,
@@ -200,9 +213,7 @@ def read_ids(
             times = [*map(max, times, map(timeline.born, seqs, times, repeat(now())))]
         _divide(IdColumns(array("Q", seqs), array("Q", times), ids), spans)
 
-    for found in each_part(store, h.MSG_ID, seqs):
-        add(*found)
-        yield
+    yield from each_part(store, h.MSG_ID, seqs, lambda found: add(*found))
     # only now, since messages may have been removed in the meantime
     for page in pages():
         end = bisect_left(page.seqs, seqs.stop)
@@ -231,7 +242,9 @@ def _in_order(parts: Sequence[IdColumns], oldest: int) -> IdColumns:
     parts = sorted((each for each in parts if each.ids), key=lambda each: each.seqs[0])
     if not parts:
         return IdColumns((), (), ())
-    found = IdColumns(*([*chain.from_iterable(column)] for column in zip(*parts, strict=True)))
+    found = parts[0]
+    if len(parts) > 1:
+        found = IdColumns(*([*chain.from_iterable(column)] for column in zip(*parts, strict=True)))
     overlap = any(one.seqs[-1] >= other.seqs[0] for one, other in pairwise(parts))
     if not overlap and min(found.times) > oldest:
         return found

@@ -31,11 +31,11 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import NotCached, load_now, prefetch, retrying
 from pubsub.jetstream.streams.removal import remove_selected
 from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
-from pubsub.jetstream.streams.search import each_message
+from pubsub.jetstream.streams.stored_headers import HeaderReader, each_part
 from pubsub.jetstream.streams.timeline import SKEW
 from pubsub.router.large_dicts import BytesDict, SequenceDict
-from pubsub.steps import current_items, empty
-from pubsub.store_interfaces import StoredMessage, StoreFailed
+from pubsub.steps import current_items, empty, sort_sequences
+from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:
@@ -217,10 +217,7 @@ class Scheduler:
     def mark(self) -> None:
         """Do that now and then, so that a start does not have to read many other messages."""
         stream = self._stream
-        # a new leader must not read all messages of a stream that has had no schedule yet
-        is_needed = self._record is not None or (
-            stream.replication is not None and stream.config.allow_msg_schedules
-        )
+        is_needed = self._record is not None or stream.config.allow_msg_schedules
         if is_needed and stream.store.last_seq - self._marked > _MANY:
             self._mark()
 
@@ -244,13 +241,16 @@ class Scheduler:
                     self._add(seq, subject, pending.time)
                 if number % _READ == 0:
                     yield
-        for message in each_message(store, None, start):
-            if not isinstance(message, StoredMessage):
-                yield message
-            elif b"\r\nNats-Schedule" in message.headers:
-                given = h.read_headers(message.headers)
-                self._recalled = message.seq
-                self.stored(message.seq, message.subject, given, message.time)
+        found: set[int] = set()
+        unread, self._recalled = range(start, store.last_seq + 1), start - 1
+        for name in (h.SCHEDULE, h.SCHEDULER):
+            yield from each_part(store, name, unread, lambda part: found.update(part.seqs))
+        reader = HeaderReader(h.SCHEDULE)
+        for seq in (yield from sort_sequences(found)):
+            if (message := (yield from retrying(reader.load, store, seq))) is not None:
+                self._recalled = seq
+                self.stored(seq, message.subject, h.read_headers(message.headers), message.time)
+            yield
         self._recalled = 0
         if stream.timeline.is_ahead(stream.stamp()):
             self.set_back()

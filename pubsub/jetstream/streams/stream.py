@@ -12,7 +12,7 @@ Each part of a stream has one task. All parts share a
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from itertools import islice
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
@@ -262,8 +262,21 @@ class Stream:
         yield from self.retention.rollups.recall()
         # a leader has the notes of a follower, and publishers do not wait for what these lack
         if self.context.replication is None:
-            yield from self.expiry.recall()
+            # catching up reads the TTLs that are not cached
+            yield from takewhile(lambda waiting: waiting is None, self.expiry.recall())
+        elif self.context.ids.are_due:
+            yield from self.context.ids.prepare()
         yield from self._intake.scheduler.recall()
+
+    def recall_ids(self) -> None:
+        """Read the ids before the next request, and before acknowledged messages are removed."""
+
+        def read() -> Steps[None]:
+            with self.retention.postponed():
+                yield from self.context.ids.prepare_soon() or ()
+
+        if self.context.ids.are_due:
+            self.context.work.run_next(read)
 
     def _set_back(self) -> None:
         self.expiry.set_back()
@@ -307,6 +320,7 @@ class Stream:
         self.retention.rollups.revert()
         # expired messages exist again; removing them at once would fail again, in each turn
         self.expiry.stop()
+        self.recall_ids()
         self.context.work.run(self.expiry.recall)
         self.context.count()
         self.context.notices.reverted(self.store.subject_of)

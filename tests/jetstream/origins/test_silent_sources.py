@@ -39,9 +39,9 @@ def test_a_start_searches_only_the_latest_messages(
     wait(world, 1)
     ranges: list[range] = []
 
-    def noted(store: Any, name: bytes, seqs: range) -> Any:
+    def noted(store: Any, name: bytes, seqs: range, use: Any) -> Any:
         ranges.append(seqs)
-        return each_part(store, name, seqs)
+        return each_part(store, name, seqs, use)
 
     monkeypatch.setattr(positions, "each_part", noted)
     disk.crash(Random(1))

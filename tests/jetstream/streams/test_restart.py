@@ -205,13 +205,15 @@ def test_the_store_of_a_plugin_gets_an_id_before_the_removal_of_its_message(
     assert recorded == [True]
 
 
-def test_a_removal_after_a_start_reads_only_the_ids_of_its_own_messages() -> None:
+def test_a_removal_after_a_start_finds_the_id_in_memory() -> None:
     server = Server()
     server.world.stream(max_msgs=500)
     publish_all(server.world, range(500))
     world = server.restart()
+    assert len(world.jetstream.accounts["A"].streams["S"].stream.context.ids.recent) == 500
+    server.disk.drop_cache()
     world.publish("S.a")
-    assert len(world.jetstream.accounts["A"].streams["S"].stream.context.ids.recent) == 0
+    world = server.restart()
     assert is_known(world, 0)
 
 

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.store.files import rollover
+from pubsub.jetstream.store.files import header_pages, rollover
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.streams import notes, stored_headers
 from pubsub.jetstream.streams.duplicates import IdColumns
 from pubsub.jetstream.streams.headers import MSG_ID, read_headers
-from pubsub.jetstream.streams.stored_headers import each_part, values_in
+from pubsub.jetstream.streams.stored_headers import HeaderValues, each_part, values_in
 from pubsub.steps import complete
 from pubsub.store_interfaces import IStreamStore
 from pubsub.wire.headers import get_header
@@ -36,8 +36,14 @@ def _block(*lines: bytes) -> bytes:
     return b"\r\n".join([b"NATS/1.0", *lines, b"\r\n"]) if lines else b""
 
 
+def _parts(store: IStreamStore, seqs: range) -> list[HeaderValues]:
+    parts: list[HeaderValues] = []
+    complete(each_part(store, MSG_ID, seqs, parts.append))
+    return parts
+
+
 def _read(store: IStreamStore, seqs: range) -> list[tuple[int, int, bytes]]:
-    return [row for part in each_part(store, MSG_ID, seqs) for row in zip(*part, strict=True)]
+    return [row for part in _parts(store, seqs) for row in zip(*part, strict=True)]
 
 
 def _with_ids(count: int, size: int = 0) -> tuple[Files, IStreamStore]:
@@ -80,7 +86,7 @@ def test_the_values_are_those_that_a_publication_had(
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_all_readers_agree_on_any_block(seed: int) -> None:
+def test_all_readers_agree_on_any_block(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     chance, files = Random(seed), Files()
     words = [
         b"\r\n" + MSG_ID,
@@ -98,7 +104,15 @@ def test_all_readers_agree_on_any_block(seed: int) -> None:
         assert read_headers(block).get(MSG_ID) == value
         expected += [(seq, seq, value)] if value else ()
     files.reopen()
-    assert _read(files.streams["S"], seqs) == expected
+    store = files.streams["S"]
+    assert _read(store, seqs) == expected
+    log, slices = store.log, store.message_index.cut_out(0, store.last_seq)
+    monkeypatch.setattr(header_pages, "_WINDOW", 1000)
+    for compiled in {COMPILED, False}:
+        monkeypatch.setattr(header_pages, "COMPILED", compiled)
+        pages = header_pages.collect_pages(log.files.disk, log.active.path, log.salt, slices)
+        parts = map(header_pages.decode_page, pages)
+        assert [row for part in parts for row in zip(*part, strict=True)] == expected
     assert [*zip(*values_in(MSG_ID, seqs, seqs, blocks), strict=True)] == expected
 
 
@@ -118,20 +132,21 @@ def test_no_message_is_loaded_by_itself(
     _, store = _with_ids(2000)
     loaded: list[int] = []
 
-    def load(own: FileStream, seq: int, real: Any = FileStream.load) -> Any:
+    def load(own: FileStream, seq: int, real: Any = FileStream.load_now) -> Any:
         loaded.append(seq)
         return real(own, seq)
 
-    monkeypatch.setattr(FileStream, "load", load)
+    monkeypatch.setattr(FileStream, "load_now", load)
     monkeypatch.setattr(stored_headers, "COMPILED", compiled)
     ids = complete(notes.read_ids(store, range(1, 2001), 10**9, list, lambda: 2000))
     assert (len(ids), ids.find(b"<7>", 2000), len(loaded)) == (2000, 7, loads)
 
 
 @pytest.mark.skipif(not COMPILED, reason="needs compiled modules")
-def test_a_part_has_few_large_messages() -> None:
+def test_a_part_has_few_large_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4_000_000)
     _, store = _with_ids(5, 600_000)
-    assert [len(part.seqs) for part in each_part(store, MSG_ID, range(1, 6))] == [2, 2, 1]
+    assert [len(part.seqs) for part in _parts(store, range(1, 6))] == [2, 2, 1]
 
 
 @pytest.mark.parametrize("seed", range(5))

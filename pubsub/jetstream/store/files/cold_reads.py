@@ -82,7 +82,7 @@ class ColdReads:
     def __init__(
         self, files: OpenFiles, clock: IReactorTime, in_thread: Callable[..., Deferred[Any]]
     ) -> None:
-        self._files, self._clock, self._in_thread = files, clock, in_thread
+        self._files, self._clock, self.in_thread = files, clock, in_thread
         self.kept: dict[str, list[int]] = {}
         self._data: OrderedDict[tuple[str, int], bytes] = OrderedDict()
         self._size = self._requested = self.begun = 0
@@ -229,7 +229,7 @@ class ColdReads:
         if self._timer is None:
             self._timer = self._clock.callLater(_WATCH, self._watch)
         read.borrowed = self._files.lend(read.path)
-        done = self._in_thread(self._perform, read)
+        done = self.in_thread(self._perform, read)
         if done.called:
             # a program without threads: the reader is not listening yet
             self._clock.callLater(0, self._ended, None, read)

@@ -130,6 +130,11 @@ class HintWriter:
         #: the keys of segments whose hints lacked headers that were needed
         self._needed: frozenset[int] = frozenset()
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether the stream is being closed, after which its files may move."""
+        return self._upkeep.closing
+
     def renew(self, segment: Segment) -> None:
         """Write the hint of a segment again, with only the subjects of its remaining messages."""
         segment.hinted, segment.subjects = False, None

@@ -1,0 +1,164 @@
+"""A start finds ids, TTLs and schedules in hints, and has the same result without these."""
+
+from __future__ import annotations
+
+import errno
+import zlib
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pubsub.jetstream.store.files import hint_writer, hints, rollover
+from pubsub.jetstream.streams.headers import MSG_ID
+from tests.jetstream.store.files.test_hints import hints_of, let_work
+from tests.jetstream.store.files.test_released_formats import check, unpack
+from tests.jetstream.store.stores import CompressedFiles, EncryptedFiles, Files
+from tests.jetstream.streams.test_restart import Server, is_known
+
+COUNT, SIZE, SECOND = 120, 1000, 10**9
+
+
+@pytest.fixture(autouse=True)
+def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rollover, "MOST_SEQUENCES", 16)
+
+
+def _filled(**config: Any) -> Server:
+    """Each third message has a TTL of a minute."""
+    server = Server()
+    server.world.stream(allow_msg_ttl=True, **config)
+    for number in range(COUNT):
+        ttl = () if number % 3 else ("Nats-TTL: 60",)
+        server.world.publish(f"S.{number}", bytes(SIZE), f"Nats-Msg-Id: <{number}>", *ttl)
+    return server
+
+
+def _restart(server: Server) -> float:
+    """Restart with an empty page cache; return the share of the messages that is read."""
+    read: Counter[str] = Counter()
+
+    def counted(descriptor: int, size: int, offset: int, real: Any = server.disk.read) -> bytes:
+        data: bytes = real(descriptor, size, offset)
+        read[server.disk._open[descriptor][0][-4:]] += len(data)
+        return data
+
+    with pytest.MonkeyPatch.context() as patch:
+        server.disk.drop_cache()
+        patch.setattr(server.disk, "read", counted)
+        assert is_known(server.restart(), "<0>")
+    return read[".log"] / (COUNT * SIZE)
+
+
+def _messages(server: Server) -> int:
+    return int(server.world.request("STREAM.INFO.S")["state"]["messages"])
+
+
+def _as_an_earlier_release(data: bytearray) -> None:
+    """Check a hint as that does, and remove the appendix."""
+    start = len(hints.MAGIC) + 8
+    assert data[:start] == hints.MAGIC + zlib.crc32(data[start:]).to_bytes(8, "little")
+    *sections, last = hints._split(bytes(data), start)
+    assert len(sections) == 8
+    rest = hints._join([*sections, last[: last.index(b">\r\n")]])
+    data[:] = hints.MAGIC + zlib.crc32(rest).to_bytes(8, "little") + rest
+
+
+def _corrupt_id(data: bytearray) -> None:
+    data[data.index(b">\r\n") - 1] ^= 1
+
+
+def _corrupt_ttl(data: bytearray) -> None:
+    data[data.index(b"60\r\n")] ^= 1
+
+
+def _corrupt_summary(data: bytearray) -> None:
+    data[-50] ^= 1
+
+
+@pytest.mark.parametrize(
+    "change", [None, _as_an_earlier_release, _corrupt_id, _corrupt_ttl, _corrupt_summary]
+)
+def test_messages_are_read_only_without_the_copies_and_only_once(change: Any) -> None:
+    server = _filled(allow_msg_schedules=True, allow_rollup_hdrs=True)
+    server.world.request("STREAM.MSG.DELETE.S", {"seq": 5, "no_erase": True})
+    for path in server.disk.tree if change else ():
+        if path.endswith(".hint"):
+            change(server.disk.file(path).data)
+    for reads_all in (bool(change), False):
+        share = _restart(server)
+        assert share > 1 if reads_all else share < 0.4, (reads_all, share)
+        assert all(is_known(server.world, f"<{number}>") for number in range(COUNT))
+        expiry = server.world.jetstream.accounts["A"].streams["S"].stream.expiry
+        assert sorted(seq for _, seq in expiry.ttls.ends) == [*range(1, COUNT, 3)]
+    server.world.advance(59)
+    assert _messages(server) == COUNT - 1
+    server.world.advance(2)
+    assert _messages(server) == COUNT * 2 // 3 - 1
+
+
+@pytest.mark.parametrize("stopped", [False, True])
+def test_uncached_messages_expire_and_leave_markers(stopped: bool) -> None:
+    server = _filled(max_age=100 * SECOND, subject_delete_marker_ttl=60 * SECOND)
+    for seconds, markers in ((61, COUNT // 3), (40, COUNT)):
+        server.disk.drop_cache()
+        if stopped:
+            server.world.jetstream.accounts["A"].streams["S"].stream.expiry.close()
+        server.world.advance(seconds)
+        world = server.restart() if stopped else server.world
+        state = world.request("STREAM.INFO.S")["state"]
+        assert (state["messages"], state["last_seq"]) == (COUNT, COUNT + markers)
+
+
+def test_unreadable_ids_refuse_only_messages_with_ids_and_only_meanwhile(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(hint_writer, "collect_pages", lambda *_: None)
+    server = _filled()
+    failing = ["00000003.log"]
+
+    def read(descriptor: int, size: int, offset: int, real: Any = server.disk.read) -> Any:
+        if size > SIZE and server.disk._open[descriptor][0].endswith((*failing,)):
+            raise OSError(errno.EIO, "Input/output error")
+        return real(descriptor, size, offset)
+
+    monkeypatch.setattr(server.disk, "read", read)
+    world = server.restart()
+    assert "Input/output" in world.publish("S.a", b"", "Nats-Msg-Id: <40>")["error"]["description"]
+    assert world.publish("S.a")["seq"] == COUNT + 1
+    failing.clear()
+    world.advance(1.1)
+    assert is_known(world, "<40>")
+
+
+@pytest.mark.parametrize("erase", [True, False])
+@pytest.mark.parametrize("kind", [Files, EncryptedFiles, CompressedFiles])
+def test_an_erased_id_is_overwritten_in_its_hint_before_a_stop(
+    kind: type[Files], erase: bool
+) -> None:
+    files = kind()
+    stream = files.create()
+    for seq in range(1, 40):
+        stream.append(seq, b"a", b"NATS/1.0\r\n%b: <id %d>\r\n\r\n" % (MSG_ID, seq), b"")
+        files.settle(stream.commit())
+    let_work(files)
+    path, disk = hints_of(files)[0], stream.log.files.disk
+    old = files.disk.file(path)
+    assert (b"<id 3>" in old.data) == (kind is not EncryptedFiles)
+    stream.remove(3, erase)
+    files.settle(stream.close())
+    contents = bytes(disk.map(path))
+    assert (b"<id 3>" in contents, b"<id 4>" in contents) == (not erase, True)
+    assert any(old.data) != erase
+
+
+def test_hints_of_an_earlier_release_get_an_appendix(tmp_path: Path) -> None:
+    store = unpack("file-5", tmp_path)
+    paths = [*tmp_path.rglob("*.hint")]
+    assert {each.read_bytes().endswith(hints._APPENDIX) for each in paths} == {False}
+    for _ in paths:
+        store.start()
+        check(store, "A", 40)
+        store.stop()
+    assert {each.read_bytes().endswith(hints._APPENDIX) for each in paths} == {True}
