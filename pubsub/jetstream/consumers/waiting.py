@@ -248,7 +248,7 @@ class WaitingPulls:
     def next_time(self) -> float | None:
         """When the next request expires or gets a heartbeat, or earlier; ``None`` for never."""
         if self._unplaced:
-            self._place(self._unplaced)
+            return self._unplaced.due or None
         times = self._times
         for _ in range(_MOST_POSTPONED):
             if not times:

@@ -48,6 +48,9 @@ __all__ = ["CONFIRMED", "Commits", "Waiting", "ignore"]
 _LATER = 0.05
 #: The number of such changes that is committed at once: more would take too long in one turn.
 _MANY = 16_384
+#: The most turns that a replicated commit waits for queued requests. A turn has time for only a few
+#: of them, and a round of the replicas costs as much as those.
+_GATHERING_TURNS = 4
 
 #: Seconds from the beginning of a commit for which it lets this server act as the leader without
 #: asking again. Closed routes cause an election at once, so a successor has to wait as long.
@@ -69,6 +72,7 @@ class Commits:
     :param clock: schedules commits for the end of the turn.
     :param slices: runs the callbacks for which a turn has no time.
     :param failed: called at once when changes were lost, after the functions of :meth:`if_lost`.
+    :param has_backlog: whether requests are queued, which could share the next commit.
     :ivar before_commit: called once, just before the next commit, to add changes that were
         collected for it.
     :ivar begun: the number of commits so far.
@@ -87,6 +91,7 @@ class Commits:
         clock: IReactorTime,
         slices: Slices,
         failed: Callable[[StoreFailed], object],
+        has_backlog: Callable[[], bool] = bool,
     ) -> None:
         self._store = store
         if capabilities(store).queues_commits:
@@ -114,7 +119,8 @@ class Commits:
         #: what waits for the last commit that is under way
         self._last: list[Waiting] | None = None
         self._due = DueCalls(slices, clock)
-        self._soon = EndOfTurnCall(clock, self.flush)
+        self._soon = EndOfTurnCall(clock, self._end_turn)
+        self._has_backlog, self._gathered = has_backlog, 0
         #: Outlasts a commit, as it is cheaper to postpone a timer than to replace it.
         self._later: IDelayedCall | None = None
 
@@ -188,6 +194,14 @@ class Commits:
                 self._later = self._clock.callLater(_LATER, self._flush_late)
             else:
                 self._later.reset(_LATER)
+
+    def _end_turn(self) -> None:
+        may_wait = self._gathered < _GATHERING_TURNS and self._touched < _MANY
+        if self._replication is not None and may_wait and self._has_backlog():
+            self._gathered += 1
+            self._soon.plan()
+        else:
+            self.flush()
 
     def _flush_late(self) -> None:
         self._later = None
@@ -267,7 +281,7 @@ class Commits:
         :param waiting: stands for a call of :meth:`changed`, and one of :meth:`after` for each
             item.
         """
-        self._held = False
+        self._held, self._gathered = False, 0
         if self._soon.is_planned:
             self._soon.cancel()
         if self._outcomes is None:

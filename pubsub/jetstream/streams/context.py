@@ -59,7 +59,7 @@ class StreamContext(StreamView):
     ) -> None:
         super().__init__(config, store, account, outlet, now)
         self.clock = clock
-        self.commits = Commits(store, clock, account.slices, failed)
+        self.commits = Commits(store, clock, account.slices, failed, self.work.has_backlog)
         #: ``None`` unless this server leads a group of replicas
         self.replication: IReplication | None = None
         self.readers: dict[str, IStreamReader] = {}

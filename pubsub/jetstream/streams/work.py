@@ -39,6 +39,10 @@ class StreamWork:
         #: why no work may go on
         self._end: Exception | None = None
 
+    def has_backlog(self) -> bool:
+        """Whether some work has not started yet."""
+        return bool(self._waiting)
+
     def stop(self, reason: Exception) -> None:
         """End all work with an exception, that in progress before its next step. Only the
         Deferreds of :meth:`run_request` fail with it; the others never fire."""

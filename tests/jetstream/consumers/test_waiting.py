@@ -60,7 +60,7 @@ def _compare(changes: list[tuple[str, PullBody, int]]) -> None:
             each for each in model if each.body.no_wait and (each.delivered or not each.expires)
         }
         if number % 2:
-            # asking for times gives a single request its places
+            # asking for overdue ones gives a single request its places
             continue
         times = [time for each in model for time in (each.expires, each.heartbeat) if time]
         assert pulls.next_time() == min(times, default=None)

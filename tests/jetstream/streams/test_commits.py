@@ -365,3 +365,21 @@ def test_a_read_shows_no_progress_that_the_next_leader_may_lack(setting: _Settin
     setting.call_after("a")
     setting.clock.advance(0)
     assert (setting.called, len(setting.store.commits), questions) == ([], 1, [])
+
+
+@pytest.mark.parametrize(
+    ("is_replicated", "queued", "left"), [(True, 2, 0), (True, 100, 96), (False, 2, 2)]
+)
+def test_a_replicated_commit_waits_a_few_turns_for_queued_requests(
+    is_replicated: bool, queued: int, left: int
+) -> None:
+    clock, requests = SlowClock(), [True] * queued
+    store: Any = _Store()
+    replication: Any = SimpleNamespace(confirm=lambda done: done())
+    # each turn serves one request
+    commits = Commits(store, clock, Slices(clock), id, lambda: bool(requests) and requests.pop())
+    commits.replicate(replication if is_replicated else None)
+    commits.changed()
+    for _ in range(10):
+        clock.advance(0)
+    assert (len(store.commits), len(requests)) == (1, left)
