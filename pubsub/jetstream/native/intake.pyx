@@ -102,6 +102,7 @@ cdef class CompiledIntake:
     # the Duplicates of the intake; None until a message of the turn has an id
     cdef object duplicates
     cdef HashParts known_ids
+    cdef object stored_ids
     cdef array id_seqs
     cdef array id_times
     cdef list ids
@@ -324,6 +325,7 @@ cdef class CompiledIntake:
     cdef int forget_duplicates(self) except -1:
         """Drop the references, as other code may change the ids."""
         self.duplicates = self.known_ids = self.id_seqs = self.id_times = self.ids = None
+        self.stored_ids = None
         return 0
 
     cdef int find_duplicates(self) except -1:
@@ -331,7 +333,7 @@ cdef class CompiledIntake:
         self.end_run()
         self.duplicates = self.intake.known_ids()
         self.duplicates.forget(self.now)
-        self.known_ids = self.duplicates._known
+        self.known_ids, self.stored_ids = self.duplicates._known, self.duplicates._stored
         self.id_seqs, self.id_times = self.duplicates._seqs, self.duplicates._times
         self.ids = self.duplicates._ids
         return 0
@@ -477,6 +479,9 @@ cdef class CompiledIntake:
         """Whether no recent message has this id."""
         if self.known_ids is None:
             self.find_duplicates()
+        if self.stored_ids is not None and self.stored_ids.get(message_id):
+            # Python code checks whether it has expired
+            return False
         return self.known_ids.find(message_id, None) is None and self.duplicates.window > 0
 
     cdef Reached reached(self, size_t counted, Subject* known) noexcept:

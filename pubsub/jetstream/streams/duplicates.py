@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from array import array
 from bisect import bisect_left, bisect_right
 from collections import deque
@@ -11,7 +12,11 @@ from itertools import compress
 from operator import eq
 from typing import TYPE_CHECKING, NamedTuple
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.router.large_dicts import BytesDict
+
+if COMPILED:
+    from pubsub.jetstream.native.id_table import IdTable
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.timeline import Timeline
@@ -21,6 +26,8 @@ __all__ = ["Duplicates", "IdColumns"]
 
 #: number of expired ids to remove at a time, which takes 1 ms
 _MOST = 2_000
+#: whether there is a table of hashes, and these are long enough to stand for ids
+_HAS_TABLE = COMPILED and sys.hash_info.width >= 64
 #: a time after all others
 _END = 2**65
 
@@ -40,18 +47,22 @@ class Duplicates:
     stream may have millions of them.
 
     :param window: how long to keep an id, in nanoseconds.
+    :param stored: the most ids that :meth:`add_stored` will get.
     :ivar last: the id of the last message, ``b""`` if it had none.
     :ivar expired: the time up to which ids have left an earlier, shorter window.
     :ivar timeline: gives the ages of the ids if the clock has gone back.
     """
 
-    def __init__(self, window: int) -> None:
+    def __init__(self, window: int, stored: int = 0) -> None:
         self.window = window
         self.last = b""
         self.expired = -1
         self.timeline: Timeline | None = None
         #: the sequence of the last use of each id; it is in the columns, at or after ``_start``
         self._known: BytesDict[bytes, int] = BytesDict()
+        #: has the ids up to a sequence instead, also after their rows are gone
+        self._stored = IdTable(stored) if stored and _HAS_TABLE else None
+        self._last_stored = 0
         #: Columns with one row for each use of an id, by ascending sequence. Compiled code appends
         #: rows, too.
         self._seqs, self._times = array("Q"), array("Q")
@@ -65,6 +76,8 @@ class Duplicates:
         """The sequence of the message with this id; 0 if there is none within the window."""
         self.forget(now)
         seq = self._known.get(message_id, 0)
+        if not seq and self._stored is not None and (stored := self._stored.get(message_id)):
+            seq = stored if message_id in self.between(stored, stored + 1).ids else 0
         oldest = max(now - self.window, self.expired)
         return seq if seq and self._born(bisect_left(self._seqs, seq), now) > oldest else 0
 
@@ -84,6 +97,18 @@ class Duplicates:
     def add_all(self, columns: IdColumns) -> None:
         """Add the ids of messages that follow all earlier ones, without Python code for each."""
         deque(map(self._known.__setitem__, columns.ids, columns.seqs), 0)
+        self._add_rows(columns)
+
+    def add_stored(self, columns: IdColumns) -> None:
+        """The same for those from before a start, which come first."""
+        if self._stored is None or not columns.ids:
+            self.add_all(columns)
+        else:
+            self._stored.add([*columns.ids], array("Q", columns.seqs))
+            self._add_rows(columns)
+            self._last_stored, self._length = columns.seqs[-1], len(self._ids)
+
+    def _add_rows(self, columns: IdColumns) -> None:
         self._seqs.extend(columns.seqs)
         self._times.extend(columns.times)
         self._ids += columns.ids
@@ -132,7 +157,7 @@ class Duplicates:
         for message_id in self._ids[end:]:
             self._known.pop(message_id, None)
         del self._seqs[end:], self._times[end:], self._ids[end:]
-        self._start = min(self._start, end)
+        self._start, self._last_stored = min(self._start, end), min(self._last_stored, last_seq)
         self.last = last
 
     def forget(self, now: int) -> None:
@@ -152,6 +177,8 @@ class Duplicates:
                 del known[ids[row]]
             ids[row] = b""
             row += 1
+        if self._stored is not None and (row == len(ids) or seqs[row] > self._last_stored):
+            self._stored = None
         if 2 * row > len(ids):
             del seqs[:row], times[:row], ids[:row]
             row = 0
@@ -164,4 +191,5 @@ class Duplicates:
             yield
 
     def __len__(self) -> int:
-        return len(self._known)
+        stored = bisect_right(self._seqs, self._last_stored, self._start) - self._start
+        return len(self._known) + stored

@@ -10,7 +10,7 @@ import heapq
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain, compress, pairwise, repeat
+from itertools import compress, pairwise, repeat
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeVar
 
@@ -219,9 +219,10 @@ def read_ids(
         end = bisect_left(page.seqs, seqs.stop)
         add(page.seqs[:end], page.times[:end], page.ids[:end])
         yield
-    stored, oldest = Duplicates(window), max(now() - window, 0)
+    count = sum(len(part.ids) for parts in spans.values() for part in parts)
+    stored, oldest = Duplicates(window, count), max(now() - window, 0)
     for number in sorted(spans):
-        stored.add_all(_in_order(spans.pop(number), oldest))
+        stored.add_stored(_in_order(spans.pop(number), oldest))
         yield
     return stored
 
@@ -242,9 +243,12 @@ def _in_order(parts: Sequence[IdColumns], oldest: int) -> IdColumns:
     parts = sorted((each for each in parts if each.ids), key=lambda each: each.seqs[0])
     if not parts:
         return IdColumns((), (), ())
-    found = parts[0]
-    if len(parts) > 1:
-        found = IdColumns(*([*chain.from_iterable(column)] for column in zip(*parts, strict=True)))
+    seqs, times, ids = array("Q"), array("Q"), list[bytes]()
+    for part in parts:
+        seqs.extend(part.seqs)
+        times.extend(part.times)
+        ids += part.ids
+    found = IdColumns(seqs, times, ids)
     overlap = any(one.seqs[-1] >= other.seqs[0] for one, other in pairwise(parts))
     if not overlap and min(found.times) > oldest:
         return found

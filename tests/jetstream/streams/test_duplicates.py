@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_as_test
 
 from pubsub.jetstream.streams import duplicates as module
-from pubsub.jetstream.streams.duplicates import Duplicates
+from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
 
 
 def test_an_id_counts_within_the_window() -> None:
@@ -115,3 +117,21 @@ class _Uses(RuleBasedStateMachine):
 def test_ids_are_found_after_any_events(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "_MOST", 1)
     run_state_machine_as_test(_Uses)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_ids_from_before_a_start_behave_like_others(seed: int) -> None:
+    chance, seqs = Random(seed), range(1, 301)
+    columns = IdColumns(seqs, seqs, [b"%d" % chance.randrange(400) for _ in seqs])
+    both = stored, plain = Duplicates(300, len(seqs)), Duplicates(300)
+    stored.add_stored(columns)
+    plain.add_all(columns)
+    for each in both:
+        each.revert(280, b"")
+    for now in range(301, 900):
+        message_id = b"%d" % chance.randrange(400)
+        found = stored.find(message_id, now)
+        assert found == plain.find(message_id, now)
+        for each in () if found else both:
+            each.add(message_id, now - 20, now)
+    assert (len(stored), stored._stored) == (len(plain), None)
