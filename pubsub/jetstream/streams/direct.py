@@ -166,14 +166,20 @@ class DirectGet:
         self.running += 1
         self._stream.account.slices.begin(counted())
 
-    def _answer_at_once(self, subject: bytes, reply: bytes, body: bytes) -> bool:
+    def _answer_at_once(
+        self, subject: bytes, reply: bytes, body: bytes, key: bytes = b"", seq: int = 0
+    ) -> bool:
         """Answer the requests of key-value clients, for the last message of a subject or for a
         sequence, unless there is more to do than to load it; return whether that is done.
 
         This has the same result as :meth:`_answer`, but takes a fraction of its time.
+
+        :param key: and ``seq``: the request, if it was parsed before.
         """
-        stream, key, seq = self._stream, subject, 0
-        if body:
+        stream = self._stream
+        if not body:
+            key = subject
+        elif not seq:
             key, seq = (b"", 0) if subject else _read_simple(body)
         if stream.rollups or stream.closed or stream.expiring is not None:
             return False
@@ -193,7 +199,7 @@ class DirectGet:
             answer = self._load_one(seq, reply, is_durable)
         except NotCached as miss:
             self.running += 1
-            miss.ready.addCallback(self._fetched, subject, reply, body)
+            miss.ready.addCallback(self._fetched, subject, reply, body, key, seq)
             return True
         if answer is None:
             return False
@@ -210,14 +216,22 @@ class DirectGet:
         return True
 
     def _fetched(
-        self, failure: StoreFailed | None, subject: bytes, reply: bytes, body: bytes
+        self,
+        failure: StoreFailed | None,
+        subject: bytes,
+        reply: bytes,
+        body: bytes,
+        key: bytes,
+        seq: int,
     ) -> None:
         """Start again after a cache miss. Thousands of requests may have waited for one message."""
         self.running -= 1
         stream = self._stream
         if failure is not None and not stream.closed:
             self._send(reply, [(b"", status(500, str(failure)))])
-        elif not (stream.account.slices.has_time() and self._answer_at_once(subject, reply, body)):
+            return
+        has_time = self.running < _TOGETHER or stream.account.slices.has_time()
+        if not (has_time and self._answer_at_once(subject, reply, body, key, seq)):
             self._begin(subject, reply, body, _ATTEMPTS)
 
     def _load_one(self, seq: int, reply: bytes, is_durable: bool) -> Callable[[], object] | None:

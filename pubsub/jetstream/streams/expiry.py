@@ -147,9 +147,13 @@ class Expiry:
             # the time stands still, so that this ends however fast other messages expire
             now = stream.now()
             while not (self._closed or stream.commits.failure_since(begun)):
-                now = min(now, stream.now())
+                now, began = min(now, stream.now()), stream.clock.seconds()
                 yield from retrying(self._remove_some, now)
-                if self._closed or not 0 < (yield from retrying(self._next_end, now)) <= now:
+                end = 0 if self._closed else (yield from retrying(self._next_end, now))
+                if (waited := int((stream.clock.seconds() - began) * _SECOND)) > _LATE:
+                    # the disk has hung, and more messages are overdue
+                    now += waited
+                if not 0 < end <= now:
                     break
                 yield from stream.notices.pause()
         finally:
@@ -268,7 +272,8 @@ class Expiry:
                 found.append(range(seq, span.stop))
         return found
 
-    def _expire(self) -> None:
+    def _expire(self, since: int = 0) -> None:
+        """:param since: the time of an attempt with a cache miss; a later one would have others."""
         self.stop()
         stream = self._stream
         if stream.expiring is not None:
@@ -277,13 +282,16 @@ class Expiry:
         if not stream.notices.has_passed(self._noticed):
             self._timer = stream.clock.callLater(_BEHIND, self._expire)
             return
+        now = min(since, stream.now()) or stream.now()
         try:
             self._check_clock()
-            has_more = self._read_some() | self._remove_some(stream.now())
+            has_more = self._read_some() | self._remove_some(now)
         except NotCached as miss:
             self.stop()
-            self._timer = stream.clock.callLater(_DOUBT, self._expire)
-            miss.ready.addCallback(lambda _: self._ring_within(0))
+            # readers must not get expired messages while the disk is slow
+            left = max(now + _LATE - stream.now(), 0) / _SECOND
+            timer = self._timer = stream.clock.callLater(left, self._overdue)
+            miss.ready.addCallback(lambda _: self._timer is timer and self._expire(now))
             return
         if has_more:
             # storing a marker has set the timer
@@ -294,6 +302,10 @@ class Expiry:
                 self.catch_up_if_late(_FAR_BEHIND)
         else:
             self.plan()
+
+    def _overdue(self) -> None:
+        self.stop()
+        self.catch_up()
 
     def _remove_some(self, now: int) -> bool:
         """Remove expired messages for one turn; return whether there may be more."""

@@ -12,6 +12,7 @@ from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams import scheduler
 from tests.jetstream.replicas.failover import SECOND, STORAGES, Failover, failover, in_both, seq_of
+from tests.jetstream.world import loader
 
 
 @pytest.fixture(params=STORAGES)
@@ -29,12 +30,13 @@ def _count_loads(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Return the list that will contain the sequences of all messages that are read."""
     loaded: list[int] = []
     for kind in (FileStream, MemoryStream):
+        real = getattr(kind, loader(kind))
 
-        def load(store: Any, seq: int, real: Any = kind.load) -> Any:
+        def load(store: Any, seq: int, real: Any = real, **more: Any) -> Any:
             loaded.append(seq)
-            return real(store, seq)
+            return real(store, seq, **more)
 
-        monkeypatch.setattr(kind, "load", load)
+        monkeypatch.setattr(kind, loader(kind), load)
 
     def read_header(
         store: Any, name: bytes, seq: int, end: int, real: Any = FileStream.read_header

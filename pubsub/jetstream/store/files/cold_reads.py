@@ -9,15 +9,18 @@ Streams take turns for the threads, and the reads of one stream begin in their o
 from __future__ import annotations
 
 from bisect import bisect_right, insort
-from collections import Counter, OrderedDict, deque
+from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
 
 from pubsub.health import DISK_SLOW
-from pubsub.steps import Hurried, report_operation
+from pubsub.jetstream.store.threads import PatientThreads
+from pubsub.steps import NOTICEABLE, Hurried, report_operation
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -27,7 +30,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import OpenFiles
     from pubsub.store_interfaces import StoreProblem
 
-__all__ = ["READERS", "ColdReads"]
+__all__ = ["ColdReads"]
 
 #: The number of threads, and of those for one stream. A cloud volume reaches its IOPS with 16; the
 #: others keep a stream whose archive hangs from stopping the rest.
@@ -54,24 +57,27 @@ _Range: TypeAlias = tuple[int, int]
 class _Read:
     """The job of a thread: some ranges of one file, or the time of the message ``seq``."""
 
+    #: whether the file has changed, or was closed, since the job was added
+    is_stale = False
+    #: the descriptor from the cache, or the one that the thread has opened
+    borrowed: int | None = None
+    opened: int | None = None
+    result: OSError | int | None = None
+    size = 0
+
     def __init__(self, path: str, ranges: list[_Range], seq: int = 0) -> None:
         self.path, self.ranges, self.seq = path, ranges, seq
         self.stream = path.rpartition("/")[0]
-        self.size = sum(end - start for start, end in ranges)
+        for start, end in ranges:
+            self.size += end - start
         self.waiting: list[tuple[_Range, Hurried[Any]]] = []
-        #: whether the file has changed, or was closed, since the job was added
-        self.is_stale = False
-        #: the descriptor from the cache, or the one that the thread has opened
-        self.borrowed: int | None = None
-        self.opened: int | None = None
         self.parts: list[bytes] = []
-        self.result: OSError | int | None = None
 
 
 class ColdReads:
     """The cache misses of one store.
 
-    :param in_thread: runs a function in one of :data:`READERS` threads.
+    :param in_thread: runs the jobs if the clock is no reactor.
     :ivar kept: the starts of the ranges in memory, sorted, by path.
     :ivar begun: the number of jobs so far.
     :ivar problems: has one while a read hangs.
@@ -83,6 +89,10 @@ class ColdReads:
         self, files: OpenFiles, clock: IReactorTime, in_thread: Callable[..., Deferred[Any]]
     ) -> None:
         self._files, self._clock, self.in_thread = files, clock, in_thread
+        self._threads: PatientThreads | None = None
+        if IReactorFromThreads.providedBy(clock):
+            self._threads = PatientThreads(clock, READERS, "pubsub read")
+            self.in_thread = self._threads.run
         self.kept: dict[str, list[int]] = {}
         self._data: OrderedDict[tuple[str, int], bytes] = OrderedDict()
         self._size = self._requested = self.begun = 0
@@ -92,8 +102,8 @@ class ColdReads:
         self._queues: dict[str, deque[_Read]] = {}
         #: those with a thread, and since when
         self._running: dict[_Read, float] = {}
-        self._busy: Counter[str] = Counter()
-        self._waiting: Counter[str] = Counter()
+        self._busy: dict[str, int] = defaultdict(int)
+        self._waiting: dict[str, int] = defaultdict(int)
         self._timer: IDelayedCall | None = None
         self._was_used = self._closed = False
         self.problems: list[StoreProblem] = []
@@ -102,8 +112,10 @@ class ColdReads:
 
     def find(self, path: str, size: int, most: int, offset: int) -> bytes:
         """Between ``size`` and ``most`` bytes that were fetched; otherwise none."""
-        start, data = self._before(path, offset)
-        at = offset - start
+        starts = self.kept.get(path, ())
+        if not (number := bisect_right(starts, offset)):
+            return b""
+        data, at = self._data[path, starts[number - 1]], offset - starts[number - 1]
         return data[at : at + most] if at + size <= len(data) else b""
 
     def _before(self, path: str, offset: int) -> tuple[int, bytes]:
@@ -147,16 +159,19 @@ class ColdReads:
 
         :param end: up to where the file may be read ahead.
         """
-        wanted, descriptor = (offset, offset + size), self._files.peek(path)
+        wanted = offset, offset + size
+        descriptor = self._files.peek(path) if self._files.disk.distant else None
         ready: Hurried[Any] = Hurried(partial(self._read_here, path, [wanted]))
         if descriptor is not None and (far := self._files.disk.fetch(descriptor, size, offset)):
             far.addCallback(lambda failure: ready.end(failure and OSError(None, str(failure))))
             return ready
         start, data = self._before(path, offset)
-        is_sequential = bool(data) and offset <= start + len(data) + size
-        # the window grows slowly, so that a near miss of random readers costs little
-        last = max(wanted[1], min(offset + min(4 * len(data), _AHEAD) * is_sequential, end))
-        self._wait(self._reading(path, wanted) or _Read(path, [(offset, last)]), wanted, ready)
+        last = wanted[1]
+        if data and offset <= start + len(data) + size:
+            # the window grows slowly, so that a near miss of random readers costs little
+            last = max(last, min(offset + min(4 * len(data), _AHEAD), end))
+        read = self._reading(path, wanted) if path in self._pending else None
+        self._wait(read or _Read(path, [(offset, last)]), wanted, ready)
         return ready
 
     def fetch_time(self, path: str, seq: int) -> Hurried[Any]:
@@ -168,7 +183,7 @@ class ColdReads:
     def prefetch(self, records: Iterable[tuple[str, int, int]]) -> None:
         """Begin to read the first of some records, given by path, size and offset."""
         found: dict[str, list[_Range]] = {}
-        room = min(_PREFETCHED, _KEPT // 2 - self._requested)
+        room = 0 if self._closed else min(_PREFETCHED, _KEPT // 2 - self._requested)
         for path, size, offset in records:
             if size > room or len(found) == _PER_STREAM:
                 break
@@ -187,13 +202,16 @@ class ColdReads:
 
     def _reading(self, path: str, wanted: _Range) -> _Read | None:
         """One of the latest jobs that includes a range."""
-        for _, read in zip(range(READERS), reversed(self._pending.get(path, ())), strict=False):
+        for read in islice(reversed(self._pending.get(path, ())), READERS):
             for start, end in read.ranges:
                 if start <= wanted[0] and wanted[1] <= end:
                     return read
         return None
 
     def _wait(self, read: _Read, wanted: _Range, ready: Hurried[Any]) -> None:
+        if self._closed:
+            ready.end(StoreFailed("the store is closed"))
+            return
         if self._waiting[read.stream] >= _MOST_WAITING:
             refusal = StoreFailed("too many reads are waiting for the disk")
             self._clock.callLater(_REFUSAL, ready.end, refusal)
@@ -209,12 +227,12 @@ class ColdReads:
         self.begun += 1
         self._requested += read.size
         self._pending.setdefault(read.path, {})[read] = None
-        self._queues.setdefault(read.stream, deque()).append(read)
-        self._start_next()
+        if len(self._running) < READERS and self._busy[read.stream] < _PER_STREAM:
+            self._start(read)
+        else:
+            self._queues.setdefault(read.stream, deque()).append(read)
 
     def _start_next(self) -> None:
-        if len(self._running) >= READERS or self._closed:
-            return
         for stream in self._queues:
             if self._busy[stream] < _PER_STREAM:
                 break
@@ -224,25 +242,32 @@ class ColdReads:
         read = queue.popleft()
         if queue:
             self._queues[stream] = queue
+        self._start(read)
+
+    def _start(self, read: _Read) -> None:
         self._running[read] = self._clock.seconds()
-        self._busy[stream] += 1
+        self._busy[read.stream] += 1
         if self._timer is None:
             self._timer = self._clock.callLater(_WATCH, self._watch)
         read.borrowed = self._files.lend(read.path)
+        if self._threads is not None:
+            self._threads.submit(self._ended, self._perform, read)
+            return
         done = self.in_thread(self._perform, read)
         if done.called:
             # a program without threads: the reader is not listening yet
-            self._clock.callLater(0, self._ended, None, read)
+            self._clock.callLater(0, self._ended, read)
         else:
-            done.addCallback(self._ended, read)
+            done.addCallback(self._ended)
 
-    def _perform(self, read: _Read, *, however_far: bool = False) -> None:
+    def _perform(self, read: _Read, *, however_far: bool = False) -> _Read:
         """Do a job. Runs in a thread."""
         disk, descriptor = self._files.disk, read.borrowed
         if read.is_stale:
-            return
+            return read
         try:
             if descriptor is None:
+                self._files.close_surplus()
                 descriptor = read.opened = disk.open(read.path)
             if read.seq:
                 read.result = disk.time_of(descriptor, read.seq)
@@ -257,6 +282,7 @@ class ColdReads:
             read.result = error
         except Exception as error:  # noqa: BLE001  the archive of a plugin may raise anything
             read.result = OSError(None, f"{type(error).__name__}: {error}")
+        return read
 
     def _read_here(self, path: str, ranges: list[_Range], seq: int = 0) -> OSError | int | None:
         read = _Read(path, ranges, seq)
@@ -281,8 +307,9 @@ class ColdReads:
             self._keep(read.path, start, data)
         return read.result
 
-    def _ended(self, _: object, read: _Read) -> None:
-        report_operation("read", self._clock.seconds() - self._running.pop(read), path=read.path)
+    def _ended(self, read: _Read) -> None:
+        if (seconds := self._clock.seconds() - self._running.pop(read)) >= NOTICEABLE:
+            report_operation("read", seconds, path=read.path)
         self._requested -= read.size
         self._was_used = True
         for counts, count in (self._busy, 1), (self._waiting, len(read.waiting)):
@@ -294,7 +321,8 @@ class ColdReads:
             if not self._pending[read.path]:
                 del self._pending[read.path]
         result = self._take(read)
-        self._start_next()
+        if self._queues:
+            self._start_next()
         for wanted, ready in read.waiting:
             if result and read.ranges not in ([], [wanted]):
                 # the bad sector may be that of another message
@@ -320,6 +348,8 @@ class ColdReads:
     def close(self) -> None:
         """Begin no further job. Those in flight close their files when they end."""
         self._closed = True
+        if self._threads is not None:
+            self._threads.close()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

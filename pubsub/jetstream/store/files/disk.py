@@ -377,6 +377,8 @@ class OpenFiles:
         self._unwanted: set[int] = set()
         #: the descriptors that wait for the thread that closes them
         self._closing: deque[int] = deque()
+        #: the same for files that still exist, whose close is short even on a frozen file system
+        self._surplus: deque[int] = deque()
         self._has_closer = False
 
     def cached(self, path: str, size: int, most: int, offset: int, is_recent: bool) -> bytes:
@@ -454,7 +456,7 @@ class OpenFiles:
             self._close_waiting()
             descriptor = self.disk.open(path, create)
         self.adopt(path, descriptor)
-        if len(self._closing) > MOST_HELD:
+        if len(self._surplus) > MOST_HELD:
             # the start opens all files within one turn
             self._close_waiting()
         return descriptor
@@ -462,7 +464,7 @@ class OpenFiles:
     def adopt(self, path: str, descriptor: int) -> None:
         """Add a descriptor that a thread has opened; close it if the file is open already."""
         if path in self._open:
-            self.close_later(descriptor)
+            self.close_later(descriptor, exists=True)
             return
         self.disk.keep_access_time(descriptor)
         self._open[path] = descriptor
@@ -478,7 +480,7 @@ class OpenFiles:
         synced."""
         for path in self._open:
             if path not in self._held:
-                self.close_later(self._open.pop(path))
+                self.close_later(self._open.pop(path), exists=True)
                 return True
         return False
 
@@ -517,29 +519,37 @@ class OpenFiles:
         if descriptor is not None:
             self.close_later(descriptor)
 
-    def close_later(self, descriptor: int) -> None:
+    def close_later(self, descriptor: int, *, exists: bool = False) -> None:
         """Close a descriptor that is not in the cache, in a thread."""
         if descriptor in self._lent:
             self._unwanted.add(descriptor)
             return
-        self._closing.append(descriptor)
+        (self._surplus if exists else self._closing).append(descriptor)
         if not self._has_closer or self._in_thread is None:
             self._start_closer()
 
     def _start_closer(self, _: object = None) -> None:
-        self._has_closer = bool(self._closing)
+        self._has_closer = bool(self._closing or self._surplus)
         if self._in_thread is None:
             self._close_waiting()
-        elif self._closing:
+        elif self._has_closer:
             self._in_thread(self._close_waiting).addCallback(self._start_closer)
 
+    def close_surplus(self) -> None:
+        """Make room for a descriptor, even if the thread that closes them hangs. In a thread."""
+        self._close_all(self._surplus)
+
     def _close_waiting(self) -> None:
+        self._close_all(self._surplus)
+        self._close_all(self._closing)
+
+    def _close_all(self, descriptors: deque[int]) -> None:
         # two threads may do this at once
         with contextlib.suppress(IndexError):
             while True:
                 # the descriptor is gone even then, and only a sync makes data durable
                 with contextlib.suppress(OSError):
-                    self.disk.close(self._closing.popleft())
+                    self.disk.close(descriptors.popleft())
 
     def close(self) -> None:
         """Close all files."""

@@ -31,7 +31,7 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
-from pubsub.jetstream.store.files.cold_reads import READERS, ColdReads
+from pubsub.jetstream.store.files.cold_reads import ColdReads
 from pubsub.jetstream.store.files.commit import GroupCommit
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.jetstream.store.files.directories import JOURNALS, StreamDirectories, id_of
@@ -152,20 +152,17 @@ class FileStore:
         self._group.reserve.open(directory)
         self._open = OpenStreams(self._manifest, in_thread, self._group.slices)
         self._group.note_ends = self._open.note_ends
-        readers = self._patient_threads(clock, READERS, "pubsub read")
-        self._cold = self._files.cold = ColdReads(self._files, clock, readers)
+        self._cold = self._files.cold = ColdReads(self._files, clock, in_thread)
         self._reports = StoreReports(self._findings, self._manifest)
         #: what was wrong at the start
         self.faults = self._reports.faults
         self._reports.log_findings()
 
-    def _patient_threads(
-        self, clock: IReactorTime, count: int = _PATIENT, name: str = "pubsub archive"
-    ) -> Callable[..., Deferred[Any]]:
+    def _patient_threads(self, clock: IReactorTime) -> Callable[..., Deferred[Any]]:
         """Return a function that runs others in threads of their own."""
         if not IReactorFromThreads.providedBy(clock):
             return self._in_thread
-        threads = PatientThreads(clock, count, name)
+        threads = PatientThreads(clock, _PATIENT)
         self._patient.append(threads)
         return threads.run
 
